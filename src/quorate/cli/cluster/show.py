@@ -71,11 +71,11 @@ def _show_table(picture: Picture, *, addresses: bool) -> None:
         "index",
         *(("priority", "peer address") if addresses else ()),
     ]
-    rows = []
+    rows: list[list[str | Painted]] = []
     for member in picture.members:
         state = Painted(member.words, _COLOURS.get(member.state, "yellow"))
-        row = [str(member.node_id), member.role, state, f"{member.match_index:,}"]
-        rows.append([*row, *((str(member.priority or ""), member.address) if addresses else ())])
+        more = (str(member.priority or ""), member.address) if addresses else ()
+        rows.append([str(member.node_id), member.role, state, f"{member.match_index:,}", *more])
     print_table(headings, rows, right=("index", "priority"))
 
 
