@@ -90,7 +90,7 @@ def lose_leader(system: System, way: str) -> float:
             system.send(leader, signal_number)
         else:
             assert isinstance(system, Quorate)
-            system.hand_over(leader)
+            system.transfer(leader)
         survivors = [number for number in system.numbers if number != leader]
         wait_until(lambda: system.leader_among(survivors), 60, "another node leads")
         writers.write_on()

@@ -215,7 +215,7 @@ class Quorate(System):
         page = self.cluster.nodes[number].status()
         return str(page["role"]) if page and page["serving"] else ""
 
-    def hand_over(self, number: int) -> None:
+    def transfer(self, number: int) -> None:
         """Have the leader move its leadership to another node."""
         assert self.cluster.nodes[number].post("/cluster/transfer") == 200
 

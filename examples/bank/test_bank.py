@@ -78,12 +78,12 @@ class ForgetfulBank(Bank):
         return iter([json.dumps([self.accounts, []]).encode()])
 
 
-def any_command(dice: Any) -> bytes:
+def any_command(rng: Any) -> bytes:
     """What a client might ask for."""
-    giver, taker = dice.some(PEOPLE, 2)
-    if dice.chance(0.2):
-        return f"{dice.pick(('freeze', 'release'))} {giver}".encode()
-    return f"transfer {giver} {taker} {1 + dice.draw(50)}".encode()
+    giver, taker = rng.some(PEOPLE, 2)
+    if rng.chance(0.2):
+        return f"{rng.pick(('freeze', 'release'))} {giver}".encode()
+    return f"transfer {giver} {taker} {1 + rng.draw(50)}".encode()
 
 
 def money_is_constant(bank: Bank) -> str | None:

@@ -112,7 +112,7 @@ class DiskFull(DiskFailed):
     """There is no space, or no quota, left. The file may have been written in part.
 
     Whoever can give that file up (a snapshot that is being written) may go on and try again later.
-    Of the log it is a failure like any other; so it asks for room first (``Store.has_room``).
+    Of the log it is a failure like any other; so it asks for room first (``Store.has_capacity``).
     """
 
 

@@ -222,7 +222,7 @@ def _machine_test(machine: Any, test: dict[str, Any]) -> MachineTest:
             raise UsageError(f"a MachineTest says it all: leave {', '.join(sorted(test))} out")
         return machine
     if "commands" not in test:
-        raise UsageError("commands=... is missing: a function from dice to the bytes of a command")
+        raise UsageError("commands=... is missing: a function from rng to the bytes of a command")
     try:
         return MachineTest(machine, **test)
     except TypeError as error:

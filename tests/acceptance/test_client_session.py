@@ -12,7 +12,7 @@ import pytest
 from ensemble_stories import agree, run_steps, started
 from virtual_session import VirtualSession, disturb
 
-from quorate.client.core import doubts
+from quorate.client.core import in_doubt_writes
 from quorate.client.core.requests import sync
 from quorate.client.errors import OutcomeUnknown
 from quorate.client.values import EventKind, State
@@ -65,11 +65,11 @@ def test_ordinary_writes_are_done_at_most_once_and_say_what_they_know(monkeypatc
     """Without numbers (ZooKeeper) no write is doubled, and success and failure are both true."""
     proofs = []
 
-    def spy(request, stat, judge=doubts.has_not_happened):
+    def spy(request, stat, judge=in_doubt_writes.has_not_happened):
         proofs.append(judge(request, stat))
         return proofs[-1]
 
-    monkeypatch.setattr(doubts, "has_not_happened", spy)
+    monkeypatch.setattr(in_doubt_writes, "has_not_happened", spy)
     unknown = 0
     for seed in SEEDS:
         ensemble, client, asked = writes_over_crashes(seed, exactly_once=False)

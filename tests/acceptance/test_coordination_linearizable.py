@@ -146,14 +146,14 @@ def history_under_faults(seed: int) -> History:
         ensemble.world.run(2_000)
         for worker in workers:
             worker.act()
-        dice = draw(200)
+        rng = draw(200)
         living = [node for node, host in ensemble.hosts.items() if host.alive]
-        if dice == 0 and len(living) == len(nodes):
+        if rng == 0 and len(living) == len(nodes):
             crash_and_restart(ensemble, living[draw(len(living))], 100_000 + draw(400_000))
-        elif dice == 1:
+        elif rng == 1:
             cut_off(ensemble, nodes[draw(len(nodes))])
             ensemble.world.after(draw(900_000), ensemble.network.heal)
-        elif dice == 2:
+        elif rng == 2:
             ensemble.network.cut(nodes[draw(len(nodes))], nodes[draw(len(nodes))])
             ensemble.world.after(draw(900_000), ensemble.network.heal)
     agree(ensemble)

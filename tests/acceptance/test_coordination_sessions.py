@@ -82,18 +82,18 @@ class Tenant(RoamingClient):
         self.tend()
         if self.is_over or self.connection.closed or self.is_closing:
             return
-        dice = self.draw(1_000)
-        if dice < 60:
+        rng = self.draw(1_000)
+        if rng < 60:
             path = b"/e/%d-%d" % (self.number, self.count)
             self.count += 1
             self.maybe[self.send(create(path, flags=1))] = path
-        elif dice < 90:
+        elif rng < 90:
             self.move()
-        elif dice < 98:
+        elif rng < 98:
             if self.draw(2):
                 self.ensemble.close(self.connection)
             self.silent_until_us = now_us + self.draw(2 * TIMEOUT_MS) * 1_000
-        elif dice < 100:
+        elif rng < 100:
             self.is_closing = True
             self.checks.clear()
             self.send(CLOSE_SESSION)
@@ -127,16 +127,16 @@ class Witness(RoamingClient):
 def disturb(ensemble) -> None:
     """Now and then: a node crashes, is cut off, or its wall clock jumps by an hour."""
     draw = ensemble.world.draw
-    dice = draw(160)
+    rng = draw(160)
     nodes = list(ensemble.hosts)
     living = [node for node in nodes if ensemble.hosts[node].alive]
     node = living[draw(len(living))]
-    if dice == 0 and len(living) == len(nodes):
+    if rng == 0 and len(living) == len(nodes):
         crash_and_restart(ensemble, node, 50_000 + draw(800_000))
-    elif dice == 1:
+    elif rng == 1:
         cut_off(ensemble, node)
         ensemble.world.after(draw(1_500_000), ensemble.network.heal)
-    elif dice < 6:
+    elif rng < 6:
         ensemble.hosts[node].clock.jump((draw(3) - 1) * HOUR_MS)
 
 
@@ -349,15 +349,15 @@ def watches_under_faults(seed: int) -> tuple[int, int]:
         changer.act()
         for watcher in watchers:
             watcher.act()
-        dice = ensemble.world.draw(250)
+        rng = ensemble.world.draw(250)
         living = [node for node, host in ensemble.hosts.items() if host.alive]
         node = living[ensemble.world.draw(len(living))]
-        if dice < 2 and len(living) == 3:
+        if rng < 2 and len(living) == 3:
             crash_and_restart(ensemble, node, 50_000 + ensemble.world.draw(500_000))
-        elif dice == 2:
+        elif rng == 2:
             cut_off(ensemble, node)
             ensemble.world.after(ensemble.world.draw(900_000), ensemble.network.heal)
-        elif dice < 6:
+        elif rng < 6:
             watchers[ensemble.world.draw(3)].move()
     agree(ensemble)
     for _ in range(100):  # no changes any more: everybody must come to know the last ones

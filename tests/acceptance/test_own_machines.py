@@ -57,15 +57,15 @@ class Tables(Echo):
         return "ok"
 
 
-def a_word(dice: Any) -> bytes:
-    return b"word %d" % dice.draw(1000)
+def a_word(rng: Any) -> bytes:
+    return b"word %d" % rng.draw(1000)
 
 
-def a_request(dice: Any) -> bytes:
-    table, key = dice.pick(NAMES), f"k{dice.draw(5)}"
-    words = (f"new {table}", f"put {table} {key} {dice.draw(100)}", f"get {table} {key}",
+def a_request(rng: Any) -> bytes:
+    table, key = rng.pick(NAMES), f"k{rng.draw(5)}"
+    words = (f"new {table}", f"put {table} {key} {rng.draw(100)}", f"get {table} {key}",
              f"delete {table} {key}", f"delete {table}")  # fmt: skip
-    return dice.pick(words).encode()
+    return rng.pick(words).encode()
 
 
 def test_rf_2_an_object_that_echoes_is_replicated(quorate_cluster: Any) -> None:

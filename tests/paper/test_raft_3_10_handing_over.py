@@ -199,9 +199,9 @@ def leads_with_the_others_disks(patch: pytest.MonkeyPatch) -> None:
 @MUTANTS.breaks(test_a_leader_that_has_nothing_to_write_stays)
 def blames_a_disk_that_is_idle(patch: pytest.MonkeyPatch) -> None:
     def stalled(state: RaftState) -> bool:
-        mark, since_ms = state.hand_over.durable_mark
+        mark, since_ms = state.transfer.durable_mark
         if state.durable_index != mark:
-            state.hand_over.durable_mark = (state.durable_index, state.now_ms)
+            state.transfer.durable_mark = (state.durable_index, state.now_ms)
         return state.now_ms - since_ms >= state.settings.election_timeout_ms
 
     patch.setattr(transfer, "is_disk_stalled", stalled)

@@ -31,16 +31,16 @@ def recover(source: Path, node: Node, members: str) -> None:
 
 def test_founders_that_are_killed_while_they_begin_found_one_cluster(tmp_path: Path) -> None:
     """Started one after the other, killed at any moment, until all serve: one id, three members."""
-    dice = random.Random(7)
+    rng = random.Random(7)
     with Cluster(tmp_path) as cluster:
         nodes = list(cluster.nodes.values())
         for _ in range(6):
-            dice.shuffle(nodes)
+            rng.shuffle(nodes)
             for node in nodes:
                 if not node.is_running:
                     node.start()
-                time.sleep(dice.uniform(0, 0.3))
-            dice.choice(nodes).kill()
+                time.sleep(rng.uniform(0, 0.3))
+            rng.choice(nodes).kill()
         cluster.start()
         assert len({cluster_id(node) for node in nodes}) == 1
 

@@ -24,13 +24,13 @@ PATHS = ("/a", "/b", "/a/c")
 
 
 class Chaos(Story):
-    """Takes random steps; the dice decide what the service is like."""
+    """Takes random steps; the rng decide what the service is like."""
 
     def __init__(self, seed):
-        self.dice = random.Random(seed)
-        once = self.dice.choice([True, False, None])
-        sasl = ("ann", "secret") if self.dice.random() < 0.2 else None
-        credentials = (("digest", b"ann:secret"),) if self.dice.random() < 0.3 else ()
+        self.rng = random.Random(seed)
+        once = self.rng.choice([True, False, None])
+        sasl = ("ann", "secret") if self.rng.random() < 0.2 else None
+        credentials = (("digest", b"ann:secret"),) if self.rng.random() < 0.3 else ()
         super().__init__(
             exactly_once=once, sasl=sasl, credentials=credentials, request_timeout_ms=20_000
         )
@@ -38,14 +38,14 @@ class Chaos(Story):
 
     def step(self):
         """One thing that can happen now."""
-        act = self.dice.choice([self.ask, self.ask, self.serve, self.serve, self.serve, self.harm])
+        act = self.rng.choice([self.ask, self.ask, self.serve, self.serve, self.serve, self.harm])
         act()
-        self.pass_time(self.dice.choice([0, 0, 1, 50, 3_000]))
+        self.pass_time(self.rng.choice([0, 0, 1, 50, 3_000]))
 
     def ask(self):
-        path = self.dice.choice(PATHS)
+        path = self.rng.choice(PATHS)
         wire_path = path.encode()
-        request = self.dice.choice(
+        request = self.rng.choice(
             [
                 lambda: requests.get(wire_path, path),
                 lambda: requests.children(wire_path, path),
@@ -57,12 +57,12 @@ class Chaos(Story):
             ]
         )()
         self.submitted.append(self.submit(request))
-        if self.dice.random() < 0.1:
-            given_up = self.dice.choice(self.submitted)
+        if self.rng.random() < 0.1:
+            given_up = self.rng.choice(self.submitted)
             self.core.give_up(given_up)
             self.given_up.add(given_up)
-        if self.dice.random() < 0.1:
-            self.core.watching.add(WatchInbox(wire_path, 0, recursive=self.dice.random() < 0.5))
+        if self.rng.random() < 0.1:
+            self.core.watching.add(WatchInbox(wire_path, 0, recursive=self.rng.random() < 0.5))
 
     def multi(self, wire_path, path):
         return requests.Multi([requests.set_data(wire_path, path, b"", None)] * 2)
@@ -75,28 +75,28 @@ class Chaos(Story):
             self.core.opened(self.now_ms)
             self.turn()
         elif phase is Phase.SHAKING:
-            session_id = self.dice.choice([7, 7, 7, 7, 7, 0, self.dice.randrange(8, 99)])
+            session_id = self.rng.choice([7, 7, 7, 7, 7, 0, self.rng.randrange(8, 99)])
             timeout_ms = 9_000 if session_id else 0
             self.say(encode_connected(timeout_ms, session_id, PASSWORD, has_read_only=True))
         elif self.asked and phase in (Phase.PROVING, Phase.READY):
-            self.zxid += self.dice.randrange(3)
-            code = self.dice.choice([0, 0, 0, 0, *ErrorCode]) if self.dice.random() < 0.4 else 0
-            body = self.dice.choice([stat(self.zxid), b"\0\0\0\1x" + stat(self.zxid), b""])
+            self.zxid += self.rng.randrange(3)
+            code = self.rng.choice([0, 0, 0, 0, *ErrorCode]) if self.rng.random() < 0.4 else 0
+            body = self.rng.choice([stat(self.zxid), b"\0\0\0\1x" + stat(self.zxid), b""])
             self.answer(body, code)
 
     def harm(self):
-        what = self.dice.random()
+        what = self.rng.random()
         if what < 0.4:
             self.core.closed("reset", self.now_ms)
             self.turn()
         elif what < 0.6:
-            self.say(encode_event(self.dice.randrange(9), b"/a", self.zxid))
+            self.say(encode_event(self.rng.randrange(9), b"/a", self.zxid))
         elif what < 0.7:
             self.core.traffic.is_congested = not self.core.traffic.is_congested
         elif what < 0.8:
-            self.say(encode_reply(self.dice.randrange(-9, 99), 5, 0, b""))
+            self.say(encode_reply(self.rng.randrange(-9, 99), 5, 0, b""))
         elif what < 0.9:
-            self.say(self.dice.randbytes(self.dice.randrange(60)))
+            self.say(self.rng.randbytes(self.rng.randrange(60)))
 
 
 @pytest.mark.parametrize("block", range(8))

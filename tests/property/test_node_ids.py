@@ -55,8 +55,8 @@ class Log:
 class Lives:
     """One cluster after the other, each recovered from the one before."""
 
-    def __init__(self, dice: random.Random) -> None:
-        self.dice = dice
+    def __init__(self, rng: random.Random) -> None:
+        self.rng = rng
         self.log = Log()
         self.drawn = 0
         self._begin(0)
@@ -91,7 +91,7 @@ class Lives:
 
     def ask(self) -> None:
         """An empty machine asks for permission, and makes its directory."""
-        node = self.dice.randint(1, IDS)
+        node = self.rng.randint(1, IDS)
         if self._claim(node) is Claim.GRANTED:
             self.drawn += 1
             first = first_incarnation(self.era, self.drawn.to_bytes(16))
@@ -99,7 +99,7 @@ class Lives:
 
     def join(self) -> None:
         """A directory wants to be a member: for the first time, again, or after its removal."""
-        directory = self.dice.choice(self.directories)
+        directory = self.rng.choice(self.directories)
         node = directory.node
         if self._claim(node, directory) is not Claim.GRANTED:
             return
@@ -112,7 +112,7 @@ class Lives:
 
     def decide(self) -> None:
         """What was planned is done or given up."""
-        if self.dice.random() < 0.5:
+        if self.rng.random() < 0.5:
             self.members |= self.planned
         self.planned.clear()
         self.rows.configured(self._configuration())
@@ -121,10 +121,10 @@ class Lives:
         """A member leaves; the leader closes its id, or dies before that and nobody remembers."""
         if len(self.members) == 1 or self.planned:
             return
-        node = self.dice.choice(list(self.members))
+        node = self.rng.choice(list(self.members))
         del self.members[node]
         self.rows.configured(self._configuration())
-        if self.dice.random() < 0.5:
+        if self.rng.random() < 0.5:
             assert self.rows.missing(self.log.applied.incarnation)
             self.lead()
             self.closed.add(node)
@@ -140,7 +140,7 @@ class Lives:
 
     def restart(self) -> None:
         """A node is started again."""
-        directory = self.dice.choice(self.directories)
+        directory = self.rng.choice(self.directories)
         directory.incarnation += 1
         directory.sent = 0
         if directory in self.members.values():
@@ -148,14 +148,14 @@ class Lives:
 
     def write(self) -> None:
         """A client of a member writes: its batch is applied, whatever happened under that id."""
-        directory = self.dice.choice([*self.members.values(), *self.planned.values()])
+        directory = self.rng.choice([*self.members.values(), *self.planned.values()])
         directory.sent += 1
         assert self.log.batch(directory.node, directory.incarnation, directory.sent), "it hangs"
 
     def recover(self) -> None:
         """A majority is gone: one directory becomes a new cluster, which goes on with the log."""
-        if self.dice.random() < 0.2:
-            source = self.dice.choice(list(self.members.values()))
+        if self.rng.random() < 0.2:
+            source = self.rng.choice(list(self.members.values()))
             used = max(source.incarnation, self.log.applied.newest_incarnation())
             self._begin(before_era_after(used))
 
@@ -168,10 +168,10 @@ STORY: tuple[Callable[[Lives], None], ...] = (
 
 def live() -> None:
     for seed in range(HISTORIES):
-        dice = random.Random(seed)
-        lives, told = Lives(dice), []
+        rng = random.Random(seed)
+        lives, told = Lives(rng), []
         for _ in range(STEPS):
-            step = dice.choice(STORY)
+            step = rng.choice(STORY)
             told.append(step.__name__)
             try:
                 step(lives)

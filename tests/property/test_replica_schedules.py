@@ -49,14 +49,14 @@ class Replicas:
     """Three replicas, ordered links without loss, and disks that take their time."""
 
     def __init__(self, seed: int) -> None:
-        self.dice = random.Random(seed)
+        self.rng = random.Random(seed)
         self.now_ms = 1_000
         engine = EngineSettings(
             election_timeout_ms=200,
             heartbeat_ms=40,
-            log_memory_bytes=self.dice.choice((0, 60)),
-            log_keep_entries=self.dice.randrange(4),
-            announce_at_once=self.dice.random() < 0.5,
+            log_memory_bytes=self.rng.choice((0, 60)),
+            log_keep_entries=self.rng.randrange(4),
+            announce_at_once=self.rng.random() < 0.5,
         )
         self.machines = {node: Ledger() for node in NODES}
         self.replicas = {
@@ -69,7 +69,7 @@ class Replicas:
                     configuration=Configuration.of(NODES),
                     recovered=Recovered(),
                     settings=engine,
-                    draw=self.dice.randrange,
+                    draw=self.rng.randrange,
                     now_ms=self.now_ms,
                 ),
                 machine=machine,
@@ -85,9 +85,9 @@ class Replicas:
 
     def step(self) -> None:
         """One thing happens to one node."""
-        node = self.dice.choice(NODES)
+        node = self.rng.choice(NODES)
         replica = self.replicas[node]
-        kind = self.dice.randrange(20)
+        kind = self.rng.randrange(20)
         if kind < 8:
             self._carry_out(node, replica.take())
         elif kind < 14:
@@ -95,11 +95,11 @@ class Replicas:
         elif kind < 16:
             self._write(node)
         elif kind < 18:
-            self.now_ms += self.dice.randrange(8)
+            self.now_ms += self.rng.randrange(8)
             replica.tick(self.now_ms, self.now_ms)
         elif kind == 18:
             self.submitted += 1
-            replica.submit(b"%d" % self.submitted * self.dice.randrange(1, 20))
+            replica.submit(b"%d" % self.submitted * self.rng.randrange(1, 20))
         else:
             replica.ask_for_snapshot()
 

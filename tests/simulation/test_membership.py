@@ -33,7 +33,7 @@ def test_ra_5_three_of_three_are_replaced_one_at_a_time_under_load(workload):
     ]
     run = Run(calm_scenario(workload, *actions))
     outcome = run.run()
-    members = [run.court.membership.in_force(node) for node in (4, 5, 6)]
+    members = [run.checkers.membership.in_force(node) for node in (4, 5, 6)]
     assert [(each.voters, each.members) for each in members] == [((4, 5, 6), (4, 5, 6))] * 3
     assert outcome.elections <= 4, "the first leader, and one for each that was removed"
     assert outcome.figures["acknowledged"] > 30
@@ -45,7 +45,7 @@ def test_ra_5_all_three_are_replaced_at_once_and_come_back():
     back = Action(6 * SECOND, "replace-members", ((4, 5, 6), (1, 2, 3)))
     run = Run(calm_scenario("cells", there, back))
     outcome = run.run()
-    assert run.court.membership.in_force(1).members == (1, 2, 3)
+    assert run.checkers.membership.in_force(1).members == (1, 2, 3)
     assert outcome.changes == 3, "the bootstrap configuration, and two changes"
 
 
@@ -58,7 +58,7 @@ def test_the_operator_asks_again_at_the_moment_of_an_election():
     run = Run(calm_scenario("cells", *actions))
     run.run()
     assert run.cluster.operator.asked == 1
-    assert run.court.membership.in_force(1).members == (1, 2, 3)
+    assert run.checkers.membership.in_force(1).members == (1, 2, 3)
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, GROUP))
@@ -109,6 +109,6 @@ def test_no_disk_is_lost_for_good_beside_a_witness(added, is_allowed):
     come, go = Action(2 * SECOND, added, (4,)), Action(6 * SECOND, "remove-member", (3,))
     run = Run(calm_scenario("cells", come, go))
     run.run()
-    voters = {node for half in run.court.membership.halves() for node in half}
+    voters = {node for half in run.checkers.membership.halves() for node in half}
     assert {1, 2, 4} <= voters
     assert run.cluster.operator.may_harm(1) is is_allowed

@@ -29,13 +29,13 @@ def test_entries_and_votes_are_really_lost():
     known: list[bool] = []
     for seed in range(4):
         run = Run(draw_scenario(seed, WISHES, workload_named))
-        check = run.court.conduct.damage_is_reported_only_if_there_is_some
+        check = run.checkers.conduct.damage_is_reported_only_if_there_is_some
 
         def note(node, damage, is_harmed, check=check):
             check(node, damage, is_harmed)
             if damage is not None:
                 known.append(damage.is_hard_state_known)
 
-        run.court.conduct.damage_is_reported_only_if_there_is_some = note
+        run.checkers.conduct.damage_is_reported_only_if_there_is_some = note
         run.run()
     assert {True, False} == set(known)

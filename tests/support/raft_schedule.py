@@ -64,7 +64,7 @@ class Schedule:
         """Do one random thing."""
         cluster, draw = self.cluster, self.random.draw
         up = [node_id for node_id, node in cluster.nodes.items() if node.is_up]
-        dice = draw(100)
+        rng = draw(100)
         if draw(100) < 90:
             self._deliver()
         for node_id in up:
@@ -73,12 +73,12 @@ class Schedule:
                     cluster.persist_without_space(node_id)
                 else:
                     cluster.persist(node_id)
-        if dice < 45:
+        if rng < 45:
             return
-        if dice < 72:
+        if rng < 72:
             cluster.advance(1 + draw(40), only=[n for n in up if draw(8)], step_ms=50)
         elif up:
-            self._act(up[draw(len(up))], dice)
+            self._act(up[draw(len(up))], rng)
         if draw(100) < self.crash_percent:
             self._crash_or_start()
 
@@ -90,23 +90,23 @@ class Schedule:
                 position = 0 if draw(4) else draw(len(cluster.network))
                 cluster.deliver_one(position, copy=draw(12) == 0)
 
-    def _act(self, node_id: int, dice: int) -> None:
+    def _act(self, node_id: int, rng: int) -> None:
         cluster, draw = self.cluster, self.random.draw
         node = cluster.nodes[node_id]
-        if dice < 88:
+        if rng < 88:
             target = cluster.leader() if draw(4) else node_id
             for _ in range(1 + draw(3) if target else 0):
                 self.proposed += 1
                 cluster.propose(target, f"p{self.proposed}")
-        elif dice < 93:
+        elif rng < 93:
             self.asked += 1
             cluster.read(node_id, f"r{self.asked}")
-        elif dice < 95:
+        elif rng < 95:
             if node.applied_index > (node.disk.snapshot.index if node.disk.snapshot else 0):
                 cluster.take_snapshot(node_id)
-        elif dice < 96:
+        elif rng < 96:
             cluster.transfer(node_id, draw(len(cluster.nodes) + 1))
-        elif dice < 98:
+        elif rng < 98:
             other = 1 + draw(len(cluster.nodes))
             cluster.step(node_id, (PeerOpened if draw(2) else PeerClosed)(other))
         elif draw(4) == 0:

@@ -6,7 +6,7 @@ import random
 from typing import NamedTuple
 
 from quorate.client.core.effects import SessionSettings
-from quorate.client.core.roaming import Endpoint
+from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.session import SessionCore
 from quorate.protocol.handshake import encode_connected, parse_connect
 from quorate.protocol.zookeeper import REQUEST_HEADER, STAT, OpCode, Xid, encode_reply

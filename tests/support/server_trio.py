@@ -67,7 +67,7 @@ class Trio:
         while busy or waits:
             if not busy:  # a moment passes
                 node, wait = waits.pop()
-                self.servers[node].stop_gathering(wait)
+                self.servers[node].end_commit_delay(wait)
                 busy[node] = None
             node, _ = busy.popitem()
             server = self.servers[node]

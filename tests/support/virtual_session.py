@@ -9,17 +9,17 @@ from functools import partial
 
 from quorate.client.core import requests
 from quorate.client.core.effects import SessionSettings
-from quorate.client.core.roaming import Endpoint
+from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.session import SessionCore
 from quorate.client.core.watching import WatchInbox
 from quorate.client.values import OPEN_ACL
 
 
-class Dice:
-    """The simulator's dice under the name that the client uses."""
+class Rng:
+    """The simulator's rng under the name that the client uses."""
 
     def __init__(self, world, name):
-        self.randrange = world.dice(name).draw
+        self.randrange = world.rng(name).draw
 
 
 class VirtualSession:
@@ -36,7 +36,7 @@ class VirtualSession:
         endpoints = tuple(Endpoint("node", node) for node in ensemble.hosts)
         options = {"timeout_ms": 10_000, **settings}
         self.core = SessionCore(
-            SessionSettings(endpoints, **options), Dice(ensemble.world, name), self.now_ms
+            SessionSettings(endpoints, **options), Rng(ensemble.world, name), self.now_ms
         )
         self.link = None
         self.opened = False

@@ -141,9 +141,9 @@ def test_duel_is_a_bivalent_run_without_end_th_3(graph):
 
 def test_any_step_can_be_made_and_leave_both_values_open_th_3(graph):
     """Lemma 3 of FLP, on a sample: for each possible step some run ends with it, still bivalent."""
-    dice = random.Random(3)
+    rng = random.Random(3)
     bivalent = [at for at, bits in enumerate(graph.valence) if bits == BIVALENT]
-    for at in dice.sample(bivalent, 60):
+    for at in rng.sample(bivalent, 60):
         for step in moves(graph.configurations[at]):
             assert _bivalent_after(graph, graph.configurations[at], step), (at, step)
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from quorate.client.core.roaming import Endpoint
+from quorate.client.core.host_selector import Endpoint
 from quorate.errors import UsageError
 
 DEFAULT_PORT: Final = 2181

@@ -20,9 +20,9 @@ from itertools import islice
 from typing import Any, Final, TypeVar, cast
 
 from quorate.client.core.effects import SessionSettings
+from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.requests import Request, add_watch, remove_watch
 from quorate.client.core.restoring import ignore
-from quorate.client.core.roaming import Endpoint
 from quorate.client.core.session import SessionCore
 from quorate.client.core.watching import Inbox, WatchInbox
 from quorate.client.errors import Unreachable

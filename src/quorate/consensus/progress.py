@@ -79,7 +79,7 @@ class Progress:
         self._inflight_bytes = 0
         self._stall_mark = 0
 
-    def has_room(self, bytes_max: int, messages_max: int) -> bool:
+    def has_capacity(self, bytes_max: int, messages_max: int) -> bool:
         """Whether one more message may go out."""
         return self._inflight_bytes < bytes_max and len(self._inflight) < messages_max
 

@@ -21,9 +21,9 @@ from dataclasses import dataclass
 from typing import cast
 
 from quorate.errors import RemoteProtocolError
-from quorate.node.complaints import Complaints
 from quorate.node.events import CLIENT_REFUSED, CLIENT_UNREAD
 from quorate.node.peers.write_now import descriptor_of, write_now
+from quorate.node.refusal_log import RefusalLog
 from quorate.node.tls.failures import NO_TLS_HERE, TLS_RECORD
 from quorate.protocol.x509 import subject_of
 from quorate.protocol.zookeeper import OpCode, Xid, encode_request
@@ -65,7 +65,7 @@ class ClientListener:
         self.wake = wake
         self.bounds = bounds
         self.refused = 0
-        self.complaints = Complaints("--listen")
+        self.complaints = RefusalLog("--listen")
         self._connections: dict[int, ClientConnection] = {}
         self._by_address: Counter[str] = Counter()
         self._ending: list[ClientConnection] = []

@@ -224,7 +224,7 @@ class Driver:
             # Clients of other nodes come back within about the time that a round takes.
             round_seconds = self._measures.stages.round_seconds
             moment = min(max(MOMENT_SECONDS, round_seconds), MOMENT_SECONDS_MAX)
-            self._loop.call_later(moment, self._stop_gathering, turn.propose_soon)
+            self._loop.call_later(moment, self._end_commit_delay, turn.propose_soon)
         if turn.again:
             self.wake()
         return is_durable
@@ -266,9 +266,9 @@ class Driver:
             self._server.announce()
             self.wake()
 
-    def _stop_gathering(self, wait: int) -> None:
+    def _end_commit_delay(self, wait: int) -> None:
         if not self._stopped:
-            self._server.stop_gathering(wait)
+            self._server.end_commit_delay(wait)
             self.wake_if_due()
 
     def _answer(self, turn: ServerTurn) -> None:

@@ -29,7 +29,7 @@ from quorate.node.admin.cluster import ClusterPages, why_not
 from quorate.node.admin.measures import Measures
 from quorate.node.admin.metric_catalogue import METRICS, Picture
 from quorate.node.admin.metrics import render
-from quorate.node.admin.process_figures import look_at_process, process_age_seconds
+from quorate.node.admin.process_usage import look_at_process, process_age_seconds
 from quorate.node.admin.readiness import why_not_ready
 from quorate.node.admin.server import AdminPages
 from quorate.node.admin.snapshot_pages import SnapshotPages
@@ -199,7 +199,7 @@ class Node:
             post,
             self._durable,
             self._disk_failed,
-            store.has_room,
+            store.has_capacity,
             store.is_prepared,
             self._hard_state_durable,
         )

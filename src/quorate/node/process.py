@@ -109,9 +109,9 @@ def _run(
         memory.begin_loading()
 
         def mend(identity: Identity, damage: CorruptData) -> None:
-            from quorate.node.peers.log_backfill import mend_log  # noqa: PLC0415 - rarely needed
+            from quorate.node.peers.log_backfill import backfill_log  # noqa: PLC0415 - rarely needed
 
-            life = partial(mend_log, disk, identity, bootstrap, security.peers, damage)
+            life = partial(backfill_log, disk, identity, bootstrap, security.peers, damage)
             _run_loop(lambda: _unless_stopped(life, stop_with_stdin))
 
         store, recovered = open_store(settings, disk, bootstrap, identity.directory_id, mend)

@@ -2,7 +2,7 @@
 
 While an entry is on its way to this disk the next one gathers; when the disk is idle, or everything
 proposed has been committed by the others, what gathered goes at once. A stalled disk of the leader
-therefore does not stop commits. ``gathering.py`` makes an exception for clients that take turns.
+therefore does not stop commits. ``group_commit.py`` makes an exception for clients that take turns.
 
 Refuses to know the engine: it gives payloads, and is told how many of them were committed.
 
@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from quorate.replication.batch import encode_entry, encode_note
-from quorate.replication.gathering import GroupCommitDelay
+from quorate.replication.group_commit import GroupCommitDelay
 from quorate.replication.intake import Intake
 from quorate.replication.origins import AppliedBatches
 

@@ -52,8 +52,8 @@ from quorate.consensus.membership import Configuration
 from quorate.errors import InvariantBroken, RemoteProtocolError
 from quorate.replication.barriers import ReadBarriers
 from quorate.replication.batch import decode_entry, encode_sub_batch
+from quorate.replication.counters import ReplicaCounters, ReplicaStatistics
 from quorate.replication.digests import DigestAgreement
-from quorate.replication.figures import ReplicaFigures, ReplicaStatistics
 from quorate.replication.outbox import Outbox
 from quorate.replication.proposer import Proposer
 from quorate.replication.replicated import Replicated
@@ -114,7 +114,7 @@ class Replica(Replicated):
         self._installing: SnapshotMeta | None = None
         self._committed: list[Entry] = []  # delivered by the engine, not applied yet
         self._put_off = 0  # how many turns they have waited
-        self._figures = ReplicaFigures()
+        self._figures = ReplicaCounters()
         self._is_awaited = False  # another node's clients wait for what was just committed
         self._stepped_again = False  # the engine got events while its effects were carried out
         self._fatal: str | None = None
@@ -212,7 +212,7 @@ class Replica(Replicated):
         """A moment after ``Turn.announce_soon``: tell the others what is committed."""
         self.engine.step(Announce())
 
-    def stop_gathering(self, wait: int) -> None:
+    def end_commit_delay(self, wait: int) -> None:
         """A moment after ``Turn.propose_soon`` gave this number: propose what there is."""
         self._proposer.stop_waiting(wait)
 

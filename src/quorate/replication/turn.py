@@ -58,7 +58,7 @@ class Turn:
             its own, and its heartbeats must not wait.
         announce_soon: call ``announce`` in about a millisecond, unless a turn with ``persists``
             comes first (its messages carry the news). Only other nodes' reads and watches gain.
-        propose_soon: if not 0, call ``stop_gathering`` with it in about a millisecond: an entry
+        propose_soon: if not 0, call ``end_commit_delay`` with it in about a millisecond: an entry
             waits for clients that are likely to ask again at once. Ticks end the wait, too.
         results: (batch number, result) of local batches applied this turn.
         released: tokens of read barriers whose read point has been applied here.

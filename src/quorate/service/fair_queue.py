@@ -96,7 +96,7 @@ class FairQueue:
         self.add(runs)
         runs.clear()
         self.is_crowded = self.count > 0
-        self._has_shared = not self._has_shared and self.has_room(unanswered_bytes)
+        self._has_shared = not self._has_shared and self.has_capacity(unanswered_bytes)
         return b"".join(self.take(unanswered_bytes)) if self._has_shared else None
 
     def add(self, runs: Iterable[tuple[bytes, bytes]]) -> None:
@@ -112,20 +112,20 @@ class FairQueue:
             self.count += 1
             self.size_bytes += len(run[1])
 
-    def has_room(self, unanswered_bytes: int) -> bool:
+    def has_capacity(self, unanswered_bytes: int) -> bool:
         """Whether something should go now: what is unanswered is here or in the pipeline.
 
         With less than a quarter of the pipeline empty it would go in crumbs. So there are two
         batches in it: one is applied while the other is stored.
         """
-        under_way_bytes = unanswered_bytes - self.size_bytes
-        return self.count > 0 and under_way_bytes * 4 <= self._pipeline_bytes * 3
+        in_flight_bytes = unanswered_bytes - self.size_bytes
+        return self.count > 0 and in_flight_bytes * 4 <= self._pipeline_bytes * 3
 
     def take(self, unanswered_bytes: int) -> list[bytes]:
         """Heads and frames of what goes now: one turn at least, about half a pipeline at most."""
         taken: list[bytes] = []
-        under_way_bytes = unanswered_bytes - self.size_bytes
-        room = min(self._pipeline_bytes - under_way_bytes, self._pipeline_bytes // 2)
+        in_flight_bytes = unanswered_bytes - self.size_bytes
+        room = min(self._pipeline_bytes - in_flight_bytes, self._pipeline_bytes // 2)
         size = requests = 0
         while self._order and size < room and requests < PIPELINE_REQUESTS_MAX // 2:
             due, _number, connection = heappop(self._order)

@@ -50,10 +50,10 @@ class FourLetterWords:
     def answer(self, word: bytes) -> bytes:
         """Answer a word, and do what it asks for if it is allowed."""
         if word in RESETS and word in self.view.allowed:
-            self.reset_figures(server=word == b"srst")
+            self.reset_counters(server=word == b"srst")
         return answer_word(word, self.view)
 
-    def reset_figures(self, *, server: bool) -> None:
+    def reset_counters(self, *, server: bool) -> None:
         """Forget what connections counted; of the ``server``, show counters from here on."""
         for client in self._clients.values():
             self._counters.gone.add(client.traffic)

@@ -261,9 +261,9 @@ class CoordinationServer:
         """Tell the others what is committed; ``Turn.announce_soon`` asked for it."""
         self.replica.announce()
 
-    def stop_gathering(self, wait: int) -> None:
+    def end_commit_delay(self, wait: int) -> None:
         """Let what has gathered go; ``Turn.propose_soon`` asked for it."""
-        self.replica.stop_gathering(wait)
+        self.replica.end_commit_delay(wait)
 
     def transfer_leadership(self, to: int = 0) -> None:
         """Hand leadership to node ``to``, or to the best other voter; when leading."""

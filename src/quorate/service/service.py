@@ -828,7 +828,7 @@ class ClientService:
         if (
             self._parts
             or self._wants_read_point
-            or (self._queue.is_crowded and self._queue.has_room(self._in_log_bytes))
+            or (self._queue.is_crowded and self._queue.has_capacity(self._in_log_bytes))
         ):
             return True
         return bool(self._full_before) and any(not c.congested for c in self._full_before)

@@ -2,54 +2,54 @@
 
 Someone sets the date by hand, a virtual machine resumes, a time server answers nonsense: of one
 node, of a minority, or of all at once. Nothing that a cluster promises may depend on it. Drawn from
-dice of their own, so that a seed's other faults are the same with and without them.
+rng of their own, so that a seed's other faults are the same with and without them.
 
-Invariant: the same dice give the same plan.
+Invariant: the same rng give the same plan.
 """
 
 from __future__ import annotations
 
 from quorate.simulation.draft import MS, SECOND, Draft
-from quorate.simulation.world import Dice
+from quorate.simulation.world import Rng
 
 SHARE = 0.2
 HOUR_US = 3_600 * SECOND
 DAY_US = 24 * HOUR_US
 
 
-def add_wrong_clocks(draft: Draft, dice: Dice, *, certain: bool) -> None:
+def add_wrong_clocks(draft: Draft, rng: Rng, *, certain: bool) -> None:
     """Add wrong clocks to the draft, in all runs or in some."""
-    if not (certain or dice.chance(SHARE)):
+    if not (certain or rng.chance(SHARE)):
         return
-    draft.dice = dice
-    gap_us = dice.pick((SECOND, 4 * SECOND, 15 * SECOND))
-    at_us = dice.between(0, 2 * SECOND)
+    draft.rng = rng
+    gap_us = rng.pick((SECOND, 4 * SECOND, 15 * SECOND))
+    at_us = rng.between(0, 2 * SECOND)
     while at_us < draft.duration_us:
         _set_wrong(draft, at_us)
-        at_us += dice.between(100 * MS, 2 * gap_us)
+        at_us += rng.between(100 * MS, 2 * gap_us)
 
 
 def _set_wrong(draft: Draft, at_us: int) -> None:
     """Some clocks are wrong from about the same moment on, all alike or each in its own way."""
-    dice, nodes = draft.dice, draft.nodes
+    rng, nodes = draft.rng, draft.nodes
     minority = (len(nodes) - 1) // 2
-    count = dice.pick((1, max(1, minority), len(nodes)))
-    is_alike = dice.chance(0.5)
+    count = rng.pick((1, max(1, minority), len(nodes)))
+    is_alike = rng.chance(0.5)
     error_us, duration_us = _error_us(draft), _duration_us(draft)
-    for node in dice.some(nodes, count):
+    for node in rng.some(nodes, count):
         if not is_alike:
             error_us, duration_us = _error_us(draft), _duration_us(draft)
-        begin_us = at_us + (0 if is_alike else dice.draw(SECOND))
+        begin_us = at_us + (0 if is_alike else rng.draw(SECOND))
         limit = (duration_us,) if duration_us else ()
         draft.add(begin_us, "jump-clock", node, error_us, *limit)
 
 
 def _error_us(draft: Draft) -> int:
-    dice = draft.dice
-    amount_us = dice.pick((draft.span(MS, 10 * SECOND), HOUR_US, 400 * DAY_US))
-    return amount_us if dice.chance(0.6) else -amount_us
+    rng = draft.rng
+    amount_us = rng.pick((draft.span(MS, 10 * SECOND), HOUR_US, 400 * DAY_US))
+    return amount_us if rng.chance(0.6) else -amount_us
 
 
 def _duration_us(draft: Draft) -> int:
     """For how long; 0: until somebody sets it right."""
-    return 0 if draft.dice.chance(0.2) else draft.span(200 * MS, 20 * SECOND)
+    return 0 if draft.rng.chance(0.2) else draft.span(200 * MS, 20 * SECOND)

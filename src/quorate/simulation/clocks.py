@@ -90,7 +90,7 @@ class DiskTiming:
     """How long a disk takes for what it is asked.
 
     Args:
-        world: time and dice.
+        world: time and rng.
         range_us: shortest and longest sync of the healthy disk.
     """
 

@@ -27,7 +27,7 @@ from quorate.simulation.dialled_links import DialledLinks
 from quorate.simulation.direct_links import DirectLinks
 from quorate.simulation.founder import Founder, first_configuration
 from quorate.simulation.host import SMALL_STORAGE, Build, Host, HostSettings, WrapEngine
-from quorate.simulation.judges.court import Court
+from quorate.simulation.judges.checkers import Checkers
 from quorate.simulation.judges.traffic import TrafficJudge
 from quorate.simulation.network import LinkQuality, VirtualNetwork
 from quorate.simulation.operator import Operator
@@ -59,8 +59,8 @@ class VirtualCluster:
     """Nodes ``1 .. nodes`` in one World.
 
     Args:
-        world: time and dice.
-        court: who judges.
+        world: time and rng.
+        checkers: who judges.
         nodes: how many.
         build: makes a node's core.
         cluster_id: 16 bytes.
@@ -75,7 +75,7 @@ class VirtualCluster:
     def __init__(
         self,
         world: World,
-        court: Court,
+        checkers: Checkers,
         *,
         nodes: int,
         build: Build,
@@ -87,12 +87,12 @@ class VirtualCluster:
         is_founded: bool = False,
     ) -> None:
         self.world = world
-        self.court = court
+        self.checkers = checkers
         self.network = VirtualNetwork(world, self._deliver, costs.link_bytes_per_ms)
         self.on_down: Callable[[Host], None] = lambda _: None
         self.crashes = self.partitions = self.stops = 0
         self._ambushes = Ambushes(world, self._strike)
-        court.engine.on_moment = court.durability.on_moment = self._reached
+        checkers.engine.on_moment = checkers.durability.on_moment = self._reached
         settings = HostSettings(
             SMALL_STORAGE,
             cluster_id,
@@ -100,7 +100,7 @@ class VirtualCluster:
             message_us=costs.message_us,
         )
         self.hosts = {
-            node: Host(node, world, court, settings, build, wrap_engine)
+            node: Host(node, world, checkers, settings, build, wrap_engine)
             for node in range(1, nodes + spares + 1)
         }
         self._nodes = nodes
@@ -109,11 +109,13 @@ class VirtualCluster:
         self.links: DirectLinks | DialledLinks
         self.links = DirectLinks(world, self.network, self.hosts, hints=hints)
         if is_founded:
-            self.links = DialledLinks(world, self.network, self.hosts, court.identity, hints=hints)
+            self.links = DialledLinks(
+                world, self.network, self.hosts, checkers.identity, hints=hints
+            )
             self._write_settings(self.links)
-            self.outsiders = Outsiders(world, self.hosts, self.links, settings, court)
+            self.outsiders = Outsiders(world, self.hosts, self.links, settings, checkers)
         self.network.on_broken = self.links.broken
-        self.operator = Operator(self, court, spares, is_present=spares > 0 or is_founded)
+        self.operator = Operator(self, checkers, spares, is_present=spares > 0 or is_founded)
         if isinstance(self.links, DialledLinks):
             self.links.may_change = self.operator.may_change
             self.operator.grants = self.links.grants
@@ -125,7 +127,7 @@ class VirtualCluster:
             host.send = self.links.send if self._traffic is None else self._send_judged
             host.on_down = self._host_down
             host.on_up = self._host_up
-            host.mender.ask = self._ask_for_entries
+            host.backfill.ask = self._ask_for_entries
             host.on_moment = self._reached
 
     def _write_settings(self, links: DialledLinks) -> None:
@@ -215,7 +217,7 @@ class VirtualCluster:
 
     def strike_leader(self, blow: str, duration_us: int) -> None:
         """Whoever was elected last is crashed, killed, paused or cut off, and gets over it."""
-        leaders = self.court.engine.leaders
+        leaders = self.checkers.engine.leaders
         if not leaders:
             return
         self._strike(blow, leaders[max(leaders)], duration_us)
@@ -257,10 +259,10 @@ class VirtualCluster:
 
     def members(self) -> list[Host]:
         """Living hosts that belong and keep data, as far as whoever was elected last knows."""
-        leaders = self.court.engine.leaders
+        leaders = self.checkers.engine.leaders
         if not leaders:
             return [host for host in self.living() if host.node_id <= self._nodes]
-        configuration = self.court.membership.in_force(leaders[max(leaders)])
+        configuration = self.checkers.membership.in_force(leaders[max(leaders)])
         ids = set(configuration.members) - set(configuration.witnesses)
         return [host for host in self.living() if host.node_id in ids]
 
@@ -390,7 +392,7 @@ class VirtualCluster:
             return
         if what != ROT_AT_END:
             host = self._harm(node)
-            host.disk.rot(host.dice.draw, what)
+            host.disk.rot(host.rng.draw, what)
         elif len(self.hosts) == self._nodes:
             # With changes of members a lost vote is a matter for people: nodes refuse to start.
             self._harm(node).disk.rot_end_of_log()
@@ -400,13 +402,13 @@ class VirtualCluster:
         if not self.operator.may_harm(node):
             return
         host = self._harm(node)
-        host.disk.decay(host.dice.draw, what)
+        host.disk.decay(host.rng.draw, what)
 
     def misdirect_write(self, node: int) -> None:
         """The next write lands somewhere else, and is confirmed."""
         if not self.operator.may_harm(node):
             return
-        self._harm(node).disk.misdirect_next_write(self.hosts[node].dice.draw)
+        self._harm(node).disk.misdirect_next_write(self.hosts[node].rng.draw)
 
     def lose_write(self, node: int) -> None:
         """The next write is confirmed and never done."""
@@ -421,7 +423,7 @@ class VirtualCluster:
         host = self._harm(node)
         self.crash(node)
         host.disk.wipe()
-        self.court.durability.forget(node)
+        self.checkers.durability.forget(node)
         if len(self.hosts) > self._nodes and host.retired is None and host.founder is None:
             # Members that never met the old directory would take the new one for it.
             host.retired = "its directory is lost, and others are to be added in its place"
@@ -448,7 +450,7 @@ class VirtualCluster:
     def fill(self, node: int) -> None:
         """The disk is nearly full: the node goes on, and takes no writes."""
         host = self.hosts[node]
-        host.disk.fill(host.dice.draw(FILLED_SLACK_BYTES))
+        host.disk.fill(host.rng.draw(FILLED_SLACK_BYTES))
 
     def heal_disk(self, node: int) -> None:
         """The disk has space, reads and syncs again."""
@@ -532,7 +534,7 @@ class VirtualCluster:
             return
         if self._knows_better(host):
             self._harm(node).disk.wipe()
-            self.court.durability.forget(node)
+            self.checkers.durability.forget(node)
             host.retired = None
             self.restart(node)
 
@@ -608,11 +610,11 @@ class VirtualCluster:
         begun = [host for host in members if host.has_begun]
         addresses = {host.node_id: host.address for host in members}
         wrong = [host for host in members if host not in begun]
-        leaders = self.court.engine.leaders
+        leaders = self.checkers.engine.leaders
         if leaders:
-            voters = self.court.membership.in_force(leaders[max(leaders)]).voters
+            voters = self.checkers.membership.in_force(leaders[max(leaders)]).voters
             begun = [host for host in begun if host.node_id in voters] or begun
-        wrong += [self.world.dice("settings").pick(begun)] if begun else []
+        wrong += [self.world.rng("settings").pick(begun)] if begun else []
         for host in wrong:
             current = {node: addresses.get(node, host.listed[node]) for node in host.listed}
             if host.has_begun:
@@ -641,7 +643,7 @@ class VirtualCluster:
 
     def _reasons_to_repeat(self) -> tuple[int, int, int]:
         """Changes when a message was lost, a node started or somebody learned who leads."""
-        return self.network.undelivered, self._starts, self.court.engine.news
+        return self.network.undelivered, self._starts, self.checkers.engine.news
 
     def _deliver(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
         self.world.mark(payload)

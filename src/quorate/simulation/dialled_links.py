@@ -11,7 +11,7 @@ the connection.
 
 Invariants:
     * a message arrives only over a link that stood when it was sent, and still stands
-    * nothing here draws from the dice of the network
+    * nothing here draws from the rng of the network
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from quorate.simulation.direct_links import closed, opened
 from quorate.simulation.founder import through_json
 from quorate.simulation.host import Host
 from quorate.simulation.judges.identity import IdentityJudge
-from quorate.simulation.member_desk import MemberDesk
+from quorate.simulation.membership_api import VirtualMembershipApi
 from quorate.simulation.network import VirtualNetwork
 from quorate.simulation.world import World
 
@@ -67,14 +67,14 @@ class DialledLinks:
     """All processes, where they listen, and what lies between them.
 
     Args:
-        world: time and dice.
+        world: time and rng.
         network: carries messages between machines.
         hosts: the machines of the cluster, by number.
         judge: of who may be linked.
         hints: whether a closed connection is noticed at once.
 
     Attributes:
-        dice: of everything that happens here.
+        rng: of everything that happens here.
         machines: whose node runs on each machine; others than those of the cluster may be added.
         listeners: who answers on each machine.
         noticed_us: when it is noticed at the latest that all connections ended that did.
@@ -92,7 +92,7 @@ class DialledLinks:
     ) -> None:
         self.world = world
         self.judge = judge
-        self.dice = world.dice("links")
+        self.rng = world.rng("links")
         self.listeners: dict[int, Listener] = {}
         self.noticed_us = 0
         self.may_change: Callable[[Host, Change], bool] = lambda _leader, _change: True
@@ -125,7 +125,7 @@ class DialledLinks:
         """A node runs: it dials all others."""
         for process in self._lost.pop(host.number, ()):
             for other in self._processes.values():  # their next message finds no connection
-                self.world.after(self.dice.draw(50_000), partial(other.lose_link_to, process))
+                self.world.after(self.rng.draw(50_000), partial(other.lose_link_to, process))
         if host.number in self._processes:  # it was asked to look again
             self._processes[host.number].start()
             return
@@ -144,7 +144,7 @@ class DialledLinks:
             self._lost.setdefault(host.number, []).append(process)
         for other in self._processes.values():
             if self._hints and host.has_power and self.is_reachable(host, other.host):
-                self.world.after(self.dice.draw(5_000), partial(self._notice, other, process))
+                self.world.after(self.rng.draw(5_000), partial(self._notice, other, process))
                 continue
             self.noticed_us = self.world.now_us + PROBES_US[-1]
             self.world.after(UNACKNOWLEDGED_US, partial(other.lose_link_to, process))
@@ -167,7 +167,7 @@ class DialledLinks:
     def healed(self) -> None:
         """The network carries again what it did not: nobody waits for long before he dials."""
         for process in list(self._processes.values()):
-            self.world.after(self.dice.draw(BACKOFF_US_MIN), process.start)
+            self.world.after(self.rng.draw(BACKOFF_US_MIN), process.start)
 
     def set_members(self, host: Host, configuration: Configuration) -> None:
         """These are the members from now on, as this node knows."""
@@ -200,7 +200,7 @@ class DialledLinks:
         host = self.at(address)
         if host is None or not host.has_power or host.paused or not self.is_reachable(caller, host):
             return CONNECT_US
-        return 200 + self.dice.draw(800)
+        return 200 + self.rng.draw(800)
 
     def listener_at(self, caller: Host, address: str) -> Listener | None:
         """Who answers there now; None: nobody does."""
@@ -221,7 +221,7 @@ class DialledLinks:
                 then({"words": "no answer"})
                 return
             answer = through_json(listener.answer(sent))
-            self.world.after(200 + self.dice.draw(800), partial(come_back, answer))
+            self.world.after(200 + self.rng.draw(800), partial(come_back, answer))
 
         def come_back(answer: Message) -> None:
             if self.listener_at(caller, address) is not None:
@@ -286,7 +286,7 @@ class Process:
             known: int = host.core.incarnation_of(node)
             return max(known, logged.get(node, 0))
 
-        self.desk = MemberDesk(self, configuration)
+        self.desk = VirtualMembershipApi(self, configuration)
         self.checks = PeerChecks(
             self.hello, self._check_directory, incarnation_of, self.desk.rows.started
         )
@@ -302,7 +302,7 @@ class Process:
             node_id=host.node_id,
             directory_id=identity.directory_id.hex(),
             incarnation=identity.incarnation,
-            boot_nonce=self.exchange.dice.draw(1 << 60),
+            boot_nonce=self.exchange.rng.draw(1 << 60),
             address=host.address,
             more_addresses=(listed,) if listed != host.address else (),
             began_with=fingerprint(configuration.address(host.node_id) or ""),

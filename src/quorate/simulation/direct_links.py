@@ -24,7 +24,7 @@ class DirectLinks:
     """Introduces nodes to each other.
 
     Args:
-        world: time and dice.
+        world: time and rng.
         network: what lies between them.
         hosts: all machines, by number.
         hints: whether a closed connection is noticed at once.

@@ -113,8 +113,8 @@ class _Trial:
             election_retries=trial.retries,
             heartbeat_ms=low // 3,
         )
-        # Each node has its own dice, so that an outcome hangs on no order among the nodes.
-        self.dice = {node: self.world.dice(f"node {node}") for node in range(1, trial.nodes + 1)}
+        # Each node has its own rng, so that an outcome hangs on no order among the nodes.
+        self.rng = {node: self.world.rng(f"node {node}") for node in range(1, trial.nodes + 1)}
         self.cluster = BareCluster(
             trial.nodes, settings, draw_for=self._draw_for, post=self.posted.append, engine=engine
         )
@@ -124,7 +124,7 @@ class _Trial:
         self.epoch = 0  # when the next leader was elected, or of the last attempt
 
     def _draw_for(self, node: int) -> Draw:
-        return self.dice[node].draw
+        return self.rng[node].draw
 
     def _units(self, duration_us: int) -> int:
         return duration_us // self.trial.resolution_us
@@ -181,7 +181,7 @@ class _Trial:
 
     def _part_logs(self, leader: int, followers: list[int]) -> None:
         """Entries that ever fewer followers get: all end with logs of different length."""
-        shuffled = self.world.dice("logs").some(followers, len(followers))
+        shuffled = self.world.rng("logs").some(followers, len(followers))
         for reached in range(len(shuffled) - 1, 0, -1):
             reachable = {leader, *shuffled[:reached]}
             self.cluster.step(leader, Propose(b"x"))
@@ -232,11 +232,11 @@ class _Trial:
     def _after_step(self, node: int) -> None:
         """Send what was said, note who leads, arrange the next tick."""
         letters, self.posted[:] = list(self.posted), []
-        dice = self.dice[node]
+        rng = self.rng[node]
         low_us, high_us = self.trial.one_way_us
         for letter in letters:
             # What leaves in the same instant arrives in no particular order.
-            latency_us = dice.between(low_us, high_us) + dice.draw(self.trial.resolution_us)
+            latency_us = rng.between(low_us, high_us) + rng.draw(self.trial.resolution_us)
             self.world.after(latency_us, partial(self._arrive, letter))
         if self.leader_us is None and self.cluster.leads(node):
             self.leader_us = self.world.now_us

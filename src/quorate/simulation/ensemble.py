@@ -15,7 +15,7 @@ from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.simulation.cluster import VirtualCluster
 from quorate.simulation.connections import ClientConnections, VirtualConnection
 from quorate.simulation.host import Host, MakeEngine
-from quorate.simulation.judges.court import Court
+from quorate.simulation.judges.checkers import Checkers
 from quorate.simulation.world import World
 from quorate.storage.store import Store
 
@@ -30,7 +30,7 @@ def build_server(
     *,
     configuration: Configuration,
     settings: ServerSettings,
-    court: Court,
+    checkers: Checkers,
     make: Callable[..., Any] = CoordinationServer,
 ) -> CoordinationServer:
     """Make a node's coordination server, with the judge of replicas inside.
@@ -44,13 +44,13 @@ def build_server(
         recovered=recovered,
         restore=store.open_snapshot,
         settings=settings,
-        draw=host.dice.draw,
-        random_bytes=host.dice.bytes,
+        draw=host.rng.draw,
+        random_bytes=host.rng.bytes,
         now_ms=host.clock.now_ms(),
         wall_ms=host.clock.wall_ms(),
         make_engine=make_engine,
     )
-    server.replica.machine = court.application.observe(host.node_id, server.replica.machine)
+    server.replica.machine = checkers.application.observe(host.node_id, server.replica.machine)
     return server
 
 
@@ -66,11 +66,11 @@ class SimulatedEnsemble:
         client_latency_us: tuple[int, int] = (50, 200),
     ) -> None:
         self.world = World(seed)
-        self.court = Court()
+        self.checkers = Checkers()
         self.settings = settings or ServerSettings()
         self._configuration = Configuration.of(range(1, nodes + 1))
         self.cluster = VirtualCluster(
-            self.world, self.court, nodes=nodes, build=self._build, cluster_id=CLUSTER_ID
+            self.world, self.checkers, nodes=nodes, build=self._build, cluster_id=CLUSTER_ID
         )
         self.connections = ClientConnections(self.world, self.cluster, client_latency_us)
         self.cluster.on_down = self.connections.on_down
@@ -89,7 +89,7 @@ class SimulatedEnsemble:
             make_engine,
             configuration=self._configuration,
             settings=self.settings,
-            court=self.court,
+            checkers=self.checkers,
         )
 
     def start(self) -> None:

@@ -108,7 +108,7 @@ class Founder:
             forget_founder(disk)
             identity = None
         if identity is None:
-            identity = Identity(NOT_BEGUN, host.node_id, host.dice.bytes(16), founding=text)
+            identity = Identity(NOT_BEGUN, host.node_id, host.rng.bytes(16), founding=text)
             save_identity(disk, identity)
         elif identity.founding != text:
             identity = replace(identity, founding=text)
@@ -151,7 +151,7 @@ class Founder:
         self._is_asking, self._is_woken = True, False
         founding = self._founding
         if self._may_propose():
-            request = founding.prepare(self._host.dice.bytes(16))
+            request = founding.prepare(self._host.rng.bytes(16))
             self._save()
             self._ask(request, self._propose)
         else:
@@ -269,7 +269,7 @@ class Founder:
         host = self._host
         if host.disk.names():
             forget_founder(host.disk)
-        directory_id = host.dice.bytes(16)
+        directory_id = host.rng.bytes(16)
         leader = self._links.leader_for(host)
         if leader is None:
             self._later(PAUSE_US_MAX, self._ask_permission)

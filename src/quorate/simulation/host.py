@@ -42,8 +42,8 @@ from quorate.replication.turn import Channel, SnapshotJob, Turn
 from quorate.simulation.ambush import FORWARDS
 from quorate.simulation.clocks import DiskTiming, VirtualClock
 from quorate.simulation.disk import VirtualDisk
-from quorate.simulation.judges.court import Court
-from quorate.simulation.mending import Mender
+from quorate.simulation.judges.checkers import Checkers
+from quorate.simulation.log_backfill import VirtualBackfill
 from quorate.simulation.world import World
 from quorate.storage.gaps import Wanted
 from quorate.storage.identity import Identity, load_identity
@@ -93,7 +93,7 @@ class Core(Protocol):
 
     def announce(self) -> None: ...
 
-    def stop_gathering(self, wait: int) -> None: ...
+    def end_commit_delay(self, wait: int) -> None: ...
 
     def change_membership(self, token: Hashable, change: Change) -> None: ...
 
@@ -151,7 +151,7 @@ class Host:
         on_moment: hears what it has come to, as ``on_moment(moment, node)``.
         on_down: hears that it is down: crashed, killed or stopped by itself.
         on_up: hears that it runs, when its start took time.
-        mender: asks others for what a damaged log lacks, before the start goes on.
+        backfill: asks others for what a damaged log lacks, before the start goes on.
         is_harmed: its disk was damaged on purpose: it may stop, and may refuse to start.
         damage: what it said at its last start about what it had lost.
         may_stop: its disk was made to fail on purpose: it may stop, and starts again.
@@ -176,7 +176,7 @@ class Host:
         self,
         node_id: int,
         world: World,
-        court: Court,
+        checkers: Checkers,
         settings: HostSettings,
         build: Build,
         wrap_engine: WrapEngine | None = None,
@@ -192,7 +192,7 @@ class Host:
         self.joins_as: MemberRole | None = MemberRole.VOTER
         self.founder: Founder | None = None
         self.recovered: Recovered | None = None
-        self.dice = world.dice(f"host {node_id}")
+        self.rng = world.rng(f"host {node_id}")
         self.disk = VirtualDisk()
         self.clock = VirtualClock(world)
         self.alive = False
@@ -206,7 +206,7 @@ class Host:
         self.on_open: Callable[[Host], None] = lambda _: None
         self.on_down: Callable[[Host], None] = lambda _: None
         self.on_up: Callable[[Host], None] = lambda _: None
-        self.mender = Mender(node_id, world)
+        self.backfill = VirtualBackfill(node_id, world)
         self.is_harmed = False
         self.damage: Damage | None = None
         self.may_stop = False
@@ -214,7 +214,7 @@ class Host:
         self.stopped: str | None = None
         self.timing = DiskTiming(world, settings.disk_us)
         self._world = world
-        self._court = court
+        self._checkers = checkers
         self.gauge = SpaceGauge(settings.storage.reserve_bytes)
         self._settings = settings
         self._build = build
@@ -272,7 +272,7 @@ class Host:
             self.core = self._store = None
             self._cancel_start()
             if self.disk.is_dead:
-                self.disk.crash(self.dice.draw)
+                self.disk.crash(self.rng.draw)
                 self.has_power = False
             elif isinstance(error, WasRemoved):
                 self.give_up(str(error))
@@ -291,10 +291,10 @@ class Host:
     @property
     def is_starting(self) -> bool:
         """Whether there is a process that waits for others before it serves."""
-        return self.mender.is_busy or (self.founder is not None and self.founder.is_busy)
+        return self.backfill.is_busy or (self.founder is not None and self.founder.is_busy)
 
     def _cancel_start(self) -> None:
-        self.mender.cancel()
+        self.backfill.cancel()
         if self.founder is not None:
             self.founder.cancel()
 
@@ -311,7 +311,7 @@ class Host:
             self.disk,
             node_id=self.node_id,
             cluster_id=cluster_id,
-            new_directory_id=self.dice.bytes(16),
+            new_directory_id=self.rng.bytes(16),
             settings=self._settings.storage,
         )
         try:
@@ -320,10 +320,10 @@ class Host:
             if isinstance(error, UnknownFormat) or not self._settings.may_repair:
                 raise
             damage = Damage(is_hard_state_known=True, words=str(error))
-            self._court.conduct.damage_is_reported_only_if_there_is_some(
+            self._checkers.conduct.damage_is_reported_only_if_there_is_some(
                 self.node_id, damage, self.is_harmed or self.may_stop
             )
-            if self.mender.begin(self.disk, partial(self._go_on, open_it)):
+            if self.backfill.begin(self.disk, partial(self._go_on, open_it)):
                 return False
             store, recovered = open_it(may_repair=True)
         return self._run(store, recovered)
@@ -342,20 +342,20 @@ class Host:
 
     def _run(self, store: Store, recovered: Recovered) -> bool:
         self.damage = recovered.damage
-        self._court.conduct.damage_is_reported_only_if_there_is_some(
+        self._checkers.conduct.damage_is_reported_only_if_there_is_some(
             self.node_id, recovered.damage, self.is_harmed
         )
-        self._court.durability.on_start(self.node_id, recovered)
+        self._checkers.durability.on_start(self.node_id, recovered)
 
         def make_engine(name: str, **arguments: Any) -> Engine:
             engine = create_engine(name, **arguments)
             if self._wrap_engine is not None:
                 engine = self._wrap_engine(engine)
-            return self._court.engine.observe(self.node_id, engine, recovered, self.clock.now_ms)
+            return self._checkers.engine.observe(self.node_id, engine, recovered, self.clock.now_ms)
 
         self._store = store
         if self.founder is not None:
-            self._court.identity.one_list_founds_one_cluster(store.identity)
+            self._checkers.identity.one_list_founds_one_cluster(store.identity)
             self.recovered = recovered
             self.on_open(self)
         self.core = self._build(self, store, recovered, make_engine)
@@ -364,13 +364,13 @@ class Host:
     def entries_between(self, wanted: Wanted) -> list[Entry] | None:
         """What this node has for another one's damaged log, whether it runs or asks itself."""
         is_silent = self.paused or self.disk.is_dead
-        return self.mender.tell(wanted, None if is_silent else self._store)
+        return self.backfill.tell(wanted, None if is_silent else self._store)
 
     def crash(self) -> None:
         """Lose the power now; if the disk was busy, possibly in the middle of a write."""
         assert self.alive or self.is_starting
         self._interrupt_disk()
-        self.disk.crash(self.dice.draw)
+        self.disk.crash(self.rng.draw)
         self.has_power = False
         self._down()
 
@@ -388,13 +388,13 @@ class Host:
     def _interrupt_disk(self) -> None:
         """What the disk was doing is done in part."""
         if self._disk_busy and self._store is not None and self._queue and not self.disk.is_dead:
-            self.disk.fail_after(self.dice.draw(6))
+            self.disk.fail_after(self.rng.draw(6))
             with suppress(DiskFailed):  # the power went in the middle of these operations
                 self._store.persist(self._queue)
 
     def _stop(self, reason: str, *, is_excused: bool = False) -> None:
         """The node gives up by itself: its disk failed. A full one is an excuse at a start only."""
-        self._court.conduct.nodes_stop_only_for_a_fault(
+        self._checkers.conduct.nodes_stop_only_for_a_fault(
             self.node_id, reason, self.is_harmed or self.may_stop or is_excused
         )
         self.stopped = reason
@@ -403,7 +403,7 @@ class Host:
 
     def retire(self, reason: str) -> None:
         """The node's data directory is refused, by itself or by the others: people must help."""
-        self._court.conduct.directories_are_refused_only_if_damaged(
+        self._checkers.conduct.directories_are_refused_only_if_damaged(
             self.node_id, reason, self.is_harmed
         )
         self.retired = reason
@@ -424,7 +424,7 @@ class Host:
             self.give_up(words)
 
     def _judge_end(self, words: str) -> None:
-        self._court.identity.healthy_nodes_stop_for_nobody(
+        self._checkers.identity.healthy_nodes_stop_for_nobody(
             self.node_id, words, is_excused=self.is_harmed or self.is_sent_away
         )
 
@@ -436,7 +436,7 @@ class Host:
 
     def _down(self) -> None:
         was_alive, self.alive = self.alive, False
-        self._court.engine.on_down(self.node_id)
+        self._checkers.engine.on_down(self.node_id)
         self.core = self._store = None
         self._cancel_start()
         self._backlog, self.paused = deque(), False
@@ -570,7 +570,7 @@ class Host:
         try:
             core.peer_received(sender, channel, payload)
         except RemoteProtocolError as error:
-            self._court.conduct.peers_speak_properly(self.node_id, sender, str(error))
+            self._checkers.conduct.peers_speak_properly(self.node_id, sender, str(error))
         if not core.is_quiet():
             self.drive()
 
@@ -630,7 +630,7 @@ class Host:
         store = self._store
         assert store is not None
         if turn.fatal is not None:
-            self._court.conduct.replicas_agree_with_themselves(self.node_id, turn.fatal)
+            self._checkers.conduct.replicas_agree_with_themselves(self.node_id, turn.fatal)
         if turn.configuration is not None:  # says where ``sends`` go
             self.on_members(self, turn.configuration.configuration)
         for peer, channel, payload in turn.sends:
@@ -638,13 +638,13 @@ class Host:
             if channel == Channel.FORWARD:
                 self.on_moment(FORWARDS, self.node_id)
         if turn.persists:
-            self._court.durability.on_asked(self.node_id, turn.persists)
+            self._checkers.durability.on_asked(self.node_id, turn.persists)
             self._queue += turn.persists
             self._pump_disk()
         if turn.announce_soon:
             self._soon(MOMENT_US, self._announce)
         if turn.propose_soon:
-            self._soon(MOMENT_US, partial(self._stop_gathering, turn.propose_soon))
+            self._soon(MOMENT_US, partial(self._end_commit_delay, turn.propose_soon))
         if turn.abandon_snapshot:
             self._job = None
         if turn.install is not None and not self._guarded(
@@ -666,8 +666,8 @@ class Host:
         self.core.announce()
         self.drive()
 
-    def _stop_gathering(self, wait: int) -> None:
-        self.core.stop_gathering(wait)
+    def _end_commit_delay(self, wait: int) -> None:
+        self.core.end_commit_delay(wait)
         self.drive()
 
     # ---- disk ----------------------------------------------------------------------------------
@@ -682,7 +682,7 @@ class Host:
             raise
         except StorageError as error:
             if self.disk.is_dead:  # crash_after: the power went in the middle of this
-                self.disk.crash(self.dice.draw)
+                self.disk.crash(self.rng.draw)
                 self._down()
             else:
                 self._stop(str(error))
@@ -700,7 +700,7 @@ class Host:
 
     def _disk_done(self) -> None:
         assert self._store is not None
-        steps, is_ahead = next_write(self._queue, self._store.has_room)
+        steps, is_ahead = next_write(self._queue, self._store.has_capacity)
         if steps and not self._guarded(partial(self._store.persist, steps)):
             return
         if not steps:
@@ -709,11 +709,11 @@ class Host:
         sequence = steps[-1].sequence
         if is_ahead:
             self._soon(ROOM_US, self._disk_done)
-            self._court.durability.on_hard_state_confirmed(self.node_id, steps[-1])
+            self._checkers.durability.on_hard_state_confirmed(self.node_id, steps[-1])
             self.core.hard_state_persisted(sequence)
         else:
             self._disk_busy = False
-            self._court.durability.on_confirmed(self.node_id, sequence)
+            self._checkers.durability.on_confirmed(self.node_id, sequence)
             self.core.persisted(sequence)
             self._pump_disk()
         self.drive()

@@ -1,9 +1,9 @@
 """Plans of who a node is and where: founders, joiners, moved machines, and directories astray.
 
-Every run with these faults begins with empty data directories (``set founding 1``). Drawn from dice
+Every run with these faults begins with empty data directories (``set founding 1``). Drawn from rng
 of their own, so that a seed's other faults are the same with and without them.
 
-Invariant: the same dice give the same plan.
+Invariant: the same rng give the same plan.
 """
 
 from __future__ import annotations
@@ -14,45 +14,43 @@ from dataclasses import replace
 from quorate.simulation.actions import LISTS, Action
 from quorate.simulation.draft import MS, SECOND, Draft
 from quorate.simulation.scenario import Scenario
-from quorate.simulation.world import Dice
+from quorate.simulation.world import Rng
 
 _SUCCESSIONS = ("recover", "restore")
 CLONES_SHARE = 0.1
 """Of the runs without any other kind of fault."""
 
 
-def draw_identity(
-    dice: Dice, scenario: Scenario, *, is_alone: bool
-) -> tuple[Scenario, list[Action]]:
+def draw_identity(rng: Rng, scenario: Scenario, *, is_alone: bool) -> tuple[Scenario, list[Action]]:
     """Let some of the nodes found their cluster and the others join, and confuse who is who.
 
     Args:
-        dice: what is drawn from.
+        rng: what is drawn from.
         scenario: nodes, spares and settings of a run.
         is_alone: whether there are no other faults.
     """
     election_us = scenario.settings.election_timeout_ms * MS
-    draft = Draft(dice, scenario.nodes, scenario.duration_us, election_us)
-    founders = min(scenario.nodes, dice.pick((9, 9, 1, 2, 3)))
+    draft = Draft(rng, scenario.nodes, scenario.duration_us, election_us)
+    founders = min(scenario.nodes, rng.pick((9, 9, 1, 2, 3)))
     machines = scenario.nodes + scenario.spares
     for node in range(founders + 1, scenario.nodes + 1):
-        draft.add(dice.between(0, 4 * SECOND), "add-member", node)
+        draft.add(rng.between(0, 4 * SECOND), "add-member", node)
     scenario = replace(
         scenario,
         nodes=founders,
         spares=machines - founders,
         settings=replace(scenario.settings, founding=1),
     )
-    if is_alone and dice.chance(CLONES_SHARE):
+    if is_alone and rng.chance(CLONES_SHARE):
         _clone(draft)
         return scenario, draft.actions
-    kinds = dice.some(_KINDS, 1 + dice.draw(len(_KINDS)))
-    gap_us = dice.pick((SECOND, 4 * SECOND, 12 * SECOND))
-    at_us = dice.pick((dice.between(0, 100 * MS), dice.between(0, 4 * SECOND)))
+    kinds = rng.some(_KINDS, 1 + rng.draw(len(_KINDS)))
+    gap_us = rng.pick((SECOND, 4 * SECOND, 12 * SECOND))
+    at_us = rng.pick((rng.between(0, 100 * MS), rng.between(0, 4 * SECOND)))
     while at_us < draft.duration_us:
-        kind = dice.pick(kinds)
+        kind = rng.pick(kinds)
         kind(draft, at_us, founders)
-        at_us += dice.between(50 * MS, 2 * gap_us)
+        at_us += rng.between(50 * MS, 2 * gap_us)
     return scenario, draft.actions
 
 
@@ -61,9 +59,9 @@ def draw_identity(
 
 def _move(draft: Draft, at_us: int, _: int) -> None:
     """One machine comes back elsewhere, or two in each other's place."""
-    dice = draft.dice
+    rng = draft.rng
     one, other = draft.pair()
-    if dice.chance(0.3) and one != other:
+    if rng.chance(0.3) and one != other:
         draft.add(at_us, "move", one, other)
     else:
         draft.add(at_us, "move", one)
@@ -72,9 +70,9 @@ def _move(draft: Draft, at_us: int, _: int) -> None:
 
 def _move_all(draft: Draft, at_us: int, _: int) -> None:
     """All machines get new addresses, at once or one after the other."""
-    dice = draft.dice
-    apart_us = dice.pick((0, draft.span(MS, 5 * SECOND)))
-    for node in dice.some(draft.nodes, len(draft.nodes)):
+    rng = draft.rng
+    apart_us = rng.pick((0, draft.span(MS, 5 * SECOND)))
+    for node in rng.some(draft.nodes, len(draft.nodes)):
         draft.add(at_us, "move", node)
         at_us += apart_us
     _correct(draft, at_us)
@@ -82,26 +80,26 @@ def _move_all(draft: Draft, at_us: int, _: int) -> None:
 
 def _move_past_somebody(draft: Draft, at_us: int, _: int) -> None:
     """A machine moves while another is down, and a third dies when that one is back."""
-    dice = draft.dice
-    down, *others = dice.some(draft.nodes, len(draft.nodes))
+    rng = draft.rng
+    down, *others = rng.some(draft.nodes, len(draft.nodes))
     back_us = at_us + draft.span(100 * MS, 8 * SECOND)
-    draft.add(at_us, dice.pick(("crash", "kill")), down)
+    draft.add(at_us, rng.pick(("crash", "kill")), down)
     draft.add(back_us, "restart", down)
     if others:
         draft.add(at_us + draft.span(MS, 100 * MS), "move", others.pop())
     if others:
         later_us = back_us + draft.span(10 * MS, 2 * SECOND)
-        draft.add(later_us, dice.pick(("crash", "kill")), others[0])
+        draft.add(later_us, rng.pick(("crash", "kill")), others[0])
         draft.add(later_us + draft.span(SECOND, 8 * SECOND), "restart", others[0])
 
 
 def _correct(draft: Draft, at_us: int) -> None:
     """Somebody writes a list into the settings of some nodes, or of all, and starts them again."""
-    dice = draft.dice
-    for node in dice.some(draft.nodes, dice.draw(len(draft.nodes) + 1)):
+    rng = draft.rng
+    for node in rng.some(draft.nodes, rng.draw(len(draft.nodes) + 1)):
         then_us = at_us + draft.span(MS, 3 * SECOND)
-        draft.add(then_us, "settings", node, dice.pick((LISTS[0], *LISTS)))
-        if dice.chance(0.7):
+        draft.add(then_us, "settings", node, rng.pick((LISTS[0], *LISTS)))
+        if rng.chance(0.7):
             draft.add(then_us, "kill", node)
             draft.add(then_us + draft.span(MS, 500 * MS), "restart", node)
 
@@ -111,17 +109,17 @@ def _correct(draft: Draft, at_us: int) -> None:
 
 def _unmount(draft: Draft, at_us: int, founders: int) -> None:
     """The volumes of some machines are missing for a while; perhaps all others are down then."""
-    dice = draft.dice
+    rng = draft.rng
     # Of a single founder nobody may be there to say that the cluster has begun.
     nodes = [node for node in draft.nodes if founders > 1 or node != 1]
-    missing = dice.some(nodes, 1 + dice.draw(max(1, len(nodes) - 1)))
+    missing = rng.some(nodes, 1 + rng.draw(max(1, len(nodes) - 1)))
     others = [node for node in draft.nodes if node not in missing]
-    if dice.chance(0.5):
+    if rng.chance(0.5):
         for node in others:
             draft.add(at_us, "kill", node)
             draft.add(at_us + draft.span(SECOND, 5 * SECOND), "restart", node)
     for node in missing:
-        draft.add(at_us + dice.draw(100 * MS), "unmount", node)
+        draft.add(at_us + rng.draw(100 * MS), "unmount", node)
         draft.add(at_us + draft.span(100 * MS, 8 * SECOND), "mount", node)
 
 
@@ -132,7 +130,7 @@ def _old_copy(draft: Draft, at_us: int, _: int) -> None:
         draft.add(at_us, "kill", node)
         draft.add(at_us + 50 * MS, "restart", node)
         at_us += draft.span(300 * MS, SECOND)
-    if draft.dice.chance(0.5):
+    if draft.rng.chance(0.5):
         for other in draft.nodes:
             draft.add(at_us, "kill", other)
             draft.add(at_us, "restart", other)
@@ -155,9 +153,9 @@ def _recover(draft: Draft, at_us: int, _: int) -> None:
     """Somebody makes another cluster of one node's directory, and the old nodes come back."""
     if any(action.name in _SUCCESSIONS for action in draft.actions):
         return
-    dice = draft.dice
-    members = dice.some(draft.nodes, 1 + dice.draw(len(draft.nodes)))
-    draft.add(at_us, dice.pick(_SUCCESSIONS), draft.node(), tuple(sorted(members)))
+    rng = draft.rng
+    members = rng.some(draft.nodes, 1 + rng.draw(len(draft.nodes)))
+    draft.add(at_us, rng.pick(_SUCCESSIONS), draft.node(), tuple(sorted(members)))
     _correct(draft, at_us)
 
 

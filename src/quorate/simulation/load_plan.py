@@ -1,10 +1,10 @@
 """Plans of scarce resources: narrow links, slow processors, and disks that stand still together.
 
 Whoever repeats what was not answered in time makes a short standstill a long one, but only where
-messages cost something. Drawn from dice of their own, so that a seed's other faults are the same
+messages cost something. Drawn from rng of their own, so that a seed's other faults are the same
 with and without them.
 
-Invariant: the same dice give the same plan.
+Invariant: the same rng give the same plan.
 """
 
 from __future__ import annotations
@@ -13,32 +13,32 @@ from dataclasses import replace
 
 from quorate.simulation.draft import MS, SECOND, Draft
 from quorate.simulation.scenario import RunSettings
-from quorate.simulation.world import Dice
+from quorate.simulation.world import Rng
 
 SHARE = 0.15
 
 
-def draw_load(draft: Draft, dice: Dice, settings: RunSettings, *, certain: bool) -> RunSettings:
+def draw_load(draft: Draft, rng: Rng, settings: RunSettings, *, certain: bool) -> RunSettings:
     """Draw what messages cost, in all runs or in some, and let disks stand still meanwhile."""
-    if not (certain or dice.chance(SHARE)):
+    if not (certain or rng.chance(SHARE)):
         return settings
-    draft.dice = dice
-    gap_us = dice.pick((2 * SECOND, 8 * SECOND, 20 * SECOND))
-    at_us = dice.between(0, 3 * SECOND)
+    draft.rng = rng
+    gap_us = rng.pick((2 * SECOND, 8 * SECOND, 20 * SECOND))
+    at_us = rng.between(0, 3 * SECOND)
     while at_us < draft.duration_us:
         _stall_together(draft, at_us)
-        at_us += dice.between(SECOND, 2 * gap_us)
+        at_us += rng.between(SECOND, 2 * gap_us)
     return replace(
         settings,
-        link_bytes_per_ms=dice.pick((50, 200, 1_000)),
-        message_us=dice.pick((0, 50, 300)),
+        link_bytes_per_ms=rng.pick((50, 200, 1_000)),
+        message_us=rng.pick((0, 50, 300)),
     )
 
 
 def _stall_together(draft: Draft, at_us: int) -> None:
     """As many disks as a commit needs stand still: virtual machines that share one."""
-    dice, nodes = draft.dice, draft.nodes
-    count = len(nodes) // 2 + 1 + dice.draw(len(nodes) - len(nodes) // 2)
+    rng, nodes = draft.rng, draft.nodes
+    count = len(nodes) // 2 + 1 + rng.draw(len(nodes) - len(nodes) // 2)
     duration_us = draft.span(300 * MS, 8 * SECOND)
-    for node in dice.some(nodes, count):
-        draft.add(at_us + dice.draw(20 * MS), "stall-disk", node, duration_us)
+    for node in rng.some(nodes, count):
+        draft.add(at_us + rng.draw(20 * MS), "stall-disk", node, duration_us)

@@ -1,12 +1,12 @@
 """Plans of changing members: which machines there are to add, and what the operator asks for.
 
-Drawn from dice of their own, so that a seed's other faults are the same with and without them.
+Drawn from rng of their own, so that a seed's other faults are the same with and without them.
 The operator comes again and again: adds one, adds several, replaces, removes (the leader too),
 promotes and demotes, sets preferences, and hands leadership over in the middle of it. Some machines
 that are added die, or are cut off, while they catch up. Some changes reach nobody but a leader that
 is cut off, and are rolled back.
 
-Invariant: the same dice give the same plan.
+Invariant: the same rng give the same plan.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import Any
 
 from quorate.simulation.actions import Action
-from quorate.simulation.world import Dice
+from quorate.simulation.world import Rng
 
 MS = 1_000
 SECOND = 1_000_000
@@ -25,8 +25,8 @@ SPARES_MAX = 3
 class _Visit:
     """The operator in front of one cluster."""
 
-    def __init__(self, dice: Dice, nodes: int, spares: int, duration_us: int) -> None:
-        self.dice = dice
+    def __init__(self, rng: Rng, nodes: int, spares: int, duration_us: int) -> None:
+        self.rng = rng
         self.voters = list(range(1, nodes + 1))
         self.spares = list(range(nodes + 1, nodes + spares + 1))
         self.duration_us = duration_us
@@ -40,16 +40,16 @@ class _Visit:
 
     def any(self) -> int:
         """Any machine."""
-        return self.dice.pick([*self.voters, *self.spares])
+        return self.rng.pick([*self.voters, *self.spares])
 
 
 def _grow(visit: _Visit, at_us: int) -> None:
-    dice, node = visit.dice, visit.any()
+    rng, node = visit.rng, visit.any()
     words = ("add-member", "add-member", "add-member", "add-learner", "add-witness")
-    visit.add(at_us, dice.pick(words), node)
-    if dice.chance(0.3):  # it does not live to see the end of it
-        visit.add(at_us + dice.between(MS, 500 * MS), dice.pick(("crash", "kill", "pause")), node)
-        back_us = at_us + dice.between(500 * MS, 6 * SECOND)
+    visit.add(at_us, rng.pick(words), node)
+    if rng.chance(0.3):  # it does not live to see the end of it
+        visit.add(at_us + rng.between(MS, 500 * MS), rng.pick(("crash", "kill", "pause")), node)
+        back_us = at_us + rng.between(500 * MS, 6 * SECOND)
         visit.add(back_us, "restart", node)
         visit.add(back_us, "resume", node)
 
@@ -59,21 +59,21 @@ def _shrink(visit: _Visit, at_us: int) -> None:
 
 
 def _replace(visit: _Visit, at_us: int) -> None:
-    dice = visit.dice
-    count = 1 + dice.draw(len(visit.spares))
-    old, new = dice.some(visit.voters, count), dice.some(visit.spares, count)
+    rng = visit.rng
+    count = 1 + rng.draw(len(visit.spares))
+    old, new = rng.some(visit.voters, count), rng.some(visit.spares, count)
     visit.add(at_us, "replace-members", tuple(sorted(old)), tuple(sorted(new)))
-    back_us = at_us + dice.between(500 * MS, 6 * SECOND)
-    if dice.chance(0.6):
+    back_us = at_us + rng.between(500 * MS, 6 * SECOND)
+    if rng.chance(0.6):
         visit.add(back_us, "replace-members", tuple(sorted(new)), tuple(sorted(old)))
 
 
 def _change_role(visit: _Visit, at_us: int) -> None:
-    visit.add(at_us, visit.dice.pick(("promote-member", "demote-member")), visit.any())
+    visit.add(at_us, visit.rng.pick(("promote-member", "demote-member")), visit.any())
 
 
 def _prefer(visit: _Visit, at_us: int) -> None:
-    visit.add(at_us, "prefer", visit.any(), visit.dice.draw(3))
+    visit.add(at_us, "prefer", visit.any(), visit.rng.draw(3))
 
 
 def _transfer(visit: _Visit, at_us: int) -> None:
@@ -83,25 +83,25 @@ def _transfer(visit: _Visit, at_us: int) -> None:
 
 def _hand_over(visit: _Visit, at_us: int) -> None:
     """A change is asked for, and leadership moves or is lost while it is under way."""
-    dice = visit.dice
+    rng = visit.rng
     _replace(visit, at_us)
-    soon_us = at_us + dice.between(MS, 200 * MS)
-    if dice.chance(0.5):
+    soon_us = at_us + rng.between(MS, 200 * MS)
+    if rng.chance(0.5):
         _transfer(visit, soon_us)
     else:
-        blow = dice.pick(("crash", "kill", "isolate"))
-        visit.add(soon_us, "strike-leader", blow, dice.between(50 * MS, 3 * SECOND))
+        blow = rng.pick(("crash", "kill", "isolate"))
+        visit.add(soon_us, "strike-leader", blow, rng.between(50 * MS, 3 * SECOND))
 
 
 def _insist(visit: _Visit, at_us: int) -> None:
     """The leader falls, and a script asks the next one for something again and again."""
-    dice = visit.dice
-    blow = dice.pick(("crash", "kill", "isolate", "isolate-outbound"))
-    visit.add(at_us, "strike-leader", blow, dice.between(100 * MS, SECOND))
-    old, new = dice.pick(visit.voters), dice.pick(visit.spares)
-    for _ in range(10 + dice.draw(30)):
-        at_us += dice.between(MS, 40 * MS)
-        if dice.chance(0.7):
+    rng = visit.rng
+    blow = rng.pick(("crash", "kill", "isolate", "isolate-outbound"))
+    visit.add(at_us, "strike-leader", blow, rng.between(100 * MS, SECOND))
+    old, new = rng.pick(visit.voters), rng.pick(visit.spares)
+    for _ in range(10 + rng.draw(30)):
+        at_us += rng.between(MS, 40 * MS)
+        if rng.chance(0.7):
             visit.add(at_us, "remove-member", old)
         else:
             visit.add(at_us, "replace-members", (old,), (new,))
@@ -112,19 +112,19 @@ def _stillborn(visit: _Visit, at_us: int) -> None:
 
     Meanwhile nobody asks for anything else: no other configuration covers a mistake up.
     """
-    dice = visit.dice
-    away_us = dice.between(300 * MS, 2 * SECOND)
-    visit.add(at_us, "strike-leader", dice.pick(("isolate", "isolate-outbound")), away_us)
-    words = dice.pick(("remove-member", "remove-member", "demote-member"))
-    visit.add(at_us + dice.between(MS, 50 * MS), words, visit.any())
+    rng = visit.rng
+    away_us = rng.between(300 * MS, 2 * SECOND)
+    visit.add(at_us, "strike-leader", rng.pick(("isolate", "isolate-outbound")), away_us)
+    words = rng.pick(("remove-member", "remove-member", "demote-member"))
+    visit.add(at_us + rng.between(MS, 50 * MS), words, visit.any())
     at_us += away_us
-    for _ in range(2 + dice.draw(4)):
-        at_us += dice.between(50 * MS, 800 * MS)
-        if dice.chance(0.5):
+    for _ in range(2 + rng.draw(4)):
+        at_us += rng.between(50 * MS, 800 * MS)
+        if rng.chance(0.5):
             _transfer(visit, at_us)
         else:
-            blow = dice.pick(("crash", "kill"))
-            visit.add(at_us, "strike-leader", blow, dice.between(50 * MS, 500 * MS))
+            blow = rng.pick(("crash", "kill"))
+            visit.add(at_us, "strike-leader", blow, rng.between(50 * MS, 500 * MS))
     visit.busy_until_us = at_us
 
 
@@ -134,13 +134,13 @@ _REQUESTS: tuple[Callable[[_Visit, int], None], ...] = (
 )  # fmt: skip
 
 
-def draw_membership(dice: Dice, nodes: int, duration_us: int) -> tuple[int, list[Action]]:
+def draw_membership(rng: Rng, nodes: int, duration_us: int) -> tuple[int, list[Action]]:
     """Draw how many spare machines there are, and what the operator does, by time."""
-    spares = 1 + dice.draw(SPARES_MAX)
-    visit = _Visit(dice, nodes, spares, duration_us)
-    gap_us = dice.pick((300 * MS, SECOND, 3 * SECOND))
-    at_us = dice.between(0, 2 * SECOND)
+    spares = 1 + rng.draw(SPARES_MAX)
+    visit = _Visit(rng, nodes, spares, duration_us)
+    gap_us = rng.pick((300 * MS, SECOND, 3 * SECOND))
+    at_us = rng.between(0, 2 * SECOND)
     while at_us < duration_us:
-        dice.pick(_REQUESTS)(visit, at_us)
-        at_us = max(at_us, visit.busy_until_us) + dice.between(50 * MS, 2 * gap_us)
+        rng.pick(_REQUESTS)(visit, at_us)
+        at_us = max(at_us, visit.busy_until_us) + rng.between(50 * MS, 2 * gap_us)
     return spares, sorted(visit.actions, key=lambda action: action.at_us)

@@ -36,7 +36,7 @@ class NetworkCounts(NamedTuple):
     """What became of messages, each counted once per reason."""
 
     sent: int
-    lost: int  # dice, a broken link, a full clogged link
+    lost: int  # rng, a broken link, a full clogged link
     cut: int
     duplicated: int
     delayed: int
@@ -48,7 +48,7 @@ class VirtualNetwork:
     """Carries payloads between numbered nodes.
 
     Args:
-        world: clock and dice.
+        world: clock and rng.
         deliver: called as ``deliver(sender, receiver, channel, payload)``.
         bytes_per_ms: bandwidth of each one-way link; 0: no limit.
 

@@ -19,7 +19,7 @@ from typing import Any, Protocol
 
 from quorate.consensus.change import Change, MemberRole, NewMember
 from quorate.simulation.host import Host
-from quorate.simulation.judges.court import Court
+from quorate.simulation.judges.checkers import Checkers
 
 
 class Machines(Protocol):
@@ -39,7 +39,7 @@ class Operator:
 
     Args:
         machines: the cluster.
-        court: knows who leads, and every node's configuration.
+        checkers: knows who leads, and every node's configuration.
         spares: machines that are not members at first.
         is_present: whether members may change; else nothing is refused to those who harm disks.
 
@@ -47,10 +47,12 @@ class Operator:
         grants: whether a leader lets a machine's node be a member under its id.
     """
 
-    def __init__(self, machines: Machines, court: Court, spares: int, *, is_present: bool) -> None:
+    def __init__(
+        self, machines: Machines, checkers: Checkers, spares: int, *, is_present: bool
+    ) -> None:
         self._machines = machines
-        self._judge = court.membership
-        self._leaders = court.engine.leaders  # epoch -> node
+        self._judge = checkers.membership
+        self._leaders = checkers.engine.leaders  # epoch -> node
         self._is_present = is_present
         # node -> what it was added as; founders keep data, and with data nobody becomes a witness
         founders = list(machines.hosts)[: len(machines.hosts) - spares]

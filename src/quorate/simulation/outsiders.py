@@ -29,7 +29,7 @@ from quorate.simulation.dialled_links import DialledLinks
 from quorate.simulation.disk import VirtualDisk
 from quorate.simulation.founder import Founder
 from quorate.simulation.host import Build, Host, HostSettings
-from quorate.simulation.judges.court import Court, OutsideCourt
+from quorate.simulation.judges.checkers import Checkers, OutsideCheckers
 from quorate.simulation.world import World
 from quorate.storage.identity import load_identity
 from quorate.storage.inspection import inspect_directory
@@ -45,7 +45,7 @@ class _Party(NamedTuple):
     """Outsiders that belong together, and to nobody else."""
 
     name: str
-    court: Court
+    checkers: Checkers
     build: Build
 
 
@@ -53,14 +53,14 @@ class Outsiders:
     """All outsiders of one run.
 
     Args:
-        world: time and dice.
+        world: time and rng.
         hosts: the machines of the cluster, by number.
         links: what connects all machines.
         settings: of nodes.
-        court: of the cluster.
+        checkers: of the cluster.
 
     Attributes:
-        build_for: gives what builds the cores of a party, when its court is known.
+        build_for: gives what builds the cores of a party, when its checkers is known.
     """
 
     def __init__(
@@ -69,15 +69,15 @@ class Outsiders:
         hosts: Mapping[int, Host],
         links: DialledLinks,
         settings: HostSettings,
-        court: Court,
+        checkers: Checkers,
     ) -> None:
-        self.build_for: Callable[[Court], Build] | None = None
+        self.build_for: Callable[[Checkers], Build] | None = None
         self._world = world
-        self._dice = world.dice("outsiders")
+        self._rng = world.rng("outsiders")
         self._hosts = hosts
         self._links = links
         self._settings = settings
-        self._court = court
+        self._checkers = checkers
         self._parties = self._numbers = 0
         self._copies: dict[int, deque[VirtualDisk]] = {}
         self._successors: dict[str, list[Host]] = {}
@@ -165,7 +165,7 @@ class Outsiders:
 
     def _copy(self, host: Host) -> VirtualDisk:
         twin = host.disk.clone()
-        twin.crash(self._dice.draw)
+        twin.crash(self._rng.draw)
         return twin
 
     # ---- beside the cluster --------------------------------------------------------------------
@@ -252,13 +252,13 @@ class Outsiders:
     def _party(self, what: str) -> _Party:
         assert self.build_for is not None
         self._parties += 1
-        court = OutsideCourt(self._court.identity)
-        return _Party(f"{what} ({self._parties})", court, self.build_for(court))
+        checkers = OutsideCheckers(self._checkers.identity)
+        return _Party(f"{what} ({self._parties})", checkers, self.build_for(checkers))
 
     def _make(self, node: int, number: int, party: _Party) -> Host:
-        host = Host(node, self._world, party.court, self._settings, party.build)
+        host = Host(node, self._world, party.checkers, self._settings, party.build)
         host.number, host.outsider = number, party.name
-        host.dice = self._world.dice(f"{party.name} node {node}")
+        host.rng = self._world.rng(f"{party.name} node {node}")
         host.founder = Founder(host, self._links)
         host.send, host.on_members = self._links.send, self._links.set_members
         host.on_up, host.on_down = self._links.started, self._links.stopped
@@ -296,7 +296,7 @@ def _fill(host: Host, survivor: Survivor, addresses: Mapping[int, str]) -> None:
     newest = newest_used(survivor.identity.incarnation, survivor.pieces(), survivor.entries)
     new = NewDirectory(
         node_id=host.node_id,
-        directory_id=host.dice.bytes(16),
+        directory_id=host.rng.bytes(16),
         configuration=Configuration.of(addresses, addresses=addresses).encode(),
         founding=",".join(f"{node}={address}" for node, address in sorted(addresses.items())),
     )

@@ -28,7 +28,7 @@ from quorate.simulation.network import LinkQuality
 from quorate.simulation.plots import LEFT_ALONE, PLOTS, add_plot
 from quorate.simulation.scenario import RunSettings, Scenario, Step
 from quorate.simulation.workloads.workload import Workload
-from quorate.simulation.world import Dice
+from quorate.simulation.world import Rng
 
 CHECKED_EVERY = 10
 READS_EVERY = 7
@@ -72,18 +72,18 @@ class Wishes:
 
 
 def _crash(draft: Draft, at_us: int) -> None:
-    dice, node = draft.dice, draft.node()
+    rng, node = draft.rng, draft.node()
     back_us = at_us + draft.span(5 * MS, 10 * SECOND)
-    kind = dice.draw(10)
+    kind = rng.draw(10)
     if kind < 4:
         draft.add(at_us, "crash", node)
     elif kind < 6:
         draft.add(at_us, "kill", node)
     elif kind < 9:
-        draft.add(at_us, "crash-after", node, dice.draw(25))
+        draft.add(at_us, "crash-after", node, rng.draw(25))
     else:
         draft.add(at_us, "crash", node)
-        draft.add(back_us, "restart-and-crash", node, dice.draw(12))
+        draft.add(back_us, "restart-and-crash", node, rng.draw(12))
         back_us += draft.span(5 * MS, 500 * MS)
     draft.add(back_us, "restart", node)
 
@@ -106,11 +106,11 @@ def _unrest(draft: Draft, at_us: int) -> None:
     Logs part, votes split and leaders fall before they have committed anything of their own only
     if the next blow comes before the last one is forgotten (Raft Fig. 8 needs five in a row).
     """
-    dice = draft.dice
-    for _ in range(4 + dice.draw(16)):
-        kind, over_us = dice.draw(10), draft.span(5 * MS, SECOND)
+    rng = draft.rng
+    for _ in range(4 + rng.draw(16)):
+        kind, over_us = rng.draw(10), draft.span(5 * MS, SECOND)
         if kind < 4:
-            draft.add(at_us, "strike-leader", dice.pick(BLOWS), over_us)
+            draft.add(at_us, "strike-leader", rng.pick(BLOWS), over_us)
         elif kind == 4:  # it stands still, and nobody can tell it what it missed
             still_us = draft.span(200 * MS, 3 * SECOND)
             draft.add(at_us, "strike-leader", "pause", still_us)
@@ -118,7 +118,7 @@ def _unrest(draft: Draft, at_us: int) -> None:
             at_us += still_us
         elif kind < 7:
             node = draft.node()
-            draft.add(at_us, dice.pick(("crash", "kill")), node)
+            draft.add(at_us, rng.pick(("crash", "kill")), node)
             draft.add(at_us + over_us, "restart", node)
         elif kind < 9 and len(draft.nodes) > 1:
             draft.add(at_us, "partition", *draft.halves())
@@ -130,18 +130,18 @@ def _unrest(draft: Draft, at_us: int) -> None:
 
 def _quick_restarts(draft: Draft, at_us: int) -> None:
     """Processes die and are back in the middle of the same election."""
-    for _ in range(2 + draft.dice.draw(8)):
+    for _ in range(2 + draft.rng.draw(8)):
         node, over_us = draft.node(), draft.span(2 * MS, 40 * MS)
-        draft.add(at_us, draft.dice.pick(("crash", "kill")), node)
+        draft.add(at_us, draft.rng.pick(("crash", "kill")), node)
         draft.add(at_us + over_us, "restart", node)
         at_us += draft.span(2 * MS, 60 * MS)
 
 
 def _partition(draft: Draft, at_us: int) -> None:
-    dice, nodes = draft.dice, draft.nodes
+    rng, nodes = draft.rng, draft.nodes
     if len(nodes) == 1:
         return
-    kind = dice.draw(7)
+    kind = rng.draw(7)
     if kind < 2:
         draft.add(at_us, "partition", *draft.halves())
     elif kind == 2:
@@ -149,11 +149,11 @@ def _partition(draft: Draft, at_us: int) -> None:
     elif kind == 3:
         draft.add(at_us, "partial", *draft.pair())
     elif kind == 4 and len(nodes) > 2:
-        middle, *rest = dice.some(nodes, len(nodes))
-        split = 1 + dice.draw(len(rest) - 1)
+        middle, *rest = rng.some(nodes, len(nodes))
+        split = 1 + rng.draw(len(rest) - 1)
         draft.add(at_us, "bridge", tuple(rest[:split]), tuple(rest[split:]), middle)
     elif kind == 5 and len(nodes) > 2:
-        draft.add(at_us, "chain", tuple(dice.some(nodes, len(nodes))))
+        draft.add(at_us, "chain", tuple(rng.some(nodes, len(nodes))))
     else:
         draft.add(at_us, "partition", *draft.halves())
         draft.add(at_us + draft.span(10 * MS, 300 * MS), "partition", *draft.halves())
@@ -161,7 +161,7 @@ def _partition(draft: Draft, at_us: int) -> None:
 
 
 def _one_way(draft: Draft, at_us: int) -> None:
-    kind = draft.dice.draw(3)
+    kind = draft.rng.draw(3)
     if kind == 0:
         draft.add(at_us, "isolate-inbound", draft.node())
     elif kind == 1:
@@ -173,31 +173,31 @@ def _one_way(draft: Draft, at_us: int) -> None:
 
 def _flapping(draft: Draft, at_us: int) -> None:
     period_us = draft.span(10 * MS, SECOND)
-    draft.add(at_us, "flap", *draft.pair(), period_us, period_us * (2 + draft.dice.draw(8)))
+    draft.add(at_us, "flap", *draft.pair(), period_us, period_us * (2 + draft.rng.draw(8)))
 
 
 def _clogging(draft: Draft, at_us: int) -> None:
     """Swizzle-clogging (FoundationDB): clog some links one by one, let go in another order."""
     links = [(a, b) for a in draft.nodes for b in draft.nodes if a != b]
-    chosen = draft.dice.some(links, 1 + draft.dice.draw(len(links))) if links else []
+    chosen = draft.rng.some(links, 1 + draft.rng.draw(len(links))) if links else []
     for link in chosen:
         draft.add(at_us + draft.span(MS, SECOND), "clog", *link)
-    for link in draft.dice.some(chosen, len(chosen)):
+    for link in draft.rng.some(chosen, len(chosen)):
         draft.add(at_us + SECOND + draft.span(MS, 2 * SECOND), "unclog", *link)
 
 
 def _bad_links(draft: Draft, at_us: int) -> None:
     """Loss, duplication, delay with reordering, damage: each in some runs, and strong in some."""
-    dice = draft.dice
+    rng = draft.rng
     quality = LinkQuality(
-        loss=dice.draw(30) / 100 if dice.chance(0.6) else 0.0,
-        duplication=dice.draw(30) / 100 if dice.chance(0.5) else 0.0,
-        delay_probability=dice.draw(50) / 100 if dice.chance(0.5) else 0.0,
+        loss=rng.draw(30) / 100 if rng.chance(0.6) else 0.0,
+        duplication=rng.draw(30) / 100 if rng.chance(0.5) else 0.0,
+        delay_probability=rng.draw(50) / 100 if rng.chance(0.5) else 0.0,
         delay_us=draft.span(MS, 300 * MS),
-        corruption=dice.draw(50) / 1000 if dice.chance(0.4) else 0.0,
+        corruption=rng.draw(50) / 1000 if rng.chance(0.4) else 0.0,
     )
     until_us = at_us + draft.span(500 * MS, 20 * SECOND)
-    if dice.chance(0.3):
+    if rng.chance(0.3):
         slow = LinkQuality(latency_us=(10 * MS, draft.span(20 * MS, 200 * MS)), loss=quality.loss)
         node = draft.node()
         draft.add(at_us, "slow-node", node, slow)
@@ -212,8 +212,8 @@ def _distance(draft: Draft, at_us: int) -> None:
 
     On fast links nearly every crash finds a cluster that has just finished what it was asked for.
     """
-    dice, low_us = draft.dice, draft.span(MS, 15 * MS)
-    far = LinkQuality(latency_us=(low_us, low_us * (2 + dice.draw(3))))
+    rng, low_us = draft.rng, draft.span(MS, 15 * MS)
+    far = LinkQuality(latency_us=(low_us, low_us * (2 + rng.draw(3))))
     until_us = at_us + draft.span(2 * SECOND, 60 * SECOND)
     draft.add(at_us, "link-quality", far)
     draft.add(until_us, "link-quality", LinkQuality())
@@ -229,7 +229,7 @@ def _transfer(draft: Draft, at_us: int) -> None:
 
 def _failing_disk(draft: Draft, at_us: int) -> None:
     node = draft.node()
-    fault = draft.dice.pick(("fail-sync", "fail-reads", "fill"))
+    fault = draft.rng.pick(("fail-sync", "fail-reads", "fill"))
     if fault == "fill":
         _full_disks(draft, at_us)
         return
@@ -241,8 +241,8 @@ def _failing_disk(draft: Draft, at_us: int) -> None:
 
 def _full_disks(draft: Draft, at_us: int) -> None:
     """One disk is full, or several: what fills the one often fills all. Space comes back later."""
-    dice = draft.dice
-    for node in dice.some(draft.nodes, 1 + dice.draw(len(draft.nodes))):
+    rng = draft.rng
+    for node in rng.some(draft.nodes, 1 + rng.draw(len(draft.nodes))):
         full_us = at_us + draft.span(MS, SECOND)
         draft.add(full_us, "fill", node)
         draft.add(full_us + draft.span(200 * MS, 12 * SECOND), "heal-disk", node)
@@ -250,10 +250,10 @@ def _full_disks(draft: Draft, at_us: int) -> None:
 
 def _slow_disk(draft: Draft, at_us: int) -> None:
     node = draft.node()
-    if draft.dice.chance(0.5):
+    if draft.rng.chance(0.5):
         draft.add(at_us, "stall-disk", node, draft.span(50 * MS, 4 * SECOND))
     else:
-        draft.add(at_us, "slow-disk", node, 2 + draft.dice.draw(200))
+        draft.add(at_us, "slow-disk", node, 2 + draft.rng.draw(200))
         draft.add(at_us + draft.span(500 * MS, 10 * SECOND), "slow-disk", node, 1)
 
 
@@ -261,25 +261,25 @@ def _damage(draft: Draft, at_us: int) -> None:
     """What a disk does not notice: only to as many nodes as the cluster can lose for good."""
     if not draft.victims:
         return
-    dice, node = draft.dice, draft.dice.pick(draft.victims)
-    kind = dice.draw(6)
+    rng, node = draft.rng, draft.rng.pick(draft.victims)
+    kind = rng.draw(6)
     if kind < 3:
-        draft.add(at_us, "decay" if kind == 2 else "rot", node, dice.pick(ROT_KINDS))
+        draft.add(at_us, "decay" if kind == 2 else "rot", node, rng.pick(ROT_KINDS))
     elif kind == 3:
         draft.add(at_us, "misdirect-write", node)
     elif kind == 4:
         draft.add(at_us, "lose-write", node)
     else:
         draft.add(at_us, "wipe", node)
-    if dice.chance(0.7):
+    if rng.chance(0.7):
         down_us = at_us + draft.span(MS, 2 * SECOND)
         draft.add(down_us, "crash", node)
         draft.add(down_us + draft.span(MS, SECOND), "restart", node)
 
 
 def _clocks(draft: Draft, at_us: int) -> None:
-    node, sign = draft.node(), draft.dice.pick((-1, 1))
-    if draft.dice.chance(0.5):
+    node, sign = draft.node(), draft.rng.pick((-1, 1))
+    if draft.rng.chance(0.5):
         draft.add(at_us, "jump-clock", node, sign * MS * draft.span(1, 4_000_000))
     else:
         draft.add(at_us, "drift-clock", node, sign * draft.span(10, 100_000))
@@ -331,7 +331,7 @@ IDENTITY = "identity"
 IDENTITY_SHARE = 0.2
 
 DRAWN_APART = (MEMBERSHIP, REPAIR, WALL_CLOCKS, LOAD, IDENTITY)
-"""Kinds with dice of their own: a run has them in addition to what it has without them."""
+"""Kinds with rng of their own: a run has them in addition to what it has without them."""
 
 KINDS = {name: words for name, (_, words) in _KINDS.items()} | {
     REPAIR: "damage to what a majority stands on, while the others are away or ask for votes",
@@ -376,18 +376,18 @@ def draw_scenario(seed: int, wishes: Wishes, workload_of: Callable[[str], Worklo
         wishes: what is given.
         workload_of: makes a workload by name.
     """
-    dice = Dice(seed, "plan")
-    nodes = wishes.nodes or dice.pick((3, 3, 5))
-    name = wishes.workload or dice.pick(("cells", "cells", "tree"))
+    rng = Rng(seed, "plan")
+    nodes = wishes.nodes or rng.pick((3, 3, 5))
+    name = wishes.workload or rng.pick(("cells", "cells", "tree"))
     settings = RunSettings(
-        election_timeout_ms=dice.pick((150, 300, 500)),
+        election_timeout_ms=rng.pick((150, 300, 500)),
         election_retries=RETRIES[seed % len(RETRIES)],
         heartbeat_ms=50,
-        log_keep_entries=dice.pick((0, dice.draw(30))),
-        append_bytes_max=dice.pick((1, 300, 2_000, 2_000)),
-        announce_at_once=dice.draw(2),
-        snapshot_bytes_min=dice.pick((500, 2_000, 8_000, 30_000)),
-        hints=0 if dice.chance(0.3) else 1,
+        log_keep_entries=rng.pick((0, rng.draw(30))),
+        append_bytes_max=rng.pick((1, 300, 2_000, 2_000)),
+        announce_at_once=rng.draw(2),
+        snapshot_bytes_min=rng.pick((500, 2_000, 8_000, 30_000)),
+        hints=0 if rng.chance(0.3) else 1,
         checked=1 if seed % CHECKED_EVERY == 0 else 0,
     )
     settings = _draw_reads(seed, wishes, settings)
@@ -401,16 +401,16 @@ def draw_scenario(seed: int, wishes: Wishes, workload_of: Callable[[str], Worklo
     )
     allowed = list(KINDS) if wishes.faults is None else list(wishes.faults)
     scenario, actions = _draw_actions(
-        dice, scenario, [kind for kind in allowed if kind != MEMBERSHIP]
+        rng, scenario, [kind for kind in allowed if kind != MEMBERSHIP]
     )
     if MEMBERSHIP in allowed:
         scenario, actions = _with_membership(scenario, actions, is_all=allowed == [MEMBERSHIP])
     if IDENTITY in allowed:
-        dice = Dice(seed, IDENTITY)
-        if not set(allowed) & set(_KINDS) or dice.chance(IDENTITY_SHARE):
-            scenario, more = draw_identity(dice, scenario, is_alone=allowed == [IDENTITY])
+        rng = Rng(seed, IDENTITY)
+        if not set(allowed) & set(_KINDS) or rng.chance(IDENTITY_SHARE):
+            scenario, more = draw_identity(rng, scenario, is_alone=allowed == [IDENTITY])
             actions = _by_time([*actions, *more])
-    steps: Iterable[Step] = workload_of(name).plan(Dice(seed, "workload"), scenario)
+    steps: Iterable[Step] = workload_of(name).plan(Rng(seed, "workload"), scenario)
     return replace(scenario, actions=tuple(actions), steps=tuple(steps))
 
 
@@ -427,14 +427,14 @@ def _draw_reads(seed: int, wishes: Wishes, settings: RunSettings) -> RunSettings
 def _with_membership(
     scenario: Scenario, actions: list[Action], *, is_all: bool
 ) -> tuple[Scenario, list[Action]]:
-    dice = Dice(scenario.seed, MEMBERSHIP)
-    if not is_all and not dice.chance(MEMBERSHIP_SHARE):
+    rng = Rng(scenario.seed, MEMBERSHIP)
+    if not is_all and not rng.chance(MEMBERSHIP_SHARE):
         return scenario, actions
-    spares, more = draw_membership(dice, scenario.nodes, scenario.duration_us)
-    if dice.chance(LEFT_ALONE_SHARE):
+    spares, more = draw_membership(rng, scenario.nodes, scenario.duration_us)
+    if rng.chance(LEFT_ALONE_SHARE):
         election_us = scenario.settings.election_timeout_ms * MS
-        draft = Draft(dice, scenario.nodes, scenario.duration_us, election_us)
-        add_plot(draft, dice.between(0, scenario.duration_us), (LEFT_ALONE,))
+        draft = Draft(rng, scenario.nodes, scenario.duration_us, election_us)
+        add_plot(draft, rng.between(0, scenario.duration_us), (LEFT_ALONE,))
         more += draft.actions
     return replace(scenario, spares=spares), _by_time([*actions, *more])
 
@@ -444,42 +444,42 @@ def _by_time(actions: list[Action]) -> list[Action]:
 
 
 def _draw_actions(
-    dice: Dice, scenario: Scenario, allowed: list[str]
+    rng: Rng, scenario: Scenario, allowed: list[str]
 ) -> tuple[Scenario, list[Action]]:
     election_us = scenario.settings.election_timeout_ms * MS
-    draft = Draft(dice, scenario.nodes, scenario.duration_us, election_us)
-    share = dice.pick(SHARES_OF_KINDS)
+    draft = Draft(rng, scenario.nodes, scenario.duration_us, election_us)
+    share = rng.pick(SHARES_OF_KINDS)
     ordinary = [kind for kind in allowed if kind in _KINDS and kind not in (AMBUSH, REPAIR)]
     plots = tuple(PLOT_KINDS[kind] for kind in allowed if kind in PLOT_KINDS)
-    chosen = [kind for kind in ordinary if dice.chance(share)]
+    chosen = [kind for kind in ordinary if rng.chance(share)]
     if not chosen and ordinary:
-        chosen = [dice.pick(ordinary)]
-    gap_us = dice.pick((250 * MS, 500 * MS, 1500 * MS, 4 * SECOND))
-    at_us = dice.between(0, SECOND)
+        chosen = [rng.pick(ordinary)]
+    gap_us = rng.pick((250 * MS, 500 * MS, 1500 * MS, 4 * SECOND))
+    at_us = rng.between(0, SECOND)
     while chosen and at_us < scenario.duration_us:
-        _KINDS[dice.pick(chosen)][0](draft, at_us)
-        at_us += dice.between(10 * MS, 2 * gap_us)
+        _KINDS[rng.pick(chosen)][0](draft, at_us)
+        at_us += rng.between(10 * MS, 2 * gap_us)
     if AMBUSH in allowed or plots:
-        dice = Dice(scenario.seed, AMBUSH)
-        if plots or not ordinary or dice.chance(AMBUSH_SHARE):
-            draft.dice = dice
+        rng = Rng(scenario.seed, AMBUSH)
+        if plots or not ordinary or rng.chance(AMBUSH_SHARE):
+            draft.rng = rng
             _lay_ambushes(draft, plots)
     if REPAIR in allowed:
-        add_damage_plots(draft, Dice(scenario.seed, REPAIR), certain=not ordinary)
+        add_damage_plots(draft, Rng(scenario.seed, REPAIR), certain=not ordinary)
     if WALL_CLOCKS in allowed:
-        add_wrong_clocks(draft, Dice(scenario.seed, WALL_CLOCKS), certain=not ordinary)
+        add_wrong_clocks(draft, Rng(scenario.seed, WALL_CLOCKS), certain=not ordinary)
     if LOAD in allowed:
-        dice, certain = Dice(scenario.seed, LOAD), not ordinary
-        settings = draw_load(draft, dice, scenario.settings, certain=certain)
+        rng, certain = Rng(scenario.seed, LOAD), not ordinary
+        settings = draw_load(draft, rng, scenario.settings, certain=certain)
         scenario = replace(scenario, settings=settings)
     return scenario, _by_time(draft.actions)
 
 
 def _lay_ambushes(draft: Draft, plots: tuple[str, ...]) -> None:
-    """Add ambushes, from dice of their own: the rest of a scenario is the same without them."""
-    dice = draft.dice
-    gap_us = dice.pick((500 * MS, 1500 * MS, 4 * SECOND))
-    at_us = dice.between(0, SECOND)
+    """Add ambushes, from rng of their own: the rest of a scenario is the same without them."""
+    rng = draft.rng
+    gap_us = rng.pick((500 * MS, 1500 * MS, 4 * SECOND))
+    at_us = rng.between(0, SECOND)
     while at_us < draft.duration_us:
         add_plot(draft, at_us, plots)
-        at_us += dice.between(100 * MS, 2 * gap_us)
+        at_us += rng.between(100 * MS, 2 * gap_us)

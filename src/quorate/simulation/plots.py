@@ -33,7 +33,7 @@ MUTINGS = ("isolate", "isolate-outbound", "isolate-outbound")
 
 def add_plot(draft: Draft, at_us: int, names: tuple[str, ...] = ()) -> None:
     """Add one plot, drawn from these or from all, to the draft."""
-    PLOTS[draft.dice.pick(names or _ALL)](draft, at_us)
+    PLOTS[draft.rng.pick(names or _ALL)](draft, at_us)
 
 
 def claim(name: str) -> str:
@@ -51,7 +51,7 @@ def _lie_in_wait(
 
 def _soon_us(draft: Draft) -> int:
     """At the moment itself, or a few messages later."""
-    return draft.span(100, 30 * MS) if draft.dice.chance(0.5) else draft.dice.draw(100)
+    return draft.span(100, 30 * MS) if draft.rng.chance(0.5) else draft.rng.draw(100)
 
 
 def _fence_leader_off(draft: Draft, at_us: int, away_us: int) -> None:
@@ -70,10 +70,10 @@ def _succession(draft: Draft, at_us: int) -> None:
 
     Raft §5.4.2: what a leader of an earlier term left behind is settled by a later one.
     """
-    dice = draft.dice
-    draft.add(at_us, "strike-leader", dice.pick(LOSSES), draft.span(100 * MS, 2 * SECOND))
-    for _ in range(2 + dice.draw(8)):
-        moment, blow = dice.pick((ELECTED, ELECTED, COMMITS)), dice.pick(LOSSES)
+    rng = draft.rng
+    draft.add(at_us, "strike-leader", rng.pick(LOSSES), draft.span(100 * MS, 2 * SECOND))
+    for _ in range(2 + rng.draw(8)):
+        moment, blow = rng.pick((ELECTED, ELECTED, COMMITS)), rng.pick(LOSSES)
         away_us = draft.span(50 * MS, 2 * SECOND)
         _lie_in_wait(draft, at_us, moment, blow, _soon_us(draft), away_us)
 
@@ -87,20 +87,20 @@ def _overwritten(draft: Draft, at_us: int) -> None:
     has committed, leader 1's longer log stands against a newer one (§5.4.1); and if the only other
     node is lost for good then, these two must come to terms.
     """
-    dice, election_us = draft.dice, draft.election_us
+    rng, election_us = draft.rng, draft.election_us
     away_us = draft.span(2 * election_us, 3 * election_us)
-    if dice.chance(0.5):
+    if rng.chance(0.5):
         _fence_leader_off(draft, at_us, away_us)
     else:
-        draft.add(at_us, "strike-leader", dice.pick(MUTINGS), away_us)
-    is_last = bool(draft.victims) and dice.chance(0.15)
-    second = COMMITS if is_last else dice.pick((ELECTED, ELECTED, COMMITS))
+        draft.add(at_us, "strike-leader", rng.pick(MUTINGS), away_us)
+    is_last = bool(draft.victims) and rng.chance(0.15)
+    second = COMMITS if is_last else rng.pick((ELECTED, ELECTED, COMMITS))
     for moment in (second, COMMITS):
         away_us = draft.span(3 * election_us, 5 * election_us)
-        _lie_in_wait(draft, at_us, moment, dice.pick(MUTINGS), dice.draw(100), away_us)
+        _lie_in_wait(draft, at_us, moment, rng.pick(MUTINGS), rng.draw(100), away_us)
     if is_last:
         lost_us = at_us + draft.span(2 * election_us, 3 * election_us)
-        draft.add(lost_us, "wipe", dice.pick(draft.victims))
+        draft.add(lost_us, "wipe", rng.pick(draft.victims))
 
 
 def _rivals(draft: Draft, at_us: int) -> None:
@@ -110,16 +110,16 @@ def _rivals(draft: Draft, at_us: int) -> None:
     the third dies with its promise, and one candidate, whose disk is slow, asks its next life; or
     the winner dies before its own vote is on disk, and its next life hears the loser's question.
     """
-    dice = draft.dice
+    rng = draft.rng
     if len(draft.nodes) < 3:
         return
-    voter, one, other = dice.some(draft.nodes, 3)
-    is_winner_to_die = dice.chance(0.5)
+    voter, one, other = rng.some(draft.nodes, 3)
+    is_winner_to_die = rng.chance(0.5)
     slow = (one, other) if is_winner_to_die else (other,)
     for node in slow:
         draft.add(at_us, "slow-disk", node, draft.span(2, 40))
     draft.add(at_us, "cut", one, other)
-    draft.add(at_us, dice.pick(("clog", "clog", "cut")), other, one)
+    draft.add(at_us, rng.pick(("clog", "clog", "cut")), other, one)
     at_us += draft.span(20 * MS, 100 * MS)
     for node in draft.nodes:
         if node != voter:
@@ -127,15 +127,15 @@ def _rivals(draft: Draft, at_us: int) -> None:
     at_us += draft.span(50 * MS, 200 * MS)
     draft.add(at_us, "kill", voter)
     # long enough for both to have begun to ask: after a hint, or after their timeouts
-    is_noticed, election_us = dice.chance(0.6), draft.election_us
+    is_noticed, election_us = rng.chance(0.6), draft.election_us
     low_us, high_us = (25 * MS, 80 * MS) if is_noticed else (2 * election_us, 3 * election_us)
     back_us = at_us + draft.span(low_us, high_us)
     draft.add(back_us, "restart", voter)
-    for _ in range(1 + dice.draw(3)):
-        moment = ELECTED if is_winner_to_die else dice.pick((PROMISES, PROMISED))
+    for _ in range(1 + rng.draw(3)):
+        moment = ELECTED if is_winner_to_die else rng.pick((PROMISES, PROMISED))
         whom = (one, other) if is_winner_to_die else (voter,)
-        blow, again_us = dice.pick(DEATHS), draft.span(500, 5 * MS)
-        _lie_in_wait(draft, back_us, moment, blow, dice.draw(150), again_us, *whom)
+        blow, again_us = rng.pick(DEATHS), draft.span(500, 5 * MS)
+        _lie_in_wait(draft, back_us, moment, blow, rng.draw(150), again_us, *whom)
     over_us = back_us + draft.span(2 * MS, 60 * MS)
     draft.add(over_us, "heal")
     for node in slow:
@@ -147,14 +147,14 @@ def _broken_promises(draft: Draft, at_us: int) -> None:
 
     Raft Fig. 2: term and vote are on disk before anybody learns of them.
     """
-    dice = draft.dice
-    for _ in range(1 + dice.draw(3)):
-        draft.add(at_us, "strike-leader", dice.pick(DEATHS), draft.span(MS, SECOND))
-        for _ in range(1 + dice.draw(4)):
-            moment = dice.pick((PROMISES, PROMISES, PROMISED, ELECTED))
-            after_us = dice.draw(200) if dice.chance(0.7) else _soon_us(draft)
+    rng = draft.rng
+    for _ in range(1 + rng.draw(3)):
+        draft.add(at_us, "strike-leader", rng.pick(DEATHS), draft.span(MS, SECOND))
+        for _ in range(1 + rng.draw(4)):
+            moment = rng.pick((PROMISES, PROMISES, PROMISED, ELECTED))
+            after_us = rng.draw(200) if rng.chance(0.7) else _soon_us(draft)
             back_us = draft.span(MS, 40 * MS)
-            _lie_in_wait(draft, at_us, moment, dice.pick(DEATHS), after_us, back_us)
+            _lie_in_wait(draft, at_us, moment, rng.pick(DEATHS), after_us, back_us)
         at_us += draft.span(20 * MS, 600 * MS)
 
 
@@ -164,16 +164,16 @@ def _behind_its_back(draft: Draft, at_us: int) -> None:
     What confirms that it led was sent before it was replaced (dissertation §6.4). It is replaced
     because its connections closed, or on its own order, given just before or in the meantime.
     """
-    dice, election_us = draft.dice, draft.election_us
+    rng, election_us = draft.rng, draft.election_us
     over_us = draft.span(election_us // 3, election_us)
-    if dice.chance(0.1):  # somebody who perhaps does not lead
+    if rng.chance(0.1):  # somebody who perhaps does not lead
         node = draft.node()
         draft.add(at_us, "clog-inbound", node)
         draft.add(at_us + over_us // 2, "reset-links", node)
         draft.add(at_us + over_us, "heal")
         return
     order_us = at_us + draft.span(2 * MS, election_us // 3)
-    way = dice.draw(10)
+    way = rng.draw(10)
     if way < 5:
         draft.add(order_us, "strike-leader", "reset-links", over_us)
     else:
@@ -189,10 +189,10 @@ def _earlier_lives(draft: Draft, at_us: int) -> None:
 
     What arrives late is of a life that is over (dissertation §6.3 and §6.4).
     """
-    dice = draft.dice
-    for _ in range(2 + dice.draw(10)):
-        moment, back_us = dice.pick((ASKS, FORWARDS)), draft.span(500, 5 * MS)
-        _lie_in_wait(draft, at_us, moment, dice.pick(DEATHS), _soon_us(draft), back_us)
+    rng = draft.rng
+    for _ in range(2 + rng.draw(10)):
+        moment, back_us = rng.pick((ASKS, FORWARDS)), draft.span(500, 5 * MS)
+        _lie_in_wait(draft, at_us, moment, rng.pick(DEATHS), _soon_us(draft), back_us)
 
 
 def _half_installed(draft: Draft, at_us: int) -> None:
@@ -201,17 +201,17 @@ def _half_installed(draft: Draft, at_us: int) -> None:
     If it was a leader whom nobody heard, it has entries where the snapshot has others (Raft
     Fig. 13, rule 7), as long as the others do not go on for long after the snapshot.
     """
-    dice, node, election_us = draft.dice, draft.node(), draft.election_us
-    if dice.chance(0.4):
+    rng, node, election_us = draft.rng, draft.node(), draft.election_us
+    if rng.chance(0.4):
         away_us = draft.span(300 * MS, 4 * SECOND)
         draft.add(at_us, "crash", node)
         draft.add(at_us + away_us, "restart", node)
     else:
         _fence_leader_off(draft, at_us, draft.span(2 * election_us, 4 * election_us))
         away_us = draft.span(election_us, 3 * election_us)
-        _lie_in_wait(draft, at_us, SAVES, dice.pick(LOSSES), dice.draw(300), away_us)
-    for _ in range(dice.draw(4)):
-        after_us = dice.draw(300) if dice.chance(0.8) else _soon_us(draft)
+        _lie_in_wait(draft, at_us, SAVES, rng.pick(LOSSES), rng.draw(300), away_us)
+    for _ in range(rng.draw(4)):
+        after_us = rng.draw(300) if rng.chance(0.8) else _soon_us(draft)
         _lie_in_wait(draft, at_us, INSTALLS, "crash", after_us, draft.span(MS, 500 * MS))
 
 
@@ -223,7 +223,7 @@ def _last_two(draft: Draft, at_us: int) -> None:
     lets such clusters stand still).
     """
     election_us = draft.election_us
-    voter = draft.dice.pick(draft.victims or draft.nodes)
+    voter = draft.rng.pick(draft.victims or draft.nodes)
     draft.add(at_us, "transfer", voter)
     at_us += draft.span(5 * MS, 100 * MS)
     _fence_leader_off(draft, at_us, draft.span(5 * election_us, 8 * election_us))
@@ -241,7 +241,7 @@ def _told_twice(draft: Draft, at_us: int) -> None:
     if len(draft.nodes) == 1:
         return
     over_us = at_us + draft.span(2 * draft.election_us, 8 * draft.election_us)
-    twice = LinkQuality(duplication=draft.dice.pick((0.3, 0.6)), delay_us=draft.span(1, 20 * MS))
+    twice = LinkQuality(duplication=draft.rng.pick((0.3, 0.6)), delay_us=draft.span(1, 20 * MS))
     draft.add(at_us, "link-quality", twice)
     draft.add(at_us, "partition", *draft.halves())
     draft.add(over_us, "link-quality", LinkQuality())
@@ -254,17 +254,17 @@ def _stood_still(draft: Draft, at_us: int) -> None:
     What they find waiting was sent a moment ago, and the time they know is old (etcd #20418). The
     leader goes on first, and is lost when somebody may have answered it.
     """
-    dice, election_us = draft.dice, draft.election_us
+    rng, election_us = draft.rng, draft.election_us
     on_us = at_us + draft.span(election_us // 3, 4 * election_us)
     draft.add(at_us, "strike-leader", "pause", on_us - at_us)
     late_us = [draft.span(300, 15 * MS) for _ in draft.nodes]
     for node, after_us in zip(draft.nodes, late_us, strict=True):
         draft.add(at_us, "pause", node)
         draft.add(on_us + after_us, "resume", node)
-    if dice.chance(0.6):
+    if rng.chance(0.6):
         draft.add(at_us, "partial", *draft.pair())
     lost_us = on_us + max(late_us) + draft.span(400, 10 * MS)
-    draft.add(lost_us, "strike-leader", dice.pick(("isolate", "isolate", "pause")), 3 * election_us)
+    draft.add(lost_us, "strike-leader", rng.pick(("isolate", "isolate", "pause")), 3 * election_us)
     draft.add(lost_us + 3 * election_us, "heal")
 
 
@@ -287,15 +287,15 @@ def _clocks_apart(draft: Draft, at_us: int) -> None:
 
     Whoever is slow when it leads believes for longest that it does (dissertation §6.4.1).
     """
-    dice, election_us, slow = draft.dice, draft.election_us, draft.node()
+    rng, election_us, slow = draft.rng, draft.election_us, draft.node()
     for node in draft.nodes:
         ppm = -DRIFT_PPM_MAX if node == slow else DRIFT_PPM_MAX
         draft.add(at_us, "drift-clock", node, ppm)
-    for _ in range(2 + dice.draw(6)):
+    for _ in range(2 + rng.draw(6)):
         at_us += draft.span(election_us, 4 * election_us)
         away_us = draft.span(2 * election_us, 3 * election_us)
         draft.add(at_us, "strike-leader", "reset-links", away_us)
-        draft.add(at_us, "strike-leader", dice.pick(("isolate", "isolate", "pause")), away_us)
+        draft.add(at_us, "strike-leader", rng.pick(("isolate", "isolate", "pause")), away_us)
     for node in draft.nodes:
         draft.add(at_us + 3 * election_us, "drift-clock", node, 0)
 
@@ -306,7 +306,7 @@ def _left_alone(draft: Draft, at_us: int) -> None:
     It needs nobody else to be elected; the leader that was removed may still read by its promise
     (dissertation §6.4.1). In the end all are members again.
     """
-    left, *others = draft.dice.some(draft.nodes, len(draft.nodes))
+    left, *others = draft.rng.some(draft.nodes, len(draft.nodes))
     for node in draft.nodes:  # what was stored is acknowledged late, and heartbeats are at once
         draft.add(at_us, "slow-disk", node, draft.span(20, 100))
     for node in others:

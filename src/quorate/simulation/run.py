@@ -25,7 +25,7 @@ from quorate.simulation.actions import Action, method_name
 from quorate.simulation.cluster import Costs, VirtualCluster
 from quorate.simulation.dialled_links import DialledLinks
 from quorate.simulation.host import Build, WrapEngine
-from quorate.simulation.judges.court import Court
+from quorate.simulation.judges.checkers import Checkers
 from quorate.simulation.properties import Violation
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.workloads.catalogue import workload_named
@@ -89,7 +89,7 @@ class Run:
 
     Attributes:
         world: virtual time.
-        court: the judges.
+        checkers: the judges.
         cluster: the nodes.
         workload: what runs on them.
     """
@@ -103,7 +103,7 @@ class Run:
     ) -> None:
         self.scenario = scenario
         self.world = World(scenario.seed)
-        self.court = Court()
+        self.checkers = Checkers()
         self.workload = workload_named(scenario.workload) if workload is None else workload
         for step in scenario.steps:
             wrong = self.workload.check_step(step)
@@ -113,7 +113,7 @@ class Run:
                 )
         self.cluster = VirtualCluster(
             self.world,
-            self.court,
+            self.checkers,
             nodes=scenario.nodes,
             build=self.workload.build,
             cluster_id=CLUSTER_ID,
@@ -130,7 +130,7 @@ class Run:
         self.cluster.on_down = self.workload.on_down
         for host in self.cluster.hosts.values():
             host.on_turn = self.workload.on_turn
-        self.workload.enter(Stage(scenario, self.world, self.cluster, self.court))
+        self.workload.enter(Stage(scenario, self.world, self.cluster, self.checkers))
         if self.cluster.outsiders is not None:
             self.cluster.outsiders.build_for = self._build_for
         self._seats: dict[int, deque[Step]] = {}
@@ -147,14 +147,14 @@ class Run:
         except Violation:
             raise
         except Exception as error:
-            self.court.conduct.nothing_unexpected_happens(_where(error))
+            self.checkers.conduct.nothing_unexpected_happens(_where(error))
             raise
         return self._outcome()
 
-    def _build_for(self, court: Court) -> Build:
+    def _build_for(self, checkers: Checkers) -> Build:
         """What builds the same cores for nodes that this workload never hears of."""
         twin = copy(self.workload)
-        twin.enter(Stage(self.scenario, self.world, self.cluster, court))
+        twin.enter(Stage(self.scenario, self.world, self.cluster, checkers))
         return twin.build
 
     def _run(self) -> None:
@@ -176,7 +176,7 @@ class Run:
         while world.now_us < end_us and not self._is_settled():
             world.run(min(CALM_STEP_US, end_us - world.now_us))
         for host in self.cluster.members():  # nobody repairs a node that does not belong any more
-            self.court.conduct.damaged_nodes_are_repaired(
+            self.checkers.conduct.damaged_nodes_are_repaired(
                 host.node_id, is_repaired=not host.is_being_repaired
             )
         self.workload.judge()
@@ -189,7 +189,7 @@ class Run:
             self.world.run(CALM_STEP_US)
         if self.cluster.is_whole:
             waited_us = self.world.now_us - begun_us
-            self.court.identity.clusters_serve_soon(self.cluster.leaderless(), waited_us)
+            self.checkers.identity.clusters_serve_soon(self.cluster.leaderless(), waited_us)
 
     def _is_settled(self) -> bool:
         if self._acting or any(host.is_being_repaired for host in self.cluster.members()):
@@ -221,7 +221,7 @@ class Run:
     # ---- the end -------------------------------------------------------------------------------
 
     def _outcome(self) -> Outcome:
-        world, cluster, engine = self.world, self.cluster, self.court.engine
+        world, cluster, engine = self.world, self.cluster, self.checkers.engine
         digest = self.workload.digest() & 0xFFFFFFFFFFFFFFFF
         return Outcome(
             seed=self.scenario.seed,
@@ -234,7 +234,7 @@ class Run:
             stops=cluster.stops,
             partitions=cluster.partitions,
             elections=engine.elections,
-            changes=self.court.membership.changes,
+            changes=self.checkers.membership.changes,
             delivered=engine.delivered_last,
             retired=len(cluster.hosts) - len(cluster.usable()),
             figures=self.workload.figures(),

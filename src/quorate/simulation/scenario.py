@@ -2,7 +2,7 @@
 
 A scenario is what a seed is turned into (``plan.py``), what shrinking makes smaller
 (``shrink.py``) and what a run is made from (``run.py``): the cluster, its settings, what happens
-to it and when, and what each client wants to do. Only small things stay with the seed's dice: how
+to it and when, and what each client wants to do. Only small things stay with the seed's rng: how
 long this message takes, whether that one is lost.
 
     quorate scenario 1
@@ -94,7 +94,7 @@ class Scenario:
     """A run, fixed.
 
     Attributes:
-        seed: of all dice of the run.
+        seed: of all rng of the run.
         workload: what runs on the nodes and what clients do: a name of ``workloads/``.
         nodes: how many voters.
         spares: machines beside them, numbered on, that may be added while the run lasts.

@@ -158,7 +158,7 @@ class SimulatedSession:
 
     Args:
         number: of the client; decides where it goes first.
-        world: time and dice.
+        world: time and rng.
         cluster: the nodes.
         connections: how it reaches them.
         witness: who hears of everything.

@@ -10,7 +10,7 @@ fast as what is left.
     2. actions together with what undoes them, then single actions; then requests
     3. fewer nodes, usual settings, better links, rounder times
 
-This works because dice have names (``world.py``): what is left draws what it drew before.
+This works because rng have names (``world.py``): what is left draws what it drew before.
 
 Pure: it asks a function whether a scenario fails and knows nothing of how that is found out.
 

@@ -48,7 +48,7 @@ class Timeline:
         self._world = run.world
         self._tell = tell
         self._cluster: Any = run.cluster  # Any: its methods are put in the place of
-        self._judge: Any = run.court.engine
+        self._judge: Any = run.checkers.engine
         self._workload: Any = run.workload
         self._answers: dict[int, str] = {}
         self._is_mending = False
@@ -86,7 +86,7 @@ class Timeline:
         is_up = inner(**arguments)
         if is_up:
             self._say_started(host)
-        elif host.mender.is_busy:
+        elif host.backfill.is_busy:
             self._say(f"node {host.node_id}", "asks the others for what its damaged log lacks")
         elif host.is_starting:
             self._say(f"node {host.node_id}", "asks the others which cluster it belongs to")

@@ -1,16 +1,16 @@
-"""Virtual time and dice: one queue of things to happen, one seed for every choice.
+"""Virtual time and rng: one queue of things to happen, one seed for every choice.
 
 Everything in a simulated run happens because it was scheduled here, in an order that the seed
 fixes. Time is an integer in microseconds and moves only from event to event, so a minute of
 cluster life takes as long as its events take to compute.
 
-Choices come from dice with names. Each name is a stream of its own, so that taking one fault or
+Choices come from rng with names. Each name is a stream of its own, so that taking one fault or
 one request out of a run does not change what all others draw: that is what lets a failing run be
 made smaller and stay a failing run.
 
 Invariants:
     * events at the same time happen in the order in which they were scheduled
-    * every choice comes from a Dice of this seed; nothing reads a clock or another source
+    * every choice comes from a Rng of this seed; nothing reads a clock or another source
     * neither the hash seed nor the process changes anything
 """
 
@@ -29,7 +29,7 @@ EVENTS_MAX = 2_000_000
 """Some forty times what a minute of a busy cluster takes."""
 
 
-class Dice:
+class Rng:
     """A named stream of choices.
 
     Args:
@@ -72,7 +72,7 @@ class Dice:
 
 
 class World:
-    """Clock, event queue and dice of one run.
+    """Clock, event queue and rng of one run.
 
     Attributes:
         now_us: virtual time.
@@ -89,20 +89,20 @@ class World:
         self.trace = 0
         self._queue: list[tuple[int, int, Callable[[], None]]] = []
         self._scheduled = 0
-        dice = Dice(seed, "world")
-        self.draw = dice.draw
-        self.chance = dice.chance
-        self.between = dice.between
-        self.bytes = dice.bytes
+        rng = Rng(seed, "world")
+        self.draw = rng.draw
+        self.chance = rng.chance
+        self.between = rng.between
+        self.bytes = rng.bytes
 
     @property
     def now_ms(self) -> int:
         """Virtual time in whole milliseconds."""
         return self.now_us // 1000
 
-    def dice(self, name: str) -> Dice:
+    def rng(self, name: str) -> Rng:
         """A stream of choices of its own."""
-        return Dice(self.seed, name)
+        return Rng(self.seed, name)
 
     def mark(self, data: bytes) -> None:
         """Make something that happened part of the run's trace."""
@@ -138,3 +138,7 @@ class World:
         finally:
             self.events += count
         self.now_us = end
+
+
+Dice = Rng
+"""The name under which released programs import ``Rng``."""

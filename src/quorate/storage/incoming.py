@@ -47,8 +47,8 @@ _IDENTITY_BYTES_MAX = 64
 class IncomingSnapshot:
     """At most one snapshot from a peer at a time."""
 
-    def __init__(self, shelf: SnapshotStore) -> None:
-        self._shelf = shelf
+    def __init__(self, snapshot_store: SnapshotStore) -> None:
+        self._snapshot_store = snapshot_store
         self._writer: PayloadWriter | None = None
         self._identity = b""
         self._list: File | None = None
@@ -89,7 +89,7 @@ class IncomingSnapshot:
         if identity is None or meta.index <= newer_than:
             return None
         block_bytes = identity.block_bytes
-        head = encode_head(self._shelf.cluster_id, meta, identity.version, block_bytes)
+        head = encode_head(self._snapshot_store.cluster_id, meta, identity.version, block_bytes)
         file, table = disk.open(INCOMING_NAME), None
         try:
             if file.read(0, len(head)) == head:
@@ -105,7 +105,7 @@ class IncomingSnapshot:
             return None
         self._identity, self._list_start, self._listed = identity_bytes, start, len(table)
         self._writer = PayloadWriter(
-            self._shelf, meta, INCOMING_NAME, identity.version, block_bytes, (file, table)
+            self._snapshot_store, meta, INCOMING_NAME, identity.version, block_bytes, (file, table)
         )
         return PartialSnapshot(meta, identity_bytes, self._writer.size_bytes)
 
@@ -185,9 +185,11 @@ class IncomingSnapshot:
         self.abandon()
         known = PayloadIdentity.decode(identity)
         version = known.version if known is not None else PLAIN
-        settings = self._shelf.settings
+        settings = self._snapshot_store.settings
         block_bytes = known.block_bytes if known is not None else settings.snapshot_block_bytes
-        self._writer = PayloadWriter(self._shelf, meta, INCOMING_NAME, version, block_bytes)
+        self._writer = PayloadWriter(
+            self._snapshot_store, meta, INCOMING_NAME, version, block_bytes
+        )
         self._identity = identity
 
     def _note_blocks(self, writer: PayloadWriter, *, is_synced: bool) -> None:
@@ -197,10 +199,10 @@ class IncomingSnapshot:
             return
         if self._list is None:
             head = _encode_list_head(writer.meta, self._identity)
-            self._list = self._shelf.create_temporary(LIST_NAME)
+            self._list = self._snapshot_store.create_temporary(LIST_NAME)
             self._list.write(0, head)
             self._list_start = len(head)
-            self._shelf.sync_names()  # both files are there after a loss of power, or neither is
+            self._snapshot_store.sync_names()  # a power loss leaves both files or neither
         if fresh:
             at = self._list_start + self._listed * _CRC.size
             self._list.write(at, struct.pack(f">{len(fresh)}I", *fresh))
@@ -213,7 +215,7 @@ class IncomingSnapshot:
         if self._list is not None:
             self._list.close()
             self._list = None
-            self._shelf.discard_temporary(LIST_NAME)
+            self._snapshot_store.discard_temporary(LIST_NAME)
 
     def _close(self) -> None:
         for file in (self._list, self._writer.file if self._writer is not None else None):

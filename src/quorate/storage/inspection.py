@@ -194,13 +194,13 @@ def _marked(marker: Marker) -> Problem:
 
 
 def _look_at_snapshots(disk: Disk, identity: Identity, result: Inspection) -> None:
-    shelf = SnapshotStore(disk, identity.files_id, StorageSettings())
-    for _, _, name in shelf.candidates():
+    snapshot_store = SnapshotStore(disk, identity.files_id, StorageSettings())
+    for _, _, name in snapshot_store.candidates():
         file = disk.open(name)
         size = file.size()
         file.close()
         try:
-            result.snapshots.append(SnapshotFound(name, size, shelf.load(name)))
+            result.snapshots.append(SnapshotFound(name, size, snapshot_store.load(name)))
         except UnknownFormat as error:
             result.snapshots.append(SnapshotFound(name, size, None))
             result.problems.append(_foreign(error))
@@ -241,7 +241,7 @@ def _look_at_log(disk: Disk, stamp: Stamp, result: Inspection) -> None:
         if not any(problem.verdict is Verdict.DAMAGED for problem in problems):
             result.problems.append(_damage(error.path, error.offset, str(error).partition("; ")[0]))
         if result.marker is None:
-            result.problems += _mendable(stamp, result)
+            result.problems += _can_backfill(stamp, result)
         return
     except DiskFailed as error:
         result.problems.append(_damage("", 0, str(error)))
@@ -260,7 +260,7 @@ def _foreign(error: StorageError) -> Problem:
     return Problem("", 0, str(error), "no node starts with it", "", Verdict.UNUSABLE)
 
 
-def _mendable(stamp: Stamp, result: Inspection) -> Iterator[Problem]:
+def _can_backfill(stamp: Stamp, result: Inspection) -> Iterator[Problem]:
     """Say so if nothing but some entries is missing."""
     snapshot = next((found.meta for found in result.snapshots if found.meta), None)
     gaps = find_gaps(result.segments, stamp, snapshot)

@@ -65,7 +65,7 @@ class PayloadWriter:
 
     def __init__(
         self,
-        shelf: SnapshotStore,
+        snapshot_store: SnapshotStore,
         meta: SnapshotMeta,
         temporary: str,
         version: int,
@@ -78,15 +78,15 @@ class PayloadWriter:
         self.meta = meta
         self.version = version
         self.block_bytes = block_bytes
-        self._shelf = shelf
+        self._snapshot_store = snapshot_store
         self._temporary = temporary
         self._buffer = bytearray()
-        head = encode_head(shelf.cluster_id, meta, version, block_bytes)
+        head = encode_head(snapshot_store.cluster_id, meta, version, block_bytes)
         self.seed = crc32(head)
         self.start = len(head)
         self.file: File | None
         if found is None:
-            self.file, self.table = shelf.create_temporary(temporary), array("I")
+            self.file, self.table = snapshot_store.create_temporary(temporary), array("I")
             self.file.write(0, head)
         else:
             self.file, self.table = found
@@ -107,7 +107,7 @@ class PayloadWriter:
             return False
         self._put(bytes(self._buffer[:whole]))
         del self._buffer[:whole]
-        if self._unsynced < self._shelf.settings.snapshot_sync_bytes:
+        if self._unsynced < self._snapshot_store.settings.snapshot_sync_bytes:
             return False
         self.sync()
         return True
@@ -118,7 +118,7 @@ class PayloadWriter:
         Raises:
             DiskFull: nothing was written.
         """
-        self._shelf.keep_reserve(size_bytes)
+        self._snapshot_store.keep_reserve(size_bytes)
 
     def sync(self) -> None:
         """Make durable what was written so far."""
@@ -149,14 +149,14 @@ class PayloadWriter:
         self.sync()
         file.close()
         self.file = None
-        self._shelf.publish(self._temporary, found)
+        self._snapshot_store.publish(self._temporary, found)
 
     def abandon(self) -> None:
         """Give it up and remove the temporary file. Harmless when it is finished."""
         if self.file is not None:
             self.file.close()
             self.file = None
-            self._shelf.discard_temporary(self._temporary)
+            self._snapshot_store.discard_temporary(self._temporary)
 
     def _put(self, data: bytes) -> None:
         """Write whole blocks (or the last one) and note their CRCs."""
@@ -177,13 +177,13 @@ class SnapshotWriter:
     happens here, 10 ms for each MiB, on the caller's thread.
     """
 
-    def __init__(self, shelf: SnapshotStore, meta: SnapshotMeta) -> None:
-        level = shelf.settings.snapshot_compression
+    def __init__(self, snapshot_store: SnapshotStore, meta: SnapshotMeta) -> None:
+        level = snapshot_store.settings.snapshot_compression
         self.meta = meta
         self._stream = zlib.compressobj(level) if level else None
         version = COMPRESSED if level else PLAIN
-        block_bytes = shelf.settings.snapshot_block_bytes
-        self._payload = PayloadWriter(shelf, meta, OWN_NAME, version, block_bytes)
+        block_bytes = snapshot_store.settings.snapshot_block_bytes
+        self._payload = PayloadWriter(snapshot_store, meta, OWN_NAME, version, block_bytes)
 
     @property
     def size_bytes(self) -> int:

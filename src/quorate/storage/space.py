@@ -104,23 +104,23 @@ class Write(NamedTuple):
     is_ahead: bool  # a hard state alone, ahead of steps that go on waiting
 
 
-def next_write(waiting: list[Persist], has_room: Callable[[Sequence[Persist]], bool]) -> Write:
+def next_write(waiting: list[Persist], has_capacity: Callable[[Sequence[Persist]], bool]) -> Write:
     """Take out of the waiting steps what fits: all, else the first, else the newest hard state.
 
     Raises:
         DiskFailed: the operating system does not say how much is free; nothing was taken.
     """
-    if has_room(waiting):
+    if has_capacity(waiting):
         steps = waiting[:]
         waiting.clear()
         return Write(steps, is_ahead=False)
-    if len(waiting) > 1 and has_room(waiting[:1]):
+    if len(waiting) > 1 and has_capacity(waiting[:1]):
         return Write([waiting.pop(0)], is_ahead=False)
     for step in reversed(waiting):
         if step.hard_state is None:
             continue
         ahead = Persist(step.sequence, hard_state=step.hard_state)
-        if not has_room([ahead]):
+        if not has_capacity([ahead]):
             break
         waiting[:] = [replace(each, hard_state=None) for each in waiting]
         return Write([ahead], is_ahead=True)

@@ -111,7 +111,7 @@ class Store:
         self,
         disk: Disk,
         identity: Identity,
-        shelf: SnapshotStore,
+        snapshot_store: SnapshotStore,
         wal: Wal,
         incoming: IncomingSnapshot,
         settings: StorageSettings,
@@ -119,7 +119,7 @@ class Store:
         """Use ``Store.open``."""
         self._disk = disk
         self._identity = identity
-        self._shelf = shelf
+        self._snapshot_store = snapshot_store
         self._wal = wal
         self._incoming = incoming
         self._settings = settings
@@ -165,23 +165,23 @@ class Store:
             save_identity(disk, identity)
         identity.check_owner(cluster_id, node_id)
         stamp = Stamp(identity.files_id, identity.directory_id, node_id)
-        shelf = SnapshotStore(disk, identity.files_id, settings)
-        incoming = IncomingSnapshot(shelf)
+        snapshot_store = SnapshotStore(disk, identity.files_id, settings)
+        incoming = IncomingSnapshot(snapshot_store)
         if identity.is_initialised:
-            wal, recovered = _recover(disk, stamp, shelf, settings, may_repair=may_repair)
-            recovered.partial = incoming.recover(disk, shelf.newest_index())
+            wal, recovered = _recover(disk, stamp, snapshot_store, settings, may_repair=may_repair)
+            recovered.partial = incoming.recover(disk, snapshot_store.newest_index())
         else:
             wal, recovered = _initialise(disk, stamp, settings), Recovered()
         identity = replace(identity, incarnation=identity.incarnation + 1, is_initialised=True)
         save_identity(disk, identity)
-        return cls(disk, identity, shelf, wal, incoming, settings), recovered
+        return cls(disk, identity, snapshot_store, wal, incoming, settings), recovered
 
     @property
     def identity(self) -> Identity:
         """Whose directory this is, with this start's incarnation."""
         return self._identity
 
-    def has_room(self, steps: Sequence[Persist]) -> bool:
+    def has_capacity(self, steps: Sequence[Persist]) -> bool:
         """Whether ``persist`` can be called: if not, call it with the same steps later.
 
         A group that is half written ends the node, so this is asked before anything is. Steps with
@@ -263,7 +263,7 @@ class Store:
         """
         if self._own is not None:
             self._own.abandon()
-        self._own = SnapshotWriter(self._shelf, meta)
+        self._own = SnapshotWriter(self._snapshot_store, meta)
         return self._own
 
     def abandon_snapshot(self) -> None:
@@ -279,7 +279,7 @@ class Store:
         Raises:
             CorruptData: the file is damaged; nothing of it was handed out.
         """
-        return self._shelf.read(meta, offset, size_bytes)
+        return self._snapshot_store.read(meta, offset, size_bytes)
 
     def open_snapshot(self, meta: SnapshotMeta) -> Iterator[bytes]:
         """A snapshot's payload in checked pieces, to restore the state machine from.
@@ -288,7 +288,7 @@ class Store:
             StorageError: there is no such snapshot.
             CorruptData: while iterating; the state machine is not to be used then.
         """
-        return self._shelf.open(meta)
+        return self._snapshot_store.open(meta)
 
     def read_log(self, first: int, last: int, bytes_max: int) -> list[Entry]:
         """Read entries ``first .. last`` of the log back, as many as fit, and at least one.
@@ -333,7 +333,7 @@ class Store:
 
         None: there is none. Any thread.
         """
-        return self._shelf.newest()
+        return self._snapshot_store.newest()
 
     def scrub(self) -> Iterator[CorruptData | None]:
         """Read closed segments and the newest snapshot: None for good pieces, damage as it is met.
@@ -347,7 +347,7 @@ class Store:
             still = [segment_name(number) for number in self._wal.segment_numbers()]
             if damage is None or damage.path in still:  # else: recycled while it was read
                 yield damage
-        yield from self._shelf.scrub_newest()
+        yield from self._snapshot_store.scrub_newest()
 
     def check_peer(self, node_id: int, directory_id: bytes) -> None:
         """Accept a peer's data directory; the first contact is remembered, durably.
@@ -391,8 +391,8 @@ class Store:
             spare_segments=wal.spare_count,
             next_index=wal.state.next_index,
             floor=wal.state.floor,
-            snapshots=self._shelf.count(),
-            snapshot_index=self._shelf.newest_index(),
+            snapshots=self._snapshot_store.count(),
+            snapshot_index=self._snapshot_store.newest_index(),
             incarnation=self._identity.incarnation,
         )
 
@@ -404,7 +404,7 @@ class Store:
         """
         if self._wal.is_usable:
             self._incoming.close()
-            if self.has_room([]):
+            if self.has_capacity([]):
                 self._wal.append([])
         self._wal.close()
 
@@ -427,7 +427,7 @@ class Store:
 
     def _compaction(self, index: int) -> list[Record]:
         """The record that lets the log be forgotten up to ``index``."""
-        newest = self._shelf.newest_index()
+        newest = self._snapshot_store.newest_index()
         if index > newest:
             raise InvariantBroken(
                 f"compaction to {index}, but the newest durable snapshot is at {newest}"
@@ -461,7 +461,7 @@ def _initialise(disk: Disk, stamp: Stamp, settings: StorageSettings) -> Wal:
 def _recover(
     disk: Disk,
     stamp: Stamp,
-    shelf: SnapshotStore,
+    snapshot_store: SnapshotStore,
     settings: StorageSettings,
     *,
     may_repair: bool,
@@ -474,21 +474,21 @@ def _recover(
             f"it votes and entries; restore the whole directory, or {ADVICE}"
         )
     try:
-        scan, snapshot, damaged = _believe(disk, stamp, shelf)
+        scan, snapshot, damaged = _believe(disk, stamp, snapshot_store)
     except UnknownFormat:
         raise
     except CorruptData as error:
         if not may_repair:
             raise
-        index = max((meta.index for meta in shelf.good()), default=0)
+        index = max((meta.index for meta in snapshot_store.good()), default=0)
         marker = set_damage_aside(disk, stamp, error, marker, index)
-        scan, snapshot, damaged = _believe(disk, stamp, shelf)
+        scan, snapshot, damaged = _believe(disk, stamp, snapshot_store)
     # From here on the directory is trusted, and changed. The names we have read may not be durable
     # yet, if the process before us died and the machine did not.
     disk.sync_directory()
     _remove_temporaries(disk)
     for name in damaged:
-        shelf.set_aside(name)
+        snapshot_store.set_aside(name)
     leftovers = scan.leftovers if scan is not None else []
     for number in leftovers:
         disk.remove(segment_name(number))
@@ -528,7 +528,7 @@ def _go_on(
 
 
 def _believe(
-    disk: Disk, stamp: Stamp, shelf: SnapshotStore
+    disk: Disk, stamp: Stamp, snapshot_store: SnapshotStore
 ) -> tuple[Scan | None, SnapshotMeta | None, list[str]]:
     """The log, the snapshot it continues, and the names of damaged ones that are not needed.
 
@@ -539,13 +539,17 @@ def _believe(
     """
     if segment_numbers(disk):
         scan = scan_log(disk, stamp)
-        return (scan, *_choose_snapshot(shelf, scan))
-    good = [meta.index for meta in shelf.good()]
-    damaged = [name for index, _, name in shelf.candidates() if index > max(good, default=0)]
-    return None, next(shelf.good(), None), damaged
+        return (scan, *_choose_snapshot(snapshot_store, scan))
+    good = [meta.index for meta in snapshot_store.good()]
+    damaged = [
+        name for index, _, name in snapshot_store.candidates() if index > max(good, default=0)
+    ]
+    return None, next(snapshot_store.good(), None), damaged
 
 
-def _choose_snapshot(shelf: SnapshotStore, scan: Scan) -> tuple[SnapshotMeta | None, list[str]]:
+def _choose_snapshot(
+    snapshot_store: SnapshotStore, scan: Scan
+) -> tuple[SnapshotMeta | None, list[str]]:
     """The newest good snapshot that the log continues, and the damaged ones above it.
 
     Raises:
@@ -554,9 +558,9 @@ def _choose_snapshot(shelf: SnapshotStore, scan: Scan) -> tuple[SnapshotMeta | N
     """
     damage: list[CorruptData] = []
     chosen: SnapshotMeta | None = None
-    for _, _, name in shelf.candidates():
+    for _, _, name in snapshot_store.candidates():
         try:
-            chosen = shelf.load(name)
+            chosen = snapshot_store.load(name)
             break
         except UnknownFormat:
             raise

@@ -38,11 +38,11 @@ class Survivor:
     snapshot: SnapshotMeta | None
     entries: Sequence[Entry]
     hard_state: bytes | None
-    _shelf: SnapshotStore
+    _snapshot_store: SnapshotStore
 
     def pieces(self) -> Iterator[bytes]:
         """The payload of the snapshot, from its beginning."""
-        return iter(()) if self.snapshot is None else self._shelf.open(self.snapshot)
+        return iter(()) if self.snapshot is None else self._snapshot_store.open(self.snapshot)
 
     @property
     def last(self) -> int:
@@ -86,8 +86,8 @@ def read_survivor(disk: Disk, found: Inspection, name: str) -> Survivor:
         words = "; ".join(problem.found for problem in found.problems)
         raise UsageError(f"{name} cannot be used: {words}. Try another node's directory")
     scan = scan_prefix(disk, Stamp(identity.files_id, identity.directory_id, identity.node_id))
-    shelf = SnapshotStore(disk, identity.files_id, StorageSettings())
-    metas = [shelf.load(snapshot.name) for snapshot in found.snapshots if snapshot.meta]
+    snapshot_store = SnapshotStore(disk, identity.files_id, StorageSettings())
+    metas = [snapshot_store.load(snapshot.name) for snapshot in found.snapshots if snapshot.meta]
     newest = metas[0] if metas else None
     covered = newest.index if newest is not None else 0
     entries = scan.image.entries if scan is not None else []
@@ -97,7 +97,7 @@ def read_survivor(disk: Disk, found: Inspection, name: str) -> Survivor:
         entry.index == covered and entry.epoch != newest.epoch for entry in entries
     ):
         entries = []  # the log is not the one that led to the snapshot
-    survivor = Survivor(identity, newest, entries, found.hard_state, shelf)
+    survivor = Survivor(identity, newest, entries, found.hard_state, snapshot_store)
     if survivor.last == 0:
         raise UsageError(f"{name} holds no entry; try another node's directory")
     if survivor.is_witness:

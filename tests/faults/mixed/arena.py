@@ -51,15 +51,15 @@ class Arena:
             if len(self.problems) < PROBLEMS_MAX:
                 self.problems.append(words)
 
-    def dice(self, name: str) -> random.Random:
+    def rng(self, name: str) -> random.Random:
         """This client's own."""
         return random.Random(f"{self.seed}/{name}")
 
     def session(self, name: str, timeout_ms: int = SESSION_TIMEOUT_MS) -> WireSession:
         """A session on plain sockets, whose connection faults may cut."""
-        dice = self.dice(f"{name} connects")
+        rng = self.rng(f"{name} connects")
         session = WireSession(
-            self.servers, dice, lambda words: self.report(f"{name}: {words}"), timeout_ms
+            self.servers, rng, lambda words: self.report(f"{name}: {words}"), timeout_ms
         )
         session.is_fresh = self.is_fresh
         with self._lock:
@@ -79,10 +79,10 @@ class Arena:
             self._cuts.append(lambda: _cut_kazoo(kazoo))
         return kazoo
 
-    def cut_some(self, dice: random.Random) -> None:
+    def cut_some(self, rng: random.Random) -> None:
         """Break about a third of all connections."""
         with self._lock:
-            chosen = [cut for cut in self._cuts if dice.random() < 1 / 3]
+            chosen = [cut for cut in self._cuts if rng.random() < 1 / 3]
         for cut in chosen:
             cut()
 
@@ -133,9 +133,9 @@ class Workload(ABC):
         for line in words:
             self.arena.report(f"{self.name}: {line}")
 
-    def pause(self, dice: random.Random, session: WireSession | None = None) -> None:
+    def pause(self, rng: random.Random, session: WireSession | None = None) -> None:
         """Let some time pass, as clients do; a session takes its events meanwhile."""
-        seconds = dice.uniform(0.2, 1.8) / self.arena.rate
+        seconds = rng.uniform(0.2, 1.8) / self.arena.rate
         if session is None:
             self.arena.stop.wait(seconds)
         else:

@@ -40,7 +40,7 @@ class Nemesis(threading.Thread):
     Args:
         cluster: whom.
         arena: whose connections are cut.
-        dice: what, when and how long.
+        rng: what, when and how long.
         calm_seconds: pause between two faults, on average.
         names: which faults there are.
     """
@@ -49,13 +49,13 @@ class Nemesis(threading.Thread):
         self,
         cluster: Cluster,
         arena: Arena,
-        dice: random.Random,
+        rng: random.Random,
         calm_seconds: float,
         names: Collection[str],
     ) -> None:
         super().__init__(name="nemesis")
         self.injected: Counter[str] = Counter()
-        self._cluster, self._arena, self._dice = cluster, arena, dice
+        self._cluster, self._arena, self._rng = cluster, arena, rng
         self._calm_seconds = calm_seconds
         self._weights = {name: weight for name, weight in WEIGHTS.items() if name in names}
         self._stop_asked = threading.Event()
@@ -76,11 +76,11 @@ class Nemesis(threading.Thread):
             "stop a node": lambda: self._stand_still([self._anybody()]),
             "stop the leader": lambda: self._stand_still([self._leader()]),
             "stop all": lambda: self._stand_still(self._some(len(self._nodes))),
-            "hand over": self._hand_over,
-            "cut connections": lambda: self._arena.cut_some(self._dice),
+            "hand over": self._transfer,
+            "cut connections": lambda: self._arena.cut_some(self._rng),
         }
-        while not self._stop_asked.wait(self._dice.uniform(0.3, 1.7) * self._calm_seconds):
-            name = self._dice.choices(list(self._weights), list(self._weights.values()))[0]
+        while not self._stop_asked.wait(self._rng.uniform(0.3, 1.7) * self._calm_seconds):
+            name = self._rng.choices(list(self._weights), list(self._weights.values()))[0]
             faults[name]()
             self.injected[name] += 1
 
@@ -95,10 +95,10 @@ class Nemesis(threading.Thread):
         return list(self._cluster.nodes.values())
 
     def _anybody(self) -> Node:
-        return self._dice.choice(self._nodes)
+        return self._rng.choice(self._nodes)
 
     def _some(self, count: int) -> list[Node]:
-        return self._dice.sample(self._nodes, count)
+        return self._rng.sample(self._nodes, count)
 
     def _leader(self) -> Node:
         try:
@@ -109,10 +109,10 @@ class Nemesis(threading.Thread):
     def _kill(self, victims: list[Node]) -> None:
         for victim in victims:
             victim.send(signal.SIGKILL)
-            time.sleep(self._dice.choice((0.0, 0.0, 0.05)))
+            time.sleep(self._rng.choice((0.0, 0.0, 0.05)))
         for victim in victims:
             victim.wait()
-        time.sleep(self._dice.uniform(0, 3))
+        time.sleep(self._rng.uniform(0, 3))
         for victim in victims:
             victim.start()
 
@@ -120,11 +120,11 @@ class Nemesis(threading.Thread):
         try:
             for victim in victims:
                 victim.send(signal.SIGSTOP)
-            time.sleep(self._dice.uniform(0.1, 4))
+            time.sleep(self._rng.uniform(0.1, 4))
         finally:
             for victim in victims:
                 victim.send(signal.SIGCONT)
 
-    def _hand_over(self) -> None:
+    def _transfer(self) -> None:
         with contextlib.suppress(OSError, http.client.HTTPException):  # it was told; whether it
             self._leader().post("/cluster/transfer")  # could is not our business here

@@ -40,12 +40,12 @@ class Locks(Workload):
         return [partial(self._work, f"holder-{number}") for number in range(3)]
 
     def _work(self, name: str) -> None:
-        dice, kazoo = self.arena.dice(name), self.arena.kazoo()
+        rng, kazoo = self.arena.rng(name), self.arena.kazoo()
         while not self.arena.stop.is_set():
             lock = kazoo.Lock(self.base.decode() + "/lock", name)
             try:
                 if lock.acquire(timeout=ACQUIRE_SECONDS):
-                    self._hold(kazoo, f"{lock.path}/{lock.node}", name, dice)
+                    self._hold(kazoo, f"{lock.path}/{lock.node}", name, rng)
                     lock.release()
             except LockTimeout:
                 pass  # nothing was written
@@ -54,13 +54,13 @@ class Locks(Workload):
                 self.count(doubtful=1)
                 kazoo.stop()
                 kazoo.start(timeout=60)
-            self.pause(dice)
+            self.pause(rng)
         kazoo.stop()
         kazoo.close()
 
-    def _hold(self, kazoo: KazooClient, path: str, name: str, dice: random.Random) -> None:
+    def _hold(self, kazoo: KazooClient, path: str, name: str, rng: random.Random) -> None:
         found = kazoo.exists(path)
-        for _ in range(dice.randint(1, 4) if found else 0):
+        for _ in range(rng.randint(1, 4) if found else 0):
             transaction = kazoo.transaction()
             transaction.check(path, 0)
             transaction.set_data(self.base.decode() + "/guarded", b"%d" % found.czxid)
@@ -69,7 +69,7 @@ class Locks(Workload):
                 return  # the lock was lost
             self.writes.append(GuardedWrite(answers[1].version, found.czxid, name))
             self.count(acknowledged=1)
-            self.pause(dice)
+            self.pause(rng)
 
     def judge(self, readers: list[WireSession]) -> list[str]:
         stat = readers[0].read(get(OpCode.EXISTS, self.base + b"/guarded")).stat()
@@ -98,7 +98,7 @@ class Queue(Workload):
         return [self._produce, partial(self._consume, "eater-0"), partial(self._consume, "eater-1")]
 
     def _produce(self) -> None:
-        dice, kazoo, serial = self.arena.dice("producer"), self.arena.kazoo(), 0
+        rng, kazoo, serial = self.arena.rng("producer"), self.arena.kazoo(), 0
         while not self.arena.stop.is_set():
             item = b"item-%06d" % serial
             serial += 1
@@ -109,17 +109,17 @@ class Queue(Workload):
             except KazooException:
                 self.doubtful_put.add(item)
                 self.count(doubtful=1)
-            self.pause(dice)
+            self.pause(rng)
         kazoo.stop()
         kazoo.close()
 
     def _consume(self, name: str) -> None:
-        dice, kazoo = self.arena.dice(name), self.arena.kazoo()
+        rng, kazoo = self.arena.rng(name), self.arena.kazoo()
         while not self.arena.stop.is_set():
             with contextlib.suppress(KazooException):
                 for child in sorted(kazoo.get_children(self.base.decode()))[:4]:
                     self._take(kazoo, f"{self.base.decode()}/{child}")
-            self.pause(dice)
+            self.pause(rng)
         kazoo.stop()
         kazoo.close()
 

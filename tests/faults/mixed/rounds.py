@@ -98,8 +98,8 @@ def play_round(cluster: Cluster, number: int, plan: Plan) -> Round:
         for workload in workloads
         for work in workload.workers()
     ]
-    dice = random.Random(f"{plan.seed}/{number}/faults")
-    nemesis = Nemesis(cluster, arena, dice, plan.calm_seconds, plan.faults)
+    rng = random.Random(f"{plan.seed}/{number}/faults")
+    nemesis = Nemesis(cluster, arena, rng, plan.calm_seconds, plan.faults)
     for thread in (*threads, nemesis):
         thread.start()
     try:
@@ -107,7 +107,7 @@ def play_round(cluster: Cluster, number: int, plan: Plan) -> Round:
     finally:  # whoever ends the program wants no node started behind its back
         nemesis.finish()
     result.recovery_seconds = _recover(cluster, arena, threads)
-    readers = [WireSession([server], arena.dice(server), arena.report) for server in servers]
+    readers = [WireSession([server], arena.rng(server), arena.report) for server in servers]
     for workload in workloads:
         if any(thread.is_alive() for thread in threads):
             break  # it says so already, and its ledgers are not closed

@@ -50,18 +50,18 @@ class Watches(Workload):
         ]
 
     def _write(self) -> None:
-        dice, session, serial = self.arena.dice("changes"), self.arena.session("changes"), 0
+        rng, session, serial = self.arena.rng("changes"), self.arena.session("changes"), 0
         while not self.arena.stop.is_set():
             serial += 1
             child = self.directory + b"/c%d" % serial
             try:
                 session.ask(set_data(self.value, b"%d" % serial), create(child))
-                self.pause(dice, session)
+                self.pause(rng, session)
                 session.ask(delete(child))
                 self.count(acknowledged=3)
             except (Lost, SessionOver):
                 self.count(doubtful=3)
-            self.pause(dice, session)
+            self.pause(rng, session)
         while self.last_version is None:  # the last change is certain, whatever happened before
             with contextlib.suppress(Lost, SessionOver):
                 self.last_version = session.ask(set_data(self.value, b"last"))[0].stat().version
@@ -70,7 +70,7 @@ class Watches(Workload):
 
     def _watch_once(self, name: str) -> None:
         """Read and set a watch; read again when the event comes, or now and then without it."""
-        dice, session = self.arena.dice(name), self.arena.session(name)
+        rng, session = self.arena.rng(name), self.arena.session(name)
         armed, is_told, deadline = -1, False, 0.0
         while not self._written.is_set() or armed != self.last_version:
             if self._written.is_set():
@@ -80,7 +80,7 @@ class Watches(Workload):
                     break
             try:
                 is_told |= self._heard(session, 0.0 if is_told else 0.3)
-                if not is_told and armed >= 0 and (self._written.is_set() or dice.random() < 0.8):
+                if not is_told and armed >= 0 and (self._written.is_set() or rng.random() < 0.8):
                     continue  # after the last change only an event makes it read
                 reply = session.ask(get(OpCode.GET_DATA, self.value, watch=True))[0]
                 is_told |= self._heard(session, 0.0)
@@ -107,7 +107,7 @@ class Watches(Workload):
         return is_told
 
     def _watch_on(self, name: str, path: bytes, mode: AddWatchMode) -> None:
-        dice, session = self.arena.dice(name), self.arena.session(name)
+        rng, session = self.arena.rng(name), self.arena.session(name)
         account, connection = WatchAccount(name), 0
         while not self.arena.stop.is_set():
             try:
@@ -128,7 +128,7 @@ class Watches(Workload):
             self.problem(account.read(changes, len(session.events)))
             session.events.clear()
             self.count(acknowledged=1)
-            self.pause(dice, session)
+            self.pause(rng, session)
         session.close()
 
     def judge(self, readers: list[WireSession]) -> list[str]:
@@ -147,17 +147,17 @@ class Ephemerals(Workload):
         return [partial(self._work, f"mayfly-{number}") for number in range(3)]
 
     def _work(self, name: str) -> None:
-        dice, serial = self.arena.dice(name), 0
+        rng, serial = self.arena.rng(name), 0
         while not self.arena.stop.is_set():
             serial += 1
             paths = [self.base + b"/%s-%d-%d" % (name.encode(), serial, k) for k in range(3)]
             try:
                 session = self.arena.session(f"{name}.{serial}", SHORT_TIMEOUT_MS)
                 made = self._make(session, paths)
-                self._live(session, made, dice.uniform(0.5, 5))
+                self._live(session, made, rng.uniform(0.5, 5))
             except SessionOver:
                 continue
-            if dice.random() < 0.5:
+            if rng.random() < 0.5:
                 session.close()
             else:
                 session.leave()

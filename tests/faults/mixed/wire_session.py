@@ -58,7 +58,7 @@ class WireSession:
 
     Args:
         servers: ``HOST:PORT`` of each node.
-        dice: chooses among them.
+        rng: chooses among them.
         report: is told what must never happen.
         timeout_ms: session timeout.
     """
@@ -66,11 +66,11 @@ class WireSession:
     def __init__(
         self,
         servers: list[str],
-        dice: random.Random,
+        rng: random.Random,
         report: Callable[[str], None],
         timeout_ms: int = 10_000,
     ) -> None:
-        self.servers, self._dice, self._report = servers, dice, report
+        self.servers, self._rng, self._report = servers, rng, report
         self.timeout_seconds = timeout_ms / 1000
         self.identity, self.password, self.zxid = 0, bytes(16), 0
         self.is_fresh = False  # reads are linearizable as they are
@@ -96,7 +96,7 @@ class WireSession:
         """
         self.leave()
         deadline = time.monotonic() + UNSERVED_SECONDS
-        while not self._try_server(self._dice.choice(self.servers)):
+        while not self._try_server(self._rng.choice(self.servers)):
             if time.monotonic() > deadline:
                 raise TimeoutError(f"no node served a client for {UNSERVED_SECONDS:g} s")
             time.sleep(RETRY_SECONDS)

@@ -75,21 +75,21 @@ class Registers(Workload):
         ]
 
     def _read(self, name: str) -> None:
-        dice, session = self.arena.dice(name), self.arena.session(name)
+        rng, session = self.arena.rng(name), self.arena.session(name)
         while not self.arena.stop.is_set():
-            path = self.base + b"/z%d" % dice.randrange(self.znodes)
+            path = self.base + b"/z%d" % rng.randrange(self.znodes)
             self.ask(session, name, "get", path, None)
             with contextlib.suppress(SessionOver):
-                session.listen(dice.uniform(0, self.reader_seconds))
+                session.listen(rng.uniform(0, self.reader_seconds))
 
     def _work(self, name: str) -> None:
-        dice, session, serial = self.arena.dice(name), self.arena.session(name), 0
+        rng, session, serial = self.arena.rng(name), self.arena.session(name), 0
         version = 0  # the newest that this client knows, of whichever znode
         while not self.arena.stop.is_set():
-            path = self.base + b"/z%d" % dice.randrange(self.znodes)
+            path = self.base + b"/z%d" % rng.randrange(self.znodes)
             data = f"{name}.{serial}"
             serial += 1
-            match dice.choices(("get", "set", "cas", "create", "delete"), (8, 6, 6, 3, 1))[0]:
+            match rng.choices(("get", "set", "cas", "create", "delete"), (8, 6, 6, 3, 1))[0]:
                 case "get":
                     found = self.ask(session, name, "get", path, None)
                     version = found[1] if isinstance(found, tuple) else version
@@ -102,7 +102,7 @@ class Registers(Workload):
                     self.ask(session, name, "create", path, data)
                 case _:
                     self.ask(session, name, "delete", path, -1)
-            self.pause(dice, session)
+            self.pause(rng, session)
 
     def ask(self, session: WireSession, name: str, function: str, path: bytes, what: Any) -> Any:
         """Ask, and take down the question and its answer, which is returned as the model has it."""
@@ -157,7 +157,7 @@ class Once(Workload):
         return [partial(self._work, f"once-{number}") for number in range(2)]
 
     def _work(self, name: str) -> None:
-        dice, session, serial = self.arena.dice(name), self.arena.session(name), 0
+        rng, session, serial = self.arena.rng(name), self.arena.session(name), 0
         path, account = b"", [0, 0]
         while not self.arena.stop.is_set():
             if not serial:  # a new session, and a new znode with it
@@ -165,12 +165,12 @@ class Once(Workload):
                 self.ledger[path] = account = [0, 0]
             parts = [
                 set_data(path, b"%d" % number) if number else create(path, b"0")
-                for number in range(serial, serial + (dice.randint(1, 4) if serial else 1))
+                for number in range(serial, serial + (rng.randint(1, 4) if serial else 1))
             ]
             try:
                 self._until_answered(session, parts, serial + 1, account)
                 serial += len(parts)
-                session.listen(dice.uniform(0.2, 1.8) / self.arena.rate)
+                session.listen(rng.uniform(0.2, 1.8) / self.arena.rate)
             except SessionOver:
                 account[1] += len(parts)
                 self.count(doubtful=len(parts))
@@ -220,7 +220,7 @@ class Pipelines(Workload):
         return [partial(self._work, f"p{number}") for number in range(2)]
 
     def _work(self, name: str) -> None:
-        dice, session, serial = self.arena.dice(name), self.arena.session(name), 0
+        rng, session, serial = self.arena.rng(name), self.arena.session(name), 0
         while not self.arena.stop.is_set():
             names = [b"%s-%07d" % (name.encode(), serial + k) for k in range(self.at_once)]
             serial += len(names)
@@ -237,7 +237,7 @@ class Pipelines(Workload):
                 self.promised[child] = child.decode()
             self.unanswered.update(names[len(answers) :])
             self.count(len(answers), len(names) - len(answers))
-            self.pause(dice, session)
+            self.pause(rng, session)
 
     def judge(self, readers: list[WireSession]) -> list[str]:
         names = readers[0].read(get(OpCode.GET_CHILDREN, self.base)).names()
@@ -271,7 +271,7 @@ class Counters(Workload):
         return [partial(self._work, f"counter-{number}") for number in range(3)]
 
     def _work(self, name: str) -> None:
-        dice, kazoo, path = self.arena.dice(name), self.arena.kazoo(), (self.base + b"/n").decode()
+        rng, kazoo, path = self.arena.rng(name), self.arena.kazoo(), (self.base + b"/n").decode()
         while not self.arena.stop.is_set():
             try:
                 version = kazoo.get(path)[1].version
@@ -282,7 +282,7 @@ class Counters(Workload):
                 continue  # another client was quicker
             except KazooException:
                 self.count(doubtful=1)
-            self.pause(dice)
+            self.pause(rng)
         kazoo.stop()
         kazoo.close()
 
@@ -306,7 +306,7 @@ class Sequences(Workload):
         return [partial(self._work, f"sequence-{number}") for number in range(2)]
 
     def _work(self, name: str) -> None:
-        dice, kazoo, serial = self.arena.dice(name), self.arena.kazoo(), 0
+        rng, kazoo, serial = self.arena.rng(name), self.arena.kazoo(), 0
         while not self.arena.stop.is_set():
             payload = f"{name}.{serial}".encode()
             serial += 1
@@ -317,7 +317,7 @@ class Sequences(Workload):
             except KazooException:
                 self.unanswered.add(payload)
                 self.count(doubtful=1)
-            self.pause(dice)
+            self.pause(rng)
         kazoo.stop()
         kazoo.close()
 
@@ -360,10 +360,10 @@ class Transfers(Workload):
         return [partial(self._work, f"transfer-{number}") for number in range(2)]
 
     def _work(self, name: str) -> None:
-        dice, session = self.arena.dice(name), self.arena.session(name)
+        rng, session = self.arena.rng(name), self.arena.session(name)
         while not self.arena.stop.is_set():
-            giver, taker = dice.sample(range(self.accounts), 2)
-            amount = dice.randint(1, 20)
+            giver, taker = rng.sample(range(self.accounts), 2)
+            amount = rng.randint(1, 20)
             paths = self._paths()
             try:
                 balances, versions = self._balances(session)
@@ -375,7 +375,7 @@ class Transfers(Workload):
                     self.count(acknowledged=1)
             except (Lost, SessionOver):
                 self.count(doubtful=1)
-            self.pause(dice, session)
+            self.pause(rng, session)
 
     def judge(self, readers: list[WireSession]) -> list[str]:
         found = [self._balances(reader) for reader in readers]

@@ -10,7 +10,7 @@ import pytest
 import quorate
 from quorate.client.client import Client
 from quorate.client.core.effects import SessionSettings
-from quorate.client.core.roaming import Endpoint
+from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.watching import Inbox
 from quorate.client.engine import Engine
 from quorate.client.errors import (

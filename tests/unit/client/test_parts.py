@@ -15,8 +15,8 @@ from hypothesis import strategies as st
 import quorate
 from quorate.client.address import encode_path, parse_hosts
 from quorate.client.core.frames import FRAME_BYTES_MAX, Frames
+from quorate.client.core.host_selector import Endpoint, HostSelector
 from quorate.client.core.requests import create_part, expected_version
-from quorate.client.core.roaming import Endpoint, HostSelector
 from quorate.client.core.watching import EVENTS_MAX, WatchInbox, Watching
 from quorate.client.errors import error_of
 from quorate.client.values import OPEN_ACL, AclEntry, Created, EventKind, Stat

@@ -18,14 +18,14 @@ def replicating(match: int = 5) -> Progress:
 def test_the_window_is_bounded_in_messages_and_bytes() -> None:
     """One message may exceed the bytes, the next has to wait."""
     peer = replicating()
-    assert peer.has_room(10, 2)
+    assert peer.has_capacity(10, 2)
     peer.sent(6, 100)
-    assert not peer.has_room(10, 2)
-    assert peer.has_room(1000, 2)
+    assert not peer.has_capacity(10, 2)
+    assert peer.has_capacity(1000, 2)
     peer.sent(7, 1)
-    assert not peer.has_room(1000, 2)
+    assert not peer.has_capacity(1000, 2)
     peer.acknowledged(6)
-    assert peer.has_room(10, 2)
+    assert peer.has_capacity(10, 2)
 
 
 def test_acknowledgements_never_take_back() -> None:

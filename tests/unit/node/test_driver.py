@@ -270,8 +270,8 @@ def test_a_wait_for_more_clients_is_ended_after_a_moment() -> None:
         server.turns.append(FakeTurn(propose_soon=7))
         driver, _ = build(server, [])
         driver.wake()
-        await eventually(lambda: server.named("stop_gathering"))
-        assert server.named("stop_gathering") == [("stop_gathering", 7)]
+        await eventually(lambda: server.named("end_commit_delay"))
+        assert server.named("end_commit_delay") == [("end_commit_delay", 7)]
 
     run(story)
 

@@ -11,7 +11,7 @@ from quorate.consensus.membership import Configuration
 from quorate.node.admin.measures import Histogram, Measures
 from quorate.node.admin.metric_catalogue import METRICS, Picture
 from quorate.node.admin.metrics import Metric, render
-from quorate.node.admin.process_figures import look_at_process
+from quorate.node.admin.process_usage import look_at_process
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.storage.store import StoreStatistics

@@ -18,7 +18,7 @@ from quorate.protocol.zookeeper import ErrorCode
 from quorate.service.reconfigurations import ReconfigRequest
 
 from .fakes import run
-from .test_cluster_desk import Leader, answers, desk_of
+from .test_membership_api import Leader, answers, desk_of
 
 NOW = Configuration.of((1, 2, 3), (4,), addresses={1: "a:1", 2: "b:1", 3: "c:1", 4: "d:1"})
 

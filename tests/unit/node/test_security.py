@@ -14,7 +14,7 @@ from certificates import BOTH, client_context, expired, files, node_files
 from quorate.cli.dev_authority import DevAuthority
 from quorate.errors import SettingsError
 from quorate.node.client_listener import ClientBounds, ClientListener
-from quorate.node.complaints import Complaints
+from quorate.node.refusal_log import RefusalLog
 from quorate.node.settings.units import Address
 from quorate.node.tls import security as module
 from quorate.node.tls.security import Security
@@ -257,7 +257,7 @@ def test_a_half_secured_cluster_is_said_at_the_start(
 
 def test_complaints_do_not_fill_the_log(words: pytest.LogCaptureFixture) -> None:
     """The same words about one host are said at doubling distances; the memory is bounded."""
-    complaints = Complaints("a door")
+    complaints = RefusalLog("a door")
     for _ in range(1000):
         complaints.say("10.0.0.1", "it speaks plaintext")
     assert len(words.records) == 10

@@ -465,12 +465,12 @@ def test_steps_without_room_wait_and_are_written_once_there_is(monkeypatch: Any)
         written: list[int] = []
         durable: list[int] = []
         asked = 0
-        has_room = False
+        has_capacity = False
 
         def room(_steps: list[Persist]) -> bool:
             nonlocal asked
             asked += 1
-            return has_room
+            return has_capacity
 
         post = asyncio.get_running_loop().call_soon_threadsafe
         thread = DiskThread(
@@ -486,7 +486,7 @@ def test_steps_without_room_wait_and_are_written_once_there_is(monkeypatch: Any)
         await eventually(lambda: asked > 5)
         thread.submit(Persist(2))
         assert written == []
-        has_room = True
+        has_capacity = True
         await eventually(lambda: durable[-1:] == [2])
         assert written == [1, 2]
         assert thread.stop(5)
@@ -521,7 +521,7 @@ def test_a_vote_does_not_wait_behind_entries_without_room() -> None:
             post,
             durable.append,
             lambda _: None,
-            store.has_room,
+            store.has_capacity,
             hard_state_durable=ahead.append,
         )
         thread.start()

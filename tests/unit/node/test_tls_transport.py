@@ -18,7 +18,7 @@ from quorate.node.client_listener import ClientBounds, ClientListener
 from quorate.node.tls import transport as tls_transport
 from quorate.node.tls.certificates import load_server_material
 from quorate.node.tls.failures import why
-from quorate.node.tls.security import DoorSecurity
+from quorate.node.tls.security import ListenerSecurity
 from quorate.node.tls.transport import Pacer
 
 from .fakes import FakeServer, eventually, listening, run, settle
@@ -44,7 +44,7 @@ class Door:
         self.server = FakeServer()
         self.clients = ClientListener(self.server, self.wake, BOUNDS)
         material = load_server_material(files(authority, authority.node(1)), mutual=mutual)
-        self.security = DoorSecurity("--client-tls-listen", material)
+        self.security = ListenerSecurity("--client-tls-listen", material)
         self.connect = self.security.secure(self.clients.connect)
 
     def wake(self) -> None:

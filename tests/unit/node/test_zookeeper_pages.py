@@ -86,7 +86,7 @@ class Words:
         self.view = View(lambda: info, lambda: statistics, Clients(), list_max=list_max)
         self.resets: list[bool] = []
 
-    def reset_figures(self, *, server: bool) -> None:
+    def reset_counters(self, *, server: bool) -> None:
         self.resets.append(server)
 
 

@@ -529,7 +529,7 @@ def test_an_entry_waits_a_moment_for_clients_that_take_turns():
 
 
 def test_a_wait_without_a_driver_that_calls_ends_with_the_ticks():
-    """``stop_gathering`` makes it quick; nothing depends on it."""
+    """``end_commit_delay`` makes it quick; nothing depends on it."""
     bench = Bench(node_id=1)
     bench.lead(1, established=True)
     bench.replica.submit(b"x")

@@ -183,8 +183,8 @@ def test_a_restarted_node_hears_the_time_before_it_leads():
 @pytest.mark.parametrize("seed", range(8))
 def test_while_a_majority_is_right_the_date_is(seed):
     """Half an hour of wrong clocks, drifting oscillators, changing leaders and restarts."""
-    dice = random.Random(seed)
-    count = dice.choice((3, 5))
+    rng = random.Random(seed)
+    count = rng.choice((3, 5))
     nodes = begun(count, drift_ppm=100)
     nodes.pass_ms(200)
     begin_ms, worst_ms = nodes.time_ms - nodes.now_ms, 0
@@ -192,17 +192,17 @@ def test_while_a_majority_is_right_the_date_is(seed):
     while nodes.now_ms < 1_800_000:
         for node in nodes.ahead_ms:
             nodes.ahead_ms[node] = 0
-        for node in dice.sample(sorted(nodes.ahead_ms), count // 2):
-            nodes.ahead_ms[node] = dice.choice((0, 3_000, -3_600_000, 400 * DAY_MS))
-        for _ in range(dice.randint(1, 40)):
-            nodes.pass_ms(dice.choice((500, 2_000, 5_000)))
-            if dice.random() < 0.5:
+        for node in rng.sample(sorted(nodes.ahead_ms), count // 2):
+            nodes.ahead_ms[node] = rng.choice((0, 3_000, -3_600_000, 400 * DAY_MS))
+        for _ in range(rng.randint(1, 40)):
+            nodes.pass_ms(rng.choice((500, 2_000, 5_000)))
+            if rng.random() < 0.5:
                 nodes.write()
             assert nodes.time_ms >= last_ms - 1_000  # not written yet: it may be a little late
             last_ms = nodes.time_ms
             worst_ms = max(worst_ms, abs(nodes.error_ms))
-        leader = dice.randint(1, count)
-        if dice.random() < 0.3 and leader != nodes.leader:
+        leader = rng.randint(1, count)
+        if rng.random() < 0.3 and leader != nodes.leader:
             nodes.restart(leader)
             nodes.pass_ms(ASK_EVERY_MS)
         nodes.lead(leader)

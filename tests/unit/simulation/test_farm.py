@@ -41,7 +41,7 @@ def alarm():
     raise Overdue
 
 
-def without_end(dice):
+def without_end(rng):
     """Commands of a user who waits for a draw that never comes."""
     alarm()
 

@@ -13,7 +13,7 @@ from quorate.consensus.entry import (
     SnapshotMeta,
 )
 from quorate.replication.state_machine import ApplyContext
-from quorate.simulation.judges.court import Court
+from quorate.simulation.judges.checkers import Checkers
 from quorate.simulation.judges.engine import EngineJudge
 from quorate.simulation.judges.logs import ShadowLog
 from quorate.simulation.properties import Kind, Violation, catalogue
@@ -205,9 +205,9 @@ def test_zb_1_an_earlier_primary_that_broadcasts_late_hides_no_later_one():
 
 
 def started(*entries, hard_state=b"old"):
-    court = Court()
-    court.durability.on_start(1, Recovered(hard_state, None, list(entries)))
-    return court.durability
+    checkers = Checkers()
+    checkers.durability.on_start(1, Recovered(hard_state, None, list(entries)))
+    return checkers.durability
 
 
 def test_a_lost_vote_is_reported():
@@ -267,31 +267,31 @@ def test_truncations_and_snapshots_on_their_way_excuse_what_they_remove():
 # ---- replicas ------------------------------------------------------------------------------------
 
 
-def apply(court, node, number, index):
+def apply(checkers, node, number, index):
     context = ApplyContext(index=index, node=7, incarnation=1, number=number)
-    court.application.on_apply(node, b"x", context)
+    checkers.application.on_apply(node, b"x", context)
 
 
 def test_a_batch_at_two_places_breaks_exactly_once():
     """The same batch may be applied by every node, at one index."""
-    court = Court()
-    apply(court, 1, 1, 10)
-    apply(court, 2, 1, 10)
+    checkers = Checkers()
+    apply(checkers, 1, 1, 10)
+    apply(checkers, 2, 1, 10)
     with broken("exactly once"):
-        apply(court, 1, 1, 11)
+        apply(checkers, 1, 1, 11)
 
 
 def test_a_batch_before_its_predecessor_is_reported():
     """Batches of one start of a node are applied in their order, none left out."""
-    court = Court()
-    apply(court, 1, 1, 10)
+    checkers = Checkers()
+    apply(checkers, 1, 1, 10)
     with broken("batches in order"):
-        apply(court, 1, 3, 11)
+        apply(checkers, 1, 3, 11)
 
 
 def test_nodes_that_give_up_without_a_reason_are_reported():
     """Only a fault of the disk excuses a node that stops or refuses its directory."""
-    conduct = Court().conduct
+    conduct = Checkers().conduct
     conduct.nodes_stop_only_for_a_fault(1, "EIO", True)
     conduct.directories_are_refused_only_if_damaged(1, "damaged", True)
     with broken("nodes stop only for a fault"):

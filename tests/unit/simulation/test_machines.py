@@ -43,8 +43,8 @@ class Counters:
         return crc32(json.dumps(sorted(self.counts.items())).encode())
 
 
-def a_word(dice):
-    return dice.pick((b"a", b"b", b"c"))
+def a_word(rng):
+    return rng.pick((b"a", b"b", b"c"))
 
 
 def tried(test, seeds=SEEDS, duration_us=3_000_000, **wishes):
@@ -209,8 +209,8 @@ def in_words(request, result):
 def cell_test(read, model="register"):
     return MachineTest(
         Cell,
-        commands=lambda dice: str(dice.draw(1_000_000)).encode(),
-        questions=lambda dice: b"?",
+        commands=lambda rng: str(rng.draw(1_000_000)).encode(),
+        questions=lambda rng: b"?",
         read=read,
         operation=in_words,
         model=model,
@@ -249,7 +249,7 @@ def test_commands_stand_in_files_as_they_are(request_bytes):
 
 def test_scenarios_of_machines_round_trip():
     """Binary and large commands are written, read back and carried out."""
-    test = MachineTest(Counters, lambda dice: dice.pick((b"x" * 3_000, b"a b", b"a#b")))
+    test = MachineTest(Counters, lambda rng: rng.pick((b"x" * 3_000, b"a b", b"a#b")))
     workload_of = workload_of_machine(test)
     scenario = draw_scenario(2, Wishes("x:Y", 3, 2, 2_000_000, ()), workload_of)
     assert parse_scenario(format_scenario(scenario), "file") == scenario
@@ -281,9 +281,9 @@ def test_what_a_test_gets_wrong_is_said():
     with pytest.raises(UsageError, match="dict is no state machine: it has no apply, snapshot"):
         MachineTest(dict, a_word)
     with pytest.raises(UsageError, match="commands must return bytes, not str"):
-        tried(MachineTest(Counters, lambda dice: "text"))
+        tried(MachineTest(Counters, lambda rng: "text"))
     with pytest.raises(UsageError, match=r"commands raised ZeroDivisionError.*test_machines\.py:"):
-        tried(MachineTest(Counters, lambda dice: 1 // 0))
+        tried(MachineTest(Counters, lambda rng: 1 // 0))
 
 
 def test_machines_are_found_by_name(tmp_path):
@@ -292,7 +292,7 @@ def test_machines_are_found_by_name(tmp_path):
     file.write_text(
         "from quorate.simulation.workloads.machines import MachineTest\n"
         "from quorate.simulation.workloads.cells import Cells\n"
-        "CELLS = MachineTest(Cells, lambda dice: b'1 write a 1')\n"
+        "CELLS = MachineTest(Cells, lambda rng: b'1 write a 1')\n"
     )
     assert load_machine_test(f"{file}:CELLS").name == "Cells"
     for where, wrong in (

@@ -35,8 +35,8 @@ COUNTER = """
         def digest(self):
             return self.total
 
-    def amount(dice):
-        return str(1 + dice.draw(9)).encode()
+    def amount(rng):
+        return str(1 + rng.draw(9)).encode()
 
     def small(counter):
         return None if counter.total < 20 else f"{counter.total} is too much"

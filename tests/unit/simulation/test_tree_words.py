@@ -15,7 +15,7 @@ from quorate.simulation.workloads.tree_words import (
     parse_step,
     resolve,
 )
-from quorate.simulation.world import Dice
+from quorate.simulation.world import Rng
 
 
 def parse(text):
@@ -105,7 +105,7 @@ def test_all_that_is_drawn_can_be_read_and_sent():
     """The plan writes nothing that a scenario file could not hold."""
     seen = set()
     for seed in range(40):
-        steps = draw_steps(Dice(seed, "workload"), Scenario(seed, "tree", duration_us=10_000_000))
+        steps = draw_steps(Rng(seed, "workload"), Scenario(seed, "tree", duration_us=10_000_000))
         assert steps == sorted(steps)
         for step in steps:
             does = parse_step(step.words)

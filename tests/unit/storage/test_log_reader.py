@@ -22,36 +22,36 @@ def entry(index: int, epoch: int) -> Entry:
 def test_what_is_read_back_is_the_log_as_it_is_or_nothing(seed, mark_bytes, monkeypatch):
     """Random appends, truncations, snapshots and restarts; read from every entry on."""
     monkeypatch.setattr(marks, "MARK_BYTES", mark_bytes)
-    dice, disk = random.Random(seed), VirtualDisk()
+    rng, disk = random.Random(seed), VirtualDisk()
     store, _ = open_store(disk)
     log: list[Entry] = []
     first, sequence, kept = 1, 0, 0
     for epoch in range(1, 60):
         steps = []
-        for _ in range(dice.choice((1, 1, 3))):
+        for _ in range(rng.choice((1, 1, 3))):
             sequence += 1
             cut = None
-            if dice.random() < 0.3 and log and kept < log[-1].index:
-                cut = dice.randint(kept + 1, log[-1].index)
+            if rng.random() < 0.3 and log and kept < log[-1].index:
+                cut = rng.randint(kept + 1, log[-1].index)
                 log = [known for known in log if known.index < cut]
             last = log[-1].index if log else first - 1
-            fresh = [entry(last + 1 + n, epoch) for n in range(dice.randint(0, 4))]
+            fresh = [entry(last + 1 + n, epoch) for n in range(rng.randint(0, 4))]
             log += fresh
             steps.append(Persist(sequence, b"%d" % epoch, cut, fresh))
         store.persist(steps)
-        if dice.random() < 0.1 and log and log[-1].index > kept:
-            kept = dice.randint(kept + 1, log[-1].index)
+        if rng.random() < 0.1 and log and log[-1].index > kept:
+            kept = rng.randint(kept + 1, log[-1].index)
             writer = store.begin_snapshot(SnapshotMeta(kept, log[kept - first].epoch, b""))
             writer.write(b"state")
             writer.finish()
             sequence += 1
             store.persist([Persist(sequence, compact_to=kept)])
-        elif dice.random() < 0.03 and log:
+        elif rng.random() < 0.03 and log:
             meta = SnapshotMeta(log[-1].index + 5, epoch, b"")
             sequence += 1
             store.persist([Persist(sequence, chunk=SnapshotChunk(meta, 0, b"s", True, True))])
             log, first, kept = [], meta.index + 1, meta.index
-        elif dice.random() < 0.1:
+        elif rng.random() < 0.1:
             store.close()
             store, _ = open_store(disk)
             sequence = 0

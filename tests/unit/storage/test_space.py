@@ -60,7 +60,7 @@ def test_steps_that_have_room_never_meet_a_full_disk(count: int, size: int) -> N
     done = 0
     for free_bytes in range(0, 3 * MARGIN + 9 * 5_000, 997):
         node = running(free_bytes)
-        while node.store.has_room([step := entries(node, count, size)]):
+        while node.store.has_capacity([step := entries(node, count, size)]):
             node.store.persist([step])
             done += 1
         assert node.disk.fault_counts().no_space == 0
@@ -72,9 +72,9 @@ def test_votes_may_use_what_writes_may_not() -> None:
     """An eighth of the reserve is theirs."""
     node = running(MARGIN)
     node.store.persist([entries(node, 1, 400)])  # behind what was filled with zeros before
-    assert not node.store.has_room([entries(node, 1, 10)])
+    assert not node.store.has_capacity([entries(node, 1, 10)])
     votes = 0
-    while node.store.has_room([step := node.step(hard_state=b"%d" % votes)]) and votes < 100:
+    while node.store.has_capacity([step := node.step(hard_state=b"%d" % votes)]) and votes < 100:
         node.store.persist([step])
         votes += 1
     assert votes >= 5
@@ -86,8 +86,8 @@ def test_a_piece_of_a_snapshot_needs_its_own_room() -> None:
     meta = SnapshotMeta(5, 1, b"members")
     chunk = SnapshotChunk(meta, 0, bytes(10_000), False, False, b"")
     assert need_of([Persist(1, chunk=chunk)]).beside_log_bytes > 10_000
-    assert not running(10_000).store.has_room([Persist(1, chunk=chunk)])
-    assert running(20_000).store.has_room([Persist(1, chunk=chunk)])
+    assert not running(10_000).store.has_capacity([Persist(1, chunk=chunk)])
+    assert running(20_000).store.has_capacity([Persist(1, chunk=chunk)])
 
 
 def test_a_snapshot_never_takes_the_reserve_and_can_be_given_up() -> None:
@@ -111,7 +111,7 @@ def test_a_store_without_room_is_closed_without_a_word() -> None:
     """The last group that vouches for all before it is a courtesy."""
     node = running(0)
     node.store.persist([])
-    while node.store.has_room([step := node.step(hard_state=b"vote")]):
+    while node.store.has_capacity([step := node.step(hard_state=b"vote")]):
         node.store.persist([step])
     node.store.close()
     assert node.disk.fault_counts().no_space == 0
@@ -163,12 +163,12 @@ def test_a_start_finds_the_vote_that_was_written_ahead(is_free_again: bool) -> N
     node.store.persist([entries(node, 1, 400)])
     older = entries(node, 1, 10_000)
     waiting = [older, Persist(3, hard_state=b"newer vote")]
-    steps, is_ahead = next_write(waiting, node.store.has_room)
+    steps, is_ahead = next_write(waiting, node.store.has_capacity)
     assert is_ahead
     node.store.persist(steps)
     if is_free_again:
         node.disk.free()
-        node.store.persist(next_write(waiting, node.store.has_room).steps)
+        node.store.persist(next_write(waiting, node.store.has_capacity).steps)
     node.disk.crash(lambda _n: 0)
     node.disk.free()
     _, recovered = Store.open(

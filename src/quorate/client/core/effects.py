@@ -9,8 +9,8 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Any, NamedTuple
 
+from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.requests import Request
-from quorate.client.core.roaming import Endpoint
 from quorate.client.core.watching import Inbox
 from quorate.client.values import State
 from quorate.errors import QuorateError

@@ -43,7 +43,7 @@ class Numbering:
         self._silences = 0
         self._serial = self._settled = self._answers_bytes = 0
 
-    def has_room(self, request: Request[Any]) -> bool:
+    def has_capacity(self, request: Request[Any]) -> bool:
         """Whether the service can keep this answer, too."""
         size_bytes = self._answers_bytes + request.answer_bytes
         return self.known is False or not self._answers_bytes or size_bytes <= ANSWERS_BYTES_MAX

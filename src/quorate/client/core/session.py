@@ -23,9 +23,9 @@ from typing import Any, Final
 
 from quorate.client.core.effects import Effects, Phase, SessionSettings
 from quorate.client.core.frames import Frames
+from quorate.client.core.host_selector import Endpoint, HostSelector, Rng
 from quorate.client.core.requests import Request, close_session
 from quorate.client.core.restoring import claims, watches
-from quorate.client.core.roaming import Dice, Endpoint, HostSelector
 from quorate.client.core.sasl import prove
 from quorate.client.core.traffic import MALFORMED, LeaveNode, Traffic
 from quorate.client.core.watching import Watching
@@ -52,7 +52,7 @@ class SessionCore:
 
     Args:
         settings: see there.
-        dice: chooses nodes and waits.
+        rng: chooses nodes and waits.
         now_ms: any clock that never goes back.
 
     Attributes:
@@ -65,7 +65,7 @@ class SessionCore:
         traffic: the requests.
     """
 
-    def __init__(self, settings: SessionSettings, dice: Dice, now_ms: int) -> None:
+    def __init__(self, settings: SessionSettings, rng: Rng, now_ms: int) -> None:
         self.settings = settings
         self.state = State.SUSPENDED
         self.session = Session(0, settings.timeout_ms)
@@ -75,8 +75,8 @@ class SessionCore:
         self.watching = Watching()
         self.traffic = Traffic(settings)
         self._password = NO_PASSWORD
-        self._dice = dice
-        self._roaming = HostSelector(settings.endpoints, dice)
+        self._rng = rng
+        self._hosts = HostSelector(settings.endpoints, rng)
         self._now_ms = now_ms
         self._phase = Phase.RESTING
         self._phase_due_ms = now_ms  # while there is no session on a connection
@@ -206,16 +206,16 @@ class SessionCore:
     # ---- connections ---------------------------------------------------------------------------
 
     def _begin(self) -> None:
-        self.endpoint = self._dial = self._roaming.choose()
+        self.endpoint = self._dial = self._hosts.choose()
         self._phase = Phase.DIALLING
-        self._phase_due_ms = self._now_ms + self._roaming.patience_ms(self.session.timeout_ms)
+        self._phase_due_ms = self._now_ms + self._hosts.patience_ms(self.session.timeout_ms)
 
     def _drop(self, reason: str, *, is_to_return: bool = False) -> None:
         """Leave this node; for another, or for a new connection to it."""
         self._hang_up = True
         self._lose(reason)
         if is_to_return:
-            self._roaming.stay()
+            self._hosts.stay()
             self._phase_due_ms = self._now_ms
 
     def _lose(self, reason: str) -> None:
@@ -223,10 +223,10 @@ class SessionCore:
         if self._phase is Phase.SHAKING:
             self._snubs += 1
         elif self._phase is Phase.READY and self._now_ms - self._ready_ms >= STEADY_MS:
-            self._roaming.succeeded()
+            self._hosts.succeeded()
         self.trouble = f"{self.endpoint}: {reason}"
         self._phase = Phase.RESTING
-        self._phase_due_ms = self._now_ms + self._roaming.wait_ms()
+        self._phase_due_ms = self._now_ms + self._hosts.wait_ms()
         self._frames = Frames()
         self._dial = None
         self.traffic.break_off(self.trouble)
@@ -291,7 +291,7 @@ class SessionCore:
             self._restore()
         else:
             self._phase = Phase.PROVING
-            nonce = b"%032x" % self._dice.randrange(1 << 128)
+            nonce = b"%032x" % self._rng.randrange(1 << 128)
             prove(self.settings.sasl, nonce, self.traffic.send, self._on_proof)
 
     def _on_proof(self, error: QuorateError | None) -> None:

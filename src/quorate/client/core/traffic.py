@@ -5,7 +5,7 @@ come in the order of the requests, so no other look-up is needed. When a connect
 
     reads                are sent again
     numbered writes      are sent again, too: the service does each once (``numbering.py``)
-    other writes         are in doubt; ``doubts.py`` finds out on the next connection
+    other writes         are in doubt; ``in_doubt_writes.py`` finds out on the next connection
 
 Knows nothing of nodes, handshakes and waits: ``session.py`` says when there is a connection.
 
@@ -24,8 +24,8 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import Any, Final
 
-from quorate.client.core.doubts import InDoubtWrites
 from quorate.client.core.effects import SessionSettings
+from quorate.client.core.in_doubt_writes import InDoubtWrites
 from quorate.client.core.numbering import Numbering
 from quorate.client.core.requests import Kind, Request
 from quorate.client.errors import (
@@ -142,7 +142,7 @@ class Traffic:
         while queue and room > 0 and not self._doubts and not self.is_congested:
             request = queue[0]
             if not request.is_settled:
-                if request.kind is _WRITE and not self.numbering.has_room(request):
+                if request.kind is _WRITE and not self.numbering.has_capacity(request):
                     return
                 self.send(request)
                 room -= 1

@@ -70,7 +70,7 @@ def on_election_timeout(state: RaftState) -> None:
         state.campaign_cause = "election timeout"
         if state.leader != NO_LEADER:  # the first timeout of this silence
             state.fast_retries_left = state.settings.election_retries
-            state.hurry_ms = HINT_STAGGER_MS
+            state.fast_retry_ms = HINT_STAGGER_MS
     start_pre_vote(state)
 
 
@@ -80,8 +80,8 @@ def _arm_retry(state: RaftState) -> None:
         state.reset_election_timer()
         return
     state.fast_retries_left -= 1
-    delay = min(state.hurry_ms, state.settings.election_timeout_ms)
-    state.hurry_ms *= 2
+    delay = min(state.fast_retry_ms, state.settings.election_timeout_ms)
+    state.fast_retry_ms *= 2
     state.election_deadline_ms = state.now_ms + delay + state.draw(delay)
 
 
@@ -287,14 +287,14 @@ def on_leader_closed(state: RaftState) -> None:
     """The leader's connection was closed: its process is probably gone."""
     assert state.role is not Role.LEADER, "we are not following"
     state.is_leader_gone = True
-    _hurry(state, "connection of the leader closed")
+    _begin_fast_retries(state, "connection of the leader closed")
 
 
-def _hurry(state: RaftState, cause: str) -> None:
+def _begin_fast_retries(state: RaftState, cause: str) -> None:
     """Begin a pre-vote within milliseconds, and repeat it early."""
     if may_campaign(state):
         state.fast_retries_left = FAST_RETRIES
-        state.hurry_ms = HINT_STAGGER_MS
+        state.fast_retry_ms = HINT_STAGGER_MS
         state.campaign_cause = cause
         soon = state.promise.until_ms(state.now_ms) + state.draw(HINT_STAGGER_MS)
         state.election_deadline_ms = min(state.election_deadline_ms, soon)
@@ -310,7 +310,7 @@ def on_voter_opened(state: RaftState, peer: int) -> None:
         return
     if state.role is Role.FOLLOWER:
         if state.is_fresh and state.leader == NO_LEADER:
-            _hurry(state, "cold start")
+            _begin_fast_retries(state, "cold start")
     elif state.role is not Role.LEADER and peer not in state.votes:
         _ask(state, peer)
 

@@ -45,7 +45,7 @@ def become_leader(state: RaftState) -> None:
     state.note_role("leader", state.campaign_cause)
     now, node_id = state.now_ms, state.node_id
     following = state.log.last_index + 1
-    state.hand_over.durable_mark = (state.durable_index, now)
+    state.transfer.durable_mark = (state.durable_index, now)
     membership.take_over(state)
     state.matches[node_id] = state.durable_index
     state.lease.begin_term()
@@ -144,7 +144,7 @@ def flush(state: RaftState) -> None:
         for peer in state.peers:
             peer.sent_commit = commit
             out.append((peer.node_id, heartbeat))
-        if state.hand_over.is_resigned:
+        if state.transfer.is_resigned:
             transfer.resign(state)
         return
     if not (state.is_announce_due or state.settings.announce_at_once):
@@ -180,7 +180,7 @@ def replicate(state: RaftState, peer: Progress) -> None:
     while (
         peer.state is REPLICATE
         and peer.next_index <= last
-        and peer.has_room(settings.inflight_bytes_max, settings.inflight_messages_max)
+        and peer.has_capacity(settings.inflight_bytes_max, settings.inflight_messages_max)
     ):
         send_append(state, peer)
 
@@ -306,7 +306,7 @@ def member_has(state: RaftState, peer: Progress, match: int) -> None:
     if peer.state is SNAPSHOT and match >= state.compacted_index:
         peer.become_replicate()
     if state.transfer_target == peer.node_id:
-        transfer.hand_over_if_ready(state)
+        transfer.transfer_if_ready(state)
 
 
 def on_append_rejected(state: RaftState, sender: int, message: AppendRejected) -> None:

@@ -59,7 +59,7 @@ class ChangeUnderWay:
 
 
 @dataclass(slots=True)
-class HandOver:
+class TransferState:
     """Why and when a leader gives leadership away by itself.
 
     Attributes:

@@ -35,7 +35,7 @@ NEXT_TIMEOUTS = 2
 def on_disk_space(state: RaftState, *, is_full: bool) -> None:
     """The driver looked at the disk."""
     state.is_disk_full = is_full
-    state.hand_over.declined.clear()
+    state.transfer.declined.clear()
 
 
 def what_fits(state: RaftState, entries: list[Entry]) -> int:
@@ -63,7 +63,7 @@ def may_ask_for_more(state: RaftState) -> bool:
 
 def successor(state: RaftState, able: list[Progress]) -> int:
     """Who is asked next to lead instead of this full leader; 0: nobody now."""
-    declined = state.hand_over.declined
+    declined = state.transfer.declined
     active_since = state.now_ms - state.settings.election_timeout_ms
     left = [
         (peer.match_index, state.configuration.priority(peer.node_id), -peer.node_id)

@@ -52,7 +52,7 @@ from quorate.consensus.raft.configurations import (
     roll_back,
 )
 from quorate.consensus.raft.earlier_lives import may_have_promised
-from quorate.consensus.raft.leader_state import ChangeUnderWay, HandOver
+from quorate.consensus.raft.leader_state import ChangeUnderWay, TransferState
 from quorate.consensus.raft.leases import Lease, Promise, lease_ms
 from quorate.consensus.raft.messages import Append, RaftMessage, ReadReply
 from quorate.consensus.settings import EngineSettings
@@ -189,7 +189,7 @@ class RaftState:
         self.is_fresh = True  # no leader was ever heard in this life of the process
         self.votes: dict[int, bool] = {}
         self.fast_retries_left = 0  # rounds left with short timeouts
-        self.hurry_ms = 0  # how short the next of them is, at least
+        self.fast_retry_ms = 0  # how short the next of them is, at least
         self.is_campaign_forced = False
         self.campaign_cause = ""  # why this node asks for votes, in words
         self.election_timeout_ms = 0
@@ -232,7 +232,7 @@ class RaftState:
         )
         self.promised: dict[int, int] = {}  # node -> latest round it echoed with a promise
         self.change = ChangeUnderWay()
-        self.hand_over = HandOver()
+        self.transfer = TransferState()
         self.snapshots_waiting: dict[int, None] = {}  # members whose next piece is throttled
         self.snapshot_budget_millibytes = self.settings.snapshot_send_bytes_per_second * 100
         self.snapshot_budget_ms = self.now_ms
@@ -403,7 +403,7 @@ class RaftState:
         self.transfer_target = 0
         self.out.membership += self.change.lost()
         self.change = ChangeUnderWay()
-        self.hand_over = HandOver()
+        self.transfer = TransferState()
         self.snapshots_waiting.clear()
         waiting = self.reads_waiting
         for _, _, readers in self.read_rounds:

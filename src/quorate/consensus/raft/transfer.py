@@ -49,7 +49,7 @@ def _begin(state: RaftState, target: int) -> None:
     peer = state.progress[target]
     if peer.state is PROBE:
         peer.is_paused = False
-    hand_over_if_ready(state)
+    transfer_if_ready(state)
 
 
 def _may_take_over(state: RaftState, node: int) -> bool:
@@ -72,7 +72,7 @@ def best_successor(state: RaftState) -> int:
     return best.node_id if best is not None else NO_LEADER
 
 
-def hand_over_if_ready(state: RaftState) -> None:
+def transfer_if_ready(state: RaftState) -> None:
     """Tell the target to campaign once it has our whole log."""
     target = state.transfer_target
     assert target, "no transfer is under way"
@@ -81,22 +81,22 @@ def hand_over_if_ready(state: RaftState) -> None:
     state.is_transfer_sent = True
     state.lease.bar()  # whoever is told to campaign is promised nothing, however late it hears
     state.send(target, TimeoutNow(state.term))
-    if state.hand_over.is_resigning:
+    if state.transfer.is_resigning:
         _stop_leading(state)
 
 
 def abort_transfer(state: RaftState) -> None:
     """The target did not take over in time: lead on, and take proposals again."""
     assert state.transfer_target, "no transfer is under way"
-    hand_over, timeouts = state.hand_over, RETRY_TIMEOUTS
+    transfer, timeouts = state.transfer, RETRY_TIMEOUTS
     if state.is_disk_full:
-        hand_over.declined.add(state.transfer_target)
+        transfer.declined.add(state.transfer_target)
         timeouts = space.NEXT_TIMEOUTS
     state.transfer_target = 0
-    hand_over.preferred = (0, 0)
-    hand_over.not_before_ms = state.now_ms + timeouts * state.settings.election_timeout_ms
+    transfer.preferred = (0, 0)
+    transfer.not_before_ms = state.now_ms + timeouts * state.settings.election_timeout_ms
     state.ignore("transfer given up")
-    if state.hand_over.is_resigning:
+    if state.transfer.is_resigning:
         _stop_leading(state)
 
 
@@ -105,12 +105,12 @@ def abort_transfer(state: RaftState) -> None:
 
 def begin_resigning(state: RaftState) -> None:
     """Our removal is committed: lead until somebody has our log, an election timeout at most."""
-    hand_over = state.hand_over
-    if hand_over.is_resigning:
+    transfer = state.transfer
+    if transfer.is_resigning:
         return
-    hand_over.is_resigning = True
+    transfer.is_resigning = True
     if state.transfer_target:
-        hand_over_if_ready(state)
+        transfer_if_ready(state)
         return
     target = best_successor(state)
     if target == NO_LEADER:
@@ -121,13 +121,13 @@ def begin_resigning(state: RaftState) -> None:
 
 def _stop_leading(state: RaftState) -> None:
     """Tell everybody what is committed, and be a follower from the end of this turn on."""
-    state.hand_over.is_resigned = True
+    state.transfer.is_resigned = True
     state.is_heartbeat_due = True
 
 
 def resign(state: RaftState) -> None:
     """The last messages of this leadership are written."""
-    assert state.hand_over.is_resigned, "nobody resigned"
+    assert state.transfer.is_resigned, "nobody resigned"
     state.ignore("stepped down: removed from the cluster")
     state.become_follower(state.term, NO_LEADER, "removed from the cluster")
 
@@ -153,13 +153,13 @@ def on_tick(state: RaftState) -> None:
 
 def _leave_it_to_others(state: RaftState) -> None:
     """Our disk is full: ask one voter after the other, until one has space."""
-    if state.now_ms < state.hand_over.not_before_ms:
+    if state.now_ms < state.transfer.not_before_ms:
         return
     able = [peer for peer in state.peers if _may_take_over(state, peer.node_id)]
     target = space.successor(state, able)
     if target == NO_LEADER:
         timeout_ms = state.settings.election_timeout_ms
-        state.hand_over.not_before_ms = state.now_ms + RETRY_TIMEOUTS * timeout_ms
+        state.transfer.not_before_ms = state.now_ms + RETRY_TIMEOUTS * timeout_ms
         return
     state.ignore("handed over: our disk is full")
     on_transfer(state, target)
@@ -168,25 +168,25 @@ def _leave_it_to_others(state: RaftState) -> None:
 def is_disk_stalled(state: RaftState) -> bool:
     """Whether our disk stood still for an election timeout while a quorum of others went on."""
     durable = state.durable_index
-    mark, since_ms = state.hand_over.durable_mark
+    mark, since_ms = state.transfer.durable_mark
     if durable != mark or durable >= state.commit_index:
-        state.hand_over.durable_mark = (durable, state.now_ms)
+        state.transfer.durable_mark = (durable, state.now_ms)
         return False
     if state.now_ms - since_ms < state.settings.election_timeout_ms:
         return False
-    return state.now_ms >= state.hand_over.not_before_ms
+    return state.now_ms >= state.transfer.not_before_ms
 
 
 def _prefer(state: RaftState) -> None:
     """Hand over to the voter of the highest priority, if it has been able to lead for a while."""
     node = _preferred(state)
-    known, since_ms = state.hand_over.preferred
+    known, since_ms = state.transfer.preferred
     if node != known:
-        state.hand_over.preferred = (node, state.now_ms)
+        state.transfer.preferred = (node, state.now_ms)
         return
     able_ms = state.now_ms - since_ms
     is_time = able_ms >= state.settings.election_timeout_ms
-    if node and is_time and state.now_ms >= state.hand_over.not_before_ms:
+    if node and is_time and state.now_ms >= state.transfer.not_before_ms:
         on_transfer(state, node)
 
 

@@ -19,7 +19,7 @@ from quorate import __version__
 from quorate.build_info import commit
 from quorate.node.admin.measures import Histogram, Measures
 from quorate.node.admin.metrics import Metric, Samples
-from quorate.node.admin.process_figures import ProcessFigures
+from quorate.node.admin.process_usage import ProcessUsage
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.sources import is_compiled
 from quorate.storage.store import StoreStatistics
@@ -45,7 +45,7 @@ class Picture:
     store: StoreStatistics
     measures: Measures
     disk: DiskWatch
-    process: ProcessFigures
+    process: ProcessUsage
     peers: tuple[int, ...]
     lines_left_out: int
 

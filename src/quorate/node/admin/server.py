@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from quorate.node.admin.cluster import BODY_BYTES_MAX, ClusterPages, encode
 from quorate.node.admin.metrics import CONTENT_TYPE
-from quorate.node.complaints import Complaints
+from quorate.node.refusal_log import RefusalLog
 from quorate.node.tls.failures import NO_TLS_HERE, TLS_RECORD
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ class AdminPages:
         self.more: dict[str, Callable[[str, str], tuple[int, str, bytes]]] = {}
         self.below: dict[str, Callable[[str, str], tuple[int, str, bytes]]] = {}
         self.connections = 0
-        self.complaints = Complaints("--admin-listen")
+        self.complaints = RefusalLog("--admin-listen")
 
     def connect(self) -> AdminConnection:
         """Protocol factory for ``loop.create_server``."""

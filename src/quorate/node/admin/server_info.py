@@ -19,7 +19,7 @@ from typing import Any
 
 from quorate import __version__
 from quorate.node.admin.measures import Histogram, Measures
-from quorate.node.admin.process_figures import count_descriptors
+from quorate.node.admin.process_usage import count_descriptors
 from quorate.node.clock import Clock
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.protocol.four_letter import Figure, ServerInfo

@@ -35,7 +35,7 @@ class Words(Protocol):
 
     view: View
 
-    def reset_figures(self, *, server: bool) -> None:
+    def reset_counters(self, *, server: bool) -> None:
         """Forget what connections counted, or the server."""
 
 
@@ -304,7 +304,7 @@ def _zabstate(sources: Sources, info: ServerInfo) -> Content:
 def _reset(sources: Sources, *, server: bool) -> Content:
     if sources.refusal:
         return {"error": sources.refusal}
-    sources.words.reset_figures(server=server)
+    sources.words.reset_counters(server=server)
     return {}
 
 

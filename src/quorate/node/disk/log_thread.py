@@ -72,9 +72,9 @@ class DiskThread:
         post: ``loop.call_soon_threadsafe``.
         durable: called on the loop with the sequence number up to which all is durable.
         failed: called on the loop, once, with what went wrong; the thread has ended.
-        has_room: whether the disk has space for these steps; ``Store.has_room``.
+        has_capacity: whether the disk has space for these steps; ``Store.has_capacity``.
         is_prepared: whether they go where the log's file has space already; ``Store.is_prepared``.
-            ``has_room`` when not given.
+            ``has_capacity`` when not given.
         hard_state_durable: called on the loop with the number of a step whose hard state is
             durable, ahead of steps for which there is no room.
     """
@@ -85,13 +85,13 @@ class DiskThread:
         post: Post,
         durable: Callable[[int], None],
         failed: Callable[[BaseException], None],
-        has_room: Callable[[Sequence[Persist]], bool] = _always,
+        has_capacity: Callable[[Sequence[Persist]], bool] = _always,
         is_prepared: Callable[[Sequence[Persist]], bool] | None = None,
         hard_state_durable: Callable[[int], None] = _ignore,
     ) -> None:
         self._persist = persist
-        self._has_room = has_room
-        self._is_prepared = is_prepared or has_room
+        self._has_capacity = has_capacity
+        self._is_prepared = is_prepared or has_capacity
         self._post = post
         self._durable = durable
         self._failed = failed
@@ -159,7 +159,7 @@ class DiskThread:
             if not waiting:
                 continue
             try:
-                steps, is_ahead = next_write(waiting, self._has_room)
+                steps, is_ahead = next_write(waiting, self._has_capacity)
                 is_stuck = not steps
                 if is_stuck:
                     continue

@@ -33,7 +33,7 @@ from quorate.protocol.peer import Hello
 from quorate.storage.disk import Disk
 from quorate.storage.gaps import Wanted
 from quorate.storage.identity import Identity
-from quorate.storage.mending import Mending
+from quorate.storage.log_backfill import LogBackfill
 
 PATIENCE_SECONDS = 15.0
 """After the first answer others have so long to start, or to be mended themselves."""
@@ -45,7 +45,7 @@ _PAUSE_SECONDS = 0.25
 _WORDS = "puts its damaged log together before it starts"
 
 
-async def mend_log(
+async def backfill_log(
     disk: Disk,
     identity: Identity,
     bootstrap: Bootstrap,
@@ -65,7 +65,7 @@ async def mend_log(
         DiskFailed: writing failed; starting again is safe.
         OSError: the peer address cannot be bound.
     """
-    mending = Mending.find(disk, identity)
+    mending = LogBackfill.find(disk, identity)
     members = _members(mending, identity.node_id, bootstrap) if mending is not None else {}
     if mending is None or not members:
         return
@@ -89,7 +89,7 @@ async def mend_log(
         LOG_NOT_MENDED.say(reason="what they have does not fit")
 
 
-def _members(mending: Mending, node_id: int, bootstrap: Bootstrap) -> dict[int, AddressBook]:
+def _members(mending: LogBackfill, node_id: int, bootstrap: Bootstrap) -> dict[int, AddressBook]:
     """Whom to ask: everybody who ever was a member, as far as can be read. Nobody for a witness."""
     members = dict(bootstrap.founders)
     if bootstrap.last_known is not None:
@@ -109,7 +109,7 @@ def _members(mending: Mending, node_id: int, bootstrap: Bootstrap) -> dict[int, 
 
 
 async def _gather(
-    mending: Mending, own: Hello, members: Mapping[int, AddressBook], security: PeerSecurity
+    mending: LogBackfill, own: Hello, members: Mapping[int, AddressBook], security: PeerSecurity
 ) -> tuple[dict[Wanted, list[Entry]] | None, str]:
     """Ask everybody, again and again, until all is there; else why not."""
     clock = asyncio.get_running_loop().time

@@ -2,7 +2,7 @@
 
     PeerSecurity    links between nodes: both sides show a certificate, for the node that they say
                     they are (``identity.py``)
-    DoorSecurity    one address for clients or for the admin pages
+    ListenerSecurity    one address for clients or for the admin pages
     Security        all of it: loads the files, watches them, loads them again
 
 Files are looked at every few seconds and when told to (SIGHUP). New ones are loaded when they have
@@ -22,7 +22,7 @@ from typing import Any
 
 from quorate.errors import SettingsError
 from quorate.node import events
-from quorate.node.complaints import Complaints
+from quorate.node.refusal_log import RefusalLog
 from quorate.node.settings.units import Address
 from quorate.node.tls.certificates import (
     Material,
@@ -54,7 +54,7 @@ class PeerSecurity:
         assert (mode == "off") == (material is None)
         self.mode = mode
         self.material = material
-        self.complaints = Complaints("the port for nodes")
+        self.complaints = RefusalLog("the port for nodes")
 
     def accepted(self, protocol: asyncio.Protocol) -> asyncio.Protocol:
         """Secure a connection that came in; what the loop is to talk to."""
@@ -127,7 +127,7 @@ class PeerSecurity:
         return objection_to(certificate, node_id, address.host if address is not None else "")
 
 
-class DoorSecurity:
+class ListenerSecurity:
     """How one address for clients or admin pages is secured.
 
     Args:
@@ -137,7 +137,7 @@ class DoorSecurity:
 
     def __init__(self, door: str, material: Material) -> None:
         self.material = material
-        self.complaints = Complaints(door)
+        self.complaints = RefusalLog(door)
         self._pacer = Pacer()
 
     def secure(self, connect: Callable[[], asyncio.Protocol]) -> Callable[[], asyncio.Protocol]:
@@ -179,8 +179,8 @@ class Security:
         self._reminded_at = 0.0
         self.peers = PeerSecurity(settings.peer_tls, self._load_peers())
         clients, admin = self._load_doors()
-        self.clients = DoorSecurity("--client-tls-listen", clients) if clients else None
-        self.admin = DoorSecurity("--admin-listen", admin) if admin else None
+        self.clients = ListenerSecurity("--client-tls-listen", clients) if clients else None
+        self.admin = ListenerSecurity("--admin-listen", admin) if admin else None
 
     @property
     def is_used(self) -> bool:

@@ -51,7 +51,7 @@ def confirms_before_the_fsync(patches: Patches) -> None:
         original(self)
 
     def early(self: Host, sequence: int) -> None:
-        self._court.durability.on_confirmed(self.node_id, sequence)
+        self._checkers.durability.on_confirmed(self.node_id, sequence)
         self.core.persisted(sequence)
         self.drive()
 
@@ -182,7 +182,7 @@ _SPACE = ("disk", "crash")
 @GROUP.mutant("charybdefs; docs/disks.md", _SPACE)
 def writes_without_asking_for_room(patches: Patches) -> None:
     """Nothing of a group is written before there is space for all of it, and for the next vote."""
-    patches.put(Store, "has_room", lambda _self, _steps: True)
+    patches.put(Store, "has_capacity", lambda _self, _steps: True)
 
 
 @GROUP.mutant("docs/disks.md", _SPACE)
@@ -212,8 +212,8 @@ def skips_batches_for_which_there_is_no_space(patches: Patches) -> None:
 def writes_entries_ahead_of_votes(patches: Patches) -> None:
     """Nothing is written ahead of a hard state that was handed over before it."""
 
-    def next_write(waiting: list[Persist], has_room: Callable[..., bool]) -> Write:
-        steps, is_ahead = original(waiting, has_room)
+    def next_write(waiting: list[Persist], has_capacity: Callable[..., bool]) -> Write:
+        steps, is_ahead = original(waiting, has_capacity)
         votes = [step.hard_state for step in steps if step.hard_state is not None]
         if votes and any(step.entries for step in steps):
             waiting.insert(0, Persist(steps[-1].sequence, hard_state=votes[-1]))
@@ -273,7 +273,7 @@ def accepts_torn_records(patches: Patches) -> None:
             body = record._BODY.unpack_from(data, position + record._CRC.size)
             start = position + RECORD_HEADER_BYTES
             position = start + body[0]
-            records.append((*body[1:], data[start:position]))
+            records.append((body[1], body[2], body[3], body[4], data[start:position]))
         return Group(records, end, chain, sequence + 1)
 
     patches.put(recovery, "decode_group", decode_group)

@@ -9,7 +9,7 @@ from quorate.identity.founding import Founding
 from quorate.identity.node_ids import Claim
 from quorate.identity.peer_checks import PeerChecks, Refusal
 from quorate.protocol.peer import Hello
-from quorate.simulation import member_desk
+from quorate.simulation import membership_api
 from quorate.simulation.mutants.mutant import Group, Patches
 from quorate.storage.identity import Identity
 
@@ -42,7 +42,7 @@ def stops_whoever_comes_back_early(patches: Patches) -> None:
 @GROUP.mutant("dissertation §3.8")
 def gives_a_used_id_away(patches: Patches) -> None:
     """A member that lost its directory does not come back under its id."""
-    patches.put(member_desk, "judge_claim", lambda *_, **__: Claim.GRANTED)
+    patches.put(membership_api, "judge_claim", lambda *_, **__: Claim.GRANTED)
     patches.put(Identity, "with_peer", lambda self, _node, _directory: self)
 
 

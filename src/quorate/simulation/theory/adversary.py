@@ -25,7 +25,7 @@ from quorate.consensus.engine import Draw, Propose
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import InvariantBroken
 from quorate.simulation.theory.bare import BareCluster, Letter
-from quorate.simulation.world import Dice
+from quorate.simulation.world import Rng
 
 PAYLOAD = b"decided"
 
@@ -67,7 +67,7 @@ class Adversary:
     """A scheduler over a cluster of bare engines.
 
     Args:
-        seed: fixes the engines' dice; the scheduler itself has none.
+        seed: fixes the engines' rng; the scheduler itself has none.
         nodes: voters.
     """
 
@@ -82,7 +82,7 @@ class Adversary:
         self._changes = dict.fromkeys(self.cluster.engines, 0)  # steps that each node made
 
     def _draw_for(self, node: int) -> Draw:
-        return Dice(self._seed, f"node {node}").draw
+        return Rng(self._seed, f"node {node}").draw
 
     def _post(self, letter: Letter) -> None:
         self.under_way.append(Withheld(letter, self.report.steps))

@@ -79,7 +79,7 @@ class _Run:
             self._later(partial(self._tick, node), world.between(0, TICK_US))
 
     def _draw_for(self, node: int) -> Draw:
-        return self.world.dice(f"node {node}").draw
+        return self.world.rng(f"node {node}").draw
 
     @property
     def is_stable(self) -> bool:

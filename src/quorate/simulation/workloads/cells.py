@@ -23,7 +23,7 @@ from quorate.replication.state_machine import ApplyContext
 from quorate.simulation.properties import safety
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.workloads.replicas import ReplicaWorkload, bursts
-from quorate.simulation.world import Dice
+from quorate.simulation.world import Rng
 
 KEYS = "abcdefgh"
 CHUNK = 7
@@ -84,29 +84,29 @@ class Cells:
 class CellsWorkload(ReplicaWorkload):
     """Clients of replicated registers."""
 
-    def plan(self, dice: Dice, scenario: Scenario) -> list[Step]:
+    def plan(self, rng: Rng, scenario: Scenario) -> list[Step]:
         """Draw what the clients do: a few keys, every value written once."""
-        keys = KEYS[: dice.pick((1, 2, 4, len(KEYS)))]
-        floods = dice.pick((0.03, 0.03, 0.3))
+        keys = KEYS[: rng.pick((1, 2, 4, len(KEYS)))]
+        floods = rng.pick((0.03, 0.03, 0.3))
         recent = dict.fromkeys(keys, "-")
         count = 0
 
-        def words(dice: Dice) -> tuple[str, ...]:
+        def words(rng: Rng) -> tuple[str, ...]:
             nonlocal count
-            kind, key = dice.draw(19), dice.pick(keys)
-            if dice.chance(floods):
-                return ("flood", str(FLOODS[dice.draw(len(FLOODS))]))
+            kind, key = rng.draw(19), rng.pick(keys)
+            if rng.chance(floods):
+                return ("flood", str(FLOODS[rng.draw(len(FLOODS))]))
             if kind < 6:
                 return ("read", key)
             if kind < 9:
                 return ("local", key)
             count += 1
             old, recent[key] = recent[key], str(count)
-            if kind < 13 and dice.chance(0.9):
+            if kind < 13 and rng.chance(0.9):
                 return ("cas", key, old, str(count))
             return ("write", key, str(count))
 
-        return bursts(dice, scenario, words)
+        return bursts(rng, scenario, words)
 
     def check_step(self, step: Step) -> str | None:
         """Known words, and as many as it takes."""

@@ -38,7 +38,7 @@ from quorate.replication.state_machine import ApplyContext, StateMachine
 from quorate.simulation.properties import Violation, safety
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.workloads.replicas import ReplicaWorkload, bursts
-from quorate.simulation.world import Dice
+from quorate.simulation.world import Rng
 
 PIECE_BYTES = 61
 SHARE_OF_QUESTIONS = 0.3
@@ -70,9 +70,9 @@ class MachineTest:
     """
 
     machine: Callable[[], StateMachine]
-    commands: Callable[[Dice], bytes]
+    commands: Callable[[Rng], bytes]
     invariant: Callable[[Any], bool | str | None] | None = None
-    questions: Callable[[Dice], bytes] | None = None
+    questions: Callable[[Rng], bytes] | None = None
     read: Callable[[Any, bytes], Any] | None = None
     operation: Callable[[bytes, Any], tuple[str, Any, Any, Any] | None] | None = None
     model: str | Model | None = None
@@ -240,20 +240,20 @@ class MachineWorkload(ReplicaWorkload):
         self._test = test
         self._results: dict[int, tuple[Any, str]] = {}
 
-    def plan(self, dice: Dice, scenario: Scenario) -> list[Step]:
+    def plan(self, rng: Rng, scenario: Scenario) -> list[Step]:
         """Draw what the clients do."""
         test = self._test
 
-        def words(dice: Dice) -> tuple[str, ...]:
-            if test.questions is not None and dice.chance(SHARE_OF_QUESTIONS):
-                return words_of("ask", self._drawn("questions", test.questions, dice))
-            return words_of("do", self._drawn("commands", test.commands, dice))
+        def words(rng: Rng) -> tuple[str, ...]:
+            if test.questions is not None and rng.chance(SHARE_OF_QUESTIONS):
+                return words_of("ask", self._drawn("questions", test.questions, rng))
+            return words_of("do", self._drawn("commands", test.commands, rng))
 
-        return bursts(dice, scenario, words)
+        return bursts(rng, scenario, words)
 
-    def _drawn(self, what: str, draw: Callable[[Dice], Any], dice: Dice) -> bytes:
+    def _drawn(self, what: str, draw: Callable[[Rng], Any], rng: Rng) -> bytes:
         try:
-            request = draw(dice)
+            request = draw(rng)
         except Exception as error:
             raise UsageError(
                 f"{what} raised {type(error).__name__}: {error}{_where(error)}"

@@ -31,7 +31,7 @@ from quorate.simulation.properties import liveness, safety
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.workloads.node_settings import engine_settings, replica_settings
 from quorate.simulation.workloads.workload import Stage
-from quorate.simulation.world import Dice
+from quorate.simulation.world import Rng
 from quorate.storage.store import Store
 
 PATIENCE_US = 4_000_000
@@ -128,9 +128,9 @@ class ReplicaWorkload(ABC):
 
     def enter(self, stage: Stage) -> None:
         """Get ready."""
-        self._world, self._cluster, self._court = stage.world, stage.cluster, stage.court
+        self._world, self._cluster, self._checkers = stage.world, stage.cluster, stage.checkers
         scenario, settings = stage.scenario, stage.scenario.settings
-        self._dice = stage.world.dice("clients")
+        self._rng = stage.world.rng("clients")
         self._clients = [
             Client(number, number % scenario.nodes + 1) for number in range(scenario.clients + 1)
         ]
@@ -152,10 +152,10 @@ class ReplicaWorkload(ABC):
                 configuration=self._cluster.first_configuration(host),
                 recovered=recovered,
                 settings=self._engine_settings,
-                draw=host.dice.draw,
+                draw=host.rng.draw,
                 now_ms=host.clock.now_ms(),
             ),
-            machine=self._court.application.observe(host.node_id, self.machine()),
+            machine=self._checkers.application.observe(host.node_id, self.machine()),
             settings=self._replica_settings,
         )
         if recovered.snapshot is not None:
@@ -405,13 +405,13 @@ class ReplicaWorkload(ABC):
         return f"commands {twice[:5]} took effect twice"
 
 
-def bursts(dice: Dice, scenario: Scenario, words: Callable[[Dice], tuple[str, ...]]) -> list[Step]:
+def bursts(rng: Rng, scenario: Scenario, words: Callable[[Rng], tuple[str, ...]]) -> list[Step]:
     """Draw steps: each client in bursts, with pauses between them, at a drawn pace."""
     steps: list[Step] = []
-    pace_us = dice.pick((150_000, 300_000, 600_000))
+    pace_us = rng.pick((150_000, 300_000, 600_000))
     for client in range(1, scenario.clients + 1):
-        at_us = dice.between(0, pace_us)
+        at_us = rng.between(0, pace_us)
         while at_us < scenario.duration_us:
-            steps += [Step(at_us, client, words(dice)) for _ in range(1 + dice.draw(4))]
-            at_us += dice.between(1, 4 * pace_us)
+            steps += [Step(at_us, client, words(rng)) for _ in range(1 + rng.draw(4))]
+            at_us += rng.between(1, 4 * pace_us)
     return sorted(steps)

@@ -38,7 +38,7 @@ from quorate.simulation.workloads.tree_history import history_of
 from quorate.simulation.workloads.tree_plan import draw_steps
 from quorate.simulation.workloads.tree_words import READS, Conduct, parse_step
 from quorate.simulation.workloads.workload import Stage
-from quorate.simulation.world import Dice
+from quorate.simulation.world import Rng
 from quorate.storage.store import Store
 from quorate.tree.tree import Tree
 from quorate.tree.znode import Znode
@@ -58,9 +58,9 @@ class TreeWorkload:
 
     # ---- the plan ------------------------------------------------------------------------------
 
-    def plan(self, dice: Dice, scenario: Scenario) -> list[Step]:
+    def plan(self, rng: Rng, scenario: Scenario) -> list[Step]:
         """Draw what the clients do."""
-        return draw_steps(dice, scenario)
+        return draw_steps(rng, scenario)
 
     def check_step(self, step: Step) -> str | None:
         """What is wrong with the words of a step."""
@@ -74,14 +74,14 @@ class TreeWorkload:
 
     def enter(self, stage: Stage) -> None:
         """Get ready."""
-        self._world, self._cluster, self._court = stage.world, stage.cluster, stage.court
+        self._world, self._cluster, self._checkers = stage.world, stage.cluster, stage.checkers
         scenario = stage.scenario
         self._settings = _settings(scenario)
         self.log = TreeLog()
         self._is_fresh = bool(scenario.settings.fresh_reads)
         self.witness = SessionJudge(self.log, is_fresh=self._is_fresh)
         self._undecided = 0
-        self._court.application.on_first = self.log.take
+        self._checkers.application.on_first = self.log.take
         self._connections = ClientConnections(stage.world, stage.cluster)
         self.clients = {
             number: SimulatedSession(
@@ -101,7 +101,7 @@ class TreeWorkload:
             make_engine,
             configuration=self._cluster.first_configuration(host),
             settings=self._settings,
-            court=self._court,
+            checkers=self._checkers,
             make=partial(ObservedServer, log=self.log),
         )
 

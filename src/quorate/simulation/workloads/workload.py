@@ -4,7 +4,7 @@ The run (``run.py``) knows time, faults and the judges of consensus; a workload 
 about commands and answers. The same run drives replicas of a small state machine, whole
 coordination servers with clients that speak ZooKeeper's protocol, or a user's own state machine.
 
-Invariant: whatever a workload does is decided by its scenario and the run's dice.
+Invariant: whatever a workload does is decided by its scenario and the run's rng.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from typing import Any, NamedTuple, Protocol
 from quorate.consensus.entry import Recovered
 from quorate.simulation.cluster import VirtualCluster
 from quorate.simulation.host import Host, MakeEngine
-from quorate.simulation.judges.court import Court
+from quorate.simulation.judges.checkers import Checkers
 from quorate.simulation.scenario import Scenario, Step
-from quorate.simulation.world import Dice, World
+from quorate.simulation.world import Rng, World
 from quorate.storage.store import Store
 
 
@@ -27,13 +27,13 @@ class Stage(NamedTuple):
     scenario: Scenario
     world: World
     cluster: VirtualCluster
-    court: Court
+    checkers: Checkers
 
 
 class Workload(Protocol):
     """What runs, what clients do, and how their answers are judged."""
 
-    def plan(self, dice: Dice, scenario: Scenario) -> list[Step]:
+    def plan(self, rng: Rng, scenario: Scenario) -> list[Step]:
         """Draw what the clients of a scenario do."""
 
     def check_step(self, step: Step) -> str | None:

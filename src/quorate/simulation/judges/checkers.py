@@ -60,7 +60,7 @@ class ConductJudge:
         return what
 
 
-class Court:
+class Checkers:
     """The judges that sit over one cluster, whatever it is used for."""
 
     def __init__(self) -> None:
@@ -88,7 +88,7 @@ class _UnjudgedMachines(ApplicationJudge):
         return machine
 
 
-class OutsideCourt(Court):
+class OutsideCheckers(Checkers):
     """The judges of nodes that run beside the cluster under judgement.
 
     They begin in the middle of a history that nobody can tell these judges: so their disks, their

@@ -7,7 +7,7 @@ from quorate.node.events import CONNECTION_REFUSED
 _COMPLAINTS_MAX = 256
 
 
-class Complaints:
+class RefusalLog:
     """Says why connections were refused, without letting strangers fill the log.
 
     The same words about the same host are said the 1st, 2nd, 4th, 8th ... time.

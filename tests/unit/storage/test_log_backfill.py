@@ -15,7 +15,7 @@ from quorate.simulation.disk import VirtualDisk
 from quorate.storage.gaps import Wanted, entries_between
 from quorate.storage.identity import load_identity
 from quorate.storage.inspection import Verdict, inspect_directory
-from quorate.storage.mending import Mending
+from quorate.storage.log_backfill import LogBackfill
 from quorate.storage.record import Stamp
 from quorate.storage.recovery import segment_name
 from quorate.storage.survey import GroupFound, survey_log
@@ -44,13 +44,15 @@ def a_log(*, is_closed: bool = True) -> VirtualDisk:
     return disk
 
 
-def mending_of(disk: VirtualDisk) -> Mending | None:
+def mending_of(disk: VirtualDisk) -> LogBackfill | None:
     identity = load_identity(disk)
     assert identity is not None
-    return Mending.find(disk, identity)
+    return LogBackfill.find(disk, identity)
 
 
-def answers(mending: Mending, held: Sequence[Entry] = ENTRIES) -> dict[Wanted, list[Entry]] | None:
+def answers(
+    mending: LogBackfill, held: Sequence[Entry] = ENTRIES
+) -> dict[Wanted, list[Entry]] | None:
     """What a node with these entries, from the first on, says."""
     found = {wanted: entries_between(held, 1, wanted) for wanted in mending.wanted}
     return None if None in found.values() else found  # type: ignore[return-value]

@@ -45,7 +45,7 @@ class ReplicaStatistics(NamedTuple):
     snapshot_threshold_bytes: int
 
 
-class ReplicaFigures:
+class ReplicaCounters:
     """The counters behind some of these numbers."""
 
     __slots__ = (

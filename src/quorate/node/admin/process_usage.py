@@ -26,7 +26,7 @@ def process_age_seconds() -> float:
 _STARTED_SECONDS = time.time() - process_age_seconds()  # once: it must not waver
 
 
-class ProcessFigures(NamedTuple):
+class ProcessUsage(NamedTuple):
     """One look; None where the system does not tell."""
 
     cpu_seconds: float
@@ -48,7 +48,7 @@ def count_descriptors() -> tuple[int | None, int]:
     return None, allowed
 
 
-def look_at_process(data: Path) -> ProcessFigures:
+def look_at_process(data: Path) -> ProcessUsage:
     """Read all of them; ``data`` is the directory whose file system is meant."""
     usage = resource.getrusage(resource.RUSAGE_SELF)
     resident = free = size = None
@@ -59,7 +59,7 @@ def look_at_process(data: Path) -> ProcessFigures:
         room = os.statvfs(data)
         free, size = room.f_bavail * room.f_frsize, room.f_blocks * room.f_frsize
     descriptors, descriptors_max = count_descriptors()
-    return ProcessFigures(
+    return ProcessUsage(
         cpu_seconds=usage.ru_utime + usage.ru_stime,
         resident_bytes=resident,
         open_descriptors=descriptors,

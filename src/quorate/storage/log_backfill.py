@@ -33,7 +33,7 @@ from quorate.storage.whole_file import replace_whole
 _TEMPORARY = "mended.tmp"
 
 
-class Mending:
+class LogBackfill:
     """A damaged log that lacks nothing but entries which others may have.
 
     Attributes:
@@ -43,7 +43,7 @@ class Mending:
     def __init__(
         self, disk: Disk, gaps: Sequence[Gap], image: LogImage, snapshot: SnapshotMeta | None
     ) -> None:
-        """Use ``Mending.find``."""
+        """Use ``LogBackfill.find``."""
         self._disk = disk
         self._gaps = gaps
         self._image = image
@@ -53,7 +53,7 @@ class Mending:
         ]
 
     @classmethod
-    def find(cls, disk: Disk, identity: Identity) -> Mending | None:
+    def find(cls, disk: Disk, identity: Identity) -> LogBackfill | None:
         """Look at a log that a start refused; None: this way does not lead anywhere.
 
         Raises:
@@ -62,8 +62,8 @@ class Mending:
         if MARKER_NAME in disk.names():
             return None  # the other way was taken at an earlier start
         stamp = Stamp(identity.files_id, identity.directory_id, identity.node_id)
-        shelf = SnapshotStore(disk, identity.files_id, StorageSettings())
-        snapshot = next(shelf.good(), None)
+        snapshot_store = SnapshotStore(disk, identity.files_id, StorageSettings())
+        snapshot = next(snapshot_store.good(), None)
         found = find_gaps(survey_log(disk, stamp), stamp, snapshot)
         return None if found is None else cls(disk, *found, snapshot)
 

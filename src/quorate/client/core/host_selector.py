@@ -4,7 +4,7 @@ The list of nodes is shuffled once, so that clients spread; then they are tried 
 round goes without waiting: one node is down, the next answers. Each further round waits longer, by
 a random part of a doubling bound, so that a thousand clients do not come back at the same moment.
 
-Dice come from outside; names and addresses are nobody's business here: the shell resolves a name
+Rng come from outside; names and addresses are nobody's business here: the shell resolves a name
 at every attempt.
 """
 
@@ -29,7 +29,7 @@ class Endpoint(NamedTuple):
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
-class Dice(Protocol):
+class Rng(Protocol):
     """Randomness from outside: ``random.Random`` has it."""
 
     def randrange(self, stop: int, /) -> int:
@@ -41,15 +41,15 @@ class HostSelector:
 
     Args:
         endpoints: the nodes; at least one.
-        dice: decides the order and the waits.
+        rng: decides the order and the waits.
     """
 
-    def __init__(self, endpoints: Sequence[Endpoint], dice: Dice) -> None:
+    def __init__(self, endpoints: Sequence[Endpoint], rng: Rng) -> None:
         assert endpoints
-        self._dice = dice
+        self._rng = rng
         self.endpoints = list(endpoints)
         for last in range(len(self.endpoints) - 1, 0, -1):
-            other = dice.randrange(last + 1)
+            other = rng.randrange(last + 1)
             order = self.endpoints
             order[last], order[other] = order[other], order[last]
         self._next = 0
@@ -76,7 +76,7 @@ class HostSelector:
         if rounds == 0 and self._failures < len(self.endpoints):
             return 0
         bound_ms = min(WAIT_MS_MIN << min(rounds, 16), WAIT_MS_MAX)
-        return bound_ms // 2 + self._dice.randrange(bound_ms // 2 + 1)
+        return bound_ms // 2 + self._rng.randrange(bound_ms // 2 + 1)
 
     def patience_ms(self, timeout_ms: int) -> int:
         """How long one node may take to answer, so that others are reached before the session ends.

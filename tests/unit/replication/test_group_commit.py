@@ -4,7 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.replication.gathering import CROWD_BYTES_MAX, ROUNDS_MAX, ROUNDS_MIN, GroupCommitDelay
+from quorate.replication.group_commit import (
+    CROWD_BYTES_MAX,
+    ROUNDS_MAX,
+    ROUNDS_MIN,
+    GroupCommitDelay,
+)
 
 
 def play_round(gathering: GroupCommitDelay, arrivals: list[int]) -> list[int]:

@@ -33,7 +33,7 @@ class Permission(NamedTuple):
     files_id: bytes
 
 
-class MemberDesk:
+class VirtualMembershipApi:
     """The desk of one process."""
 
     def __init__(self, process: Process, configuration: Configuration) -> None:

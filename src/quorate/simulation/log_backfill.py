@@ -18,14 +18,14 @@ from quorate.simulation.world import World
 from quorate.storage.disk import Disk
 from quorate.storage.gaps import Wanted
 from quorate.storage.identity import load_identity
-from quorate.storage.mending import Mending
+from quorate.storage.log_backfill import LogBackfill
 from quorate.storage.store import Store
 
 PATIENCE_US = (0, 300_000, 2_000_000)
 PAUSE_US = 50_000
 
 
-class Mender:
+class VirtualBackfill:
     """What one host does between finding damage and starting.
 
     Attributes:
@@ -39,8 +39,8 @@ class Mender:
         self.mended = 0
         self._node_id = node_id
         self._world = world
-        self._dice = world.dice(f"mending {node_id}")
-        self._mending: Mending | None = None
+        self._rng = world.rng(f"mending {node_id}")
+        self._mending: LogBackfill | None = None
 
     @property
     def is_busy(self) -> bool:
@@ -64,11 +64,11 @@ class Mender:
             disk: the damaged directory.
             go_on: called when it is over, with what is to be done before the start goes on.
         """
-        patience_us = self._dice.pick(self.patience_us)
+        patience_us = self._rng.pick(self.patience_us)
         identity = load_identity(disk)
         if not patience_us or identity is None:
             return False
-        mending = Mending.find(disk, identity)
+        mending = LogBackfill.find(disk, identity)
         if mending is None or self._is_witness(mending):
             return False
         self._mending = mending
@@ -76,12 +76,12 @@ class Mender:
         self._world.after(PAUSE_US, partial(self._try, mending, end_us, go_on))
         return True
 
-    def _is_witness(self, mending: Mending) -> bool:
+    def _is_witness(self, mending: LogBackfill) -> bool:
         configurations = [Configuration.decode(text) for text in mending.configurations]
         return bool(configurations) and configurations[-1].role(self._node_id) == "witness"
 
     def _try(
-        self, mending: Mending, end_us: int, go_on: Callable[[Callable[[], None]], None]
+        self, mending: LogBackfill, end_us: int, go_on: Callable[[Callable[[], None]], None]
     ) -> None:
         if self._mending is not mending:
             return

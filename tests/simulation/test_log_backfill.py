@@ -36,7 +36,7 @@ def damage_everywhere(run: Run) -> None:
         taken |= indexes(group)
         run.cluster.kill(host.node_id)
         host.is_harmed = True
-        host.mender.patience_us = (2 * SECOND,)
+        host.backfill.patience_us = (2 * SECOND,)
         host.disk.flip(segment_name(group.segment), group.offset + group.length - 1)
     for host in hosts:
         run.world.after(host.node_id * 100_000, lambda node=host.node_id: run.cluster.restart(node))
@@ -52,5 +52,5 @@ def test_ra_4_a_majority_damaged_at_once_comes_back_and_nothing_is_lost(seed, wo
     run.world.at(7 * SECOND, lambda: damage_everywhere(run))
     run.run()
     for host in run.cluster.hosts.values():
-        assert host.mender.mended == 2
+        assert host.backfill.mended == 2
         assert host.damage is None
