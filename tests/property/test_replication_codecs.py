@@ -11,10 +11,10 @@ from quorate.replication.batch import (
     iterate_sub_batches,
     origins_of,
 )
-from quorate.replication.intake import Intake
 from quorate.replication.log_state import LogState
 from quorate.replication.origins import AppliedBatches
 from quorate.replication.outbox import Outbox
+from quorate.replication.proposer import Proposer
 from quorate.replication.snapshots import encode_header, split_header
 
 sub_batches = st.tuples(
@@ -114,15 +114,15 @@ def test_outbox_sends_everything_in_order_to_each_leader(actions):
 
 
 @given(st.lists(st.tuples(st.integers(1, 2), st.integers(1, 6)), max_size=40))
-def test_intake_admits_each_number_once_and_in_order(arrivals):
+def test_proposer_admits_each_number_once_and_in_order(arrivals):
     """Whatever is resent, reordered or lost, the log gets 1, 2, 3 ... of each origin."""
-    intake = Intake(1 << 20)
-    intake.open(AppliedBatches())
+    proposer = Proposer(1 << 20, 1 << 20)
+    proposer.open(AppliedBatches())
     for node, number in arrivals:
-        intake.admit(encode_sub_batch(node, 1, number, b""))
-    out = [sub for raw in intake.take(1 << 20) for sub in iterate_sub_batches(raw)]
+        proposer.admit(encode_sub_batch(node, 1, number, b""))
+    out = [sub for raw in proposer.take(1 << 20) for sub in iterate_sub_batches(raw)]
     for node in (1, 2):
         numbers = [sub.number for sub in out if sub.node == node]
         assert numbers == list(range(1, len(numbers) + 1))
-    assert not intake
-    assert intake.bytes_gathered == 0
+    assert not proposer.take(1 << 20)
+    assert proposer.queued_bytes == 0

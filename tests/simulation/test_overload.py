@@ -38,7 +38,7 @@ class Watch:
     def on_turn(self, host, turn):
         replica = host.core.replica
         self.pending = max(self.pending, replica.statistics().bytes_pending)
-        self.gathered = max(self.gathered, replica._proposer.intake.bytes_gathered)
+        self.gathered = max(self.gathered, replica._proposer.queued_bytes)
         now_us = self.ensemble.world.now_us
         for peer, channel, data in turn.sends:
             if channel == Channel.ENGINE and isinstance(replica.engine.decode(data), Heartbeat):

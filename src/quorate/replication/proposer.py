@@ -1,117 +1,181 @@
-"""The leader's next entry: what gathers for it, and when it goes.
+"""The leader's proposal queue: turns the batches that nodes forward into log entries.
 
-While an entry is on its way to this disk the next one gathers; when the disk is idle, or everything
-proposed has been committed by the others, what gathered goes at once. A stalled disk of the leader
-therefore does not stop commits. ``group_commit.py`` makes an exception for clients that take turns.
+Batches queue up while an entry is being written. They are proposed when the disk is idle or the
+other members have committed everything, so a stalled disk on the leader does not stop commits.
+``group_commit.py`` may add a short delay.
 
-Refuses to know the engine: it gives payloads, and is told how many of them were committed.
+The proposer starts from the table of applied batches when leadership is established and admits only
+the next number of each node, so the entries of one epoch have neither duplicates nor gaps. Batches
+that arrive between the election and that moment are held, so that their senders need no timer.
+
+Does not know the engine: it returns payloads, and is told how many of them were committed.
 
 Invariants:
-    * times of entries never fall; a leadership begins with one that is not before the last entry
-      applied (``timekeeper.py``)
+    * nothing is admitted before ``open``; nothing survives ``close``
+    * held and queued bytes are bounded; what does not fit is dropped, and its origin resends it
+    * the times of entries never decrease, across leaders too (``timekeeper.py``)
     * ``in_flight`` counts entries of this leadership only
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator
 
-from quorate.replication.batch import encode_entry, encode_note
+from quorate.replication.batch import encode_entry, encode_note, iterate_sub_batches
 from quorate.replication.group_commit import GroupCommitDelay
-from quorate.replication.intake import Intake
 from quorate.replication.origins import AppliedBatches
 
 
 class Proposer:
-    """Makes entries of what this leader's intake holds.
+    """Orders and de-duplicates forwarded batches, and makes entries of them.
 
     Args:
-        intake_bytes_max: most bytes that may wait.
-        entry_bytes_max: about the most payload of one entry.
+        queued_bytes_max: maximum size of the queue.
+        entry_bytes_max: approximate maximum payload of one entry.
     """
 
     __slots__ = (
+        "_admitted",
         "_entry_bytes_max",
-        "_gathering",
+        "_held",
+        "_held_bytes",
+        "_queue",
+        "_queued_bytes_max",
         "_time_ms",
-        "_waited_at_tick",
+        "_wait_at_last_tick",
+        "delay",
+        "dropped",
         "in_flight",
-        "intake",
+        "queued_bytes",
     )
 
-    def __init__(self, intake_bytes_max: int, entry_bytes_max: int) -> None:
-        self.intake = Intake(intake_bytes_max)
+    def __init__(self, queued_bytes_max: int, entry_bytes_max: int) -> None:
+        self.delay = GroupCommitDelay()
+        self.dropped = 0
         self.in_flight = 0  # entries proposed and not delivered yet
+        self.queued_bytes = 0
+        self._queued_bytes_max = queued_bytes_max
         self._entry_bytes_max = entry_bytes_max
-        self._gathering = GroupCommitDelay()
+        self._admitted: AppliedBatches | None = None  # None: leadership is not established
+        self._held: list[bytes] = []
+        self._held_bytes = 0
+        self._queue: deque[bytes] = deque()
         self._time_ms = 0
-        self._waited_at_tick = 0
+        self._wait_at_last_tick = 0
 
-    def begin(self, applied: AppliedBatches) -> None:
-        """Leadership is established: admit what was held, and what comes."""
-        self._gathering.begin()
-        self.intake.open(applied)
+    @property
+    def is_open(self) -> bool:
+        """Whether this node is the established leader and admits batches."""
+        return self._admitted is not None
 
-    def end(self) -> None:
-        """Another leadership: nothing of this one counts."""
-        self.intake.close()
-        self.in_flight = 0
+    def open(self, applied: AppliedBatches) -> None:
+        """Begin to admit batches; all entries of earlier leaders must have been applied."""
+        assert self._admitted is None
+        assert not self._queue
+        self.delay.begin()
+        self._admitted = applied.copy()
+        held, self._held, self._held_bytes = self._held, [], 0
+        for data in held:
+            self.admit(data)
+
+    def close(self) -> None:
+        """Drop all batches when leadership changes; their origins resend them."""
+        self._admitted = None
+        self._held.clear()
+        self._queue.clear()
+        self._held_bytes = self.queued_bytes = self.in_flight = 0
+
+    def admit(self, data: bytes) -> None:
+        """Queue concatenated sub-batches.
+
+        Raises:
+            RemoteProtocolError: malformed; the sub-batches before the damage were admitted.
+        """
+        admitted = self._admitted
+        if admitted is None:
+            for _ in iterate_sub_batches(data):
+                pass  # validate now, while the error can still be blamed on the sender
+            if self._held_bytes + len(data) > self._queued_bytes_max:
+                self.dropped += 1
+                return
+            self._held.append(data)
+            self._held_bytes += len(data)
+            return
+        for sub in iterate_sub_batches(data):
+            if not admitted.is_next(sub.node, sub.incarnation, sub.number) or (
+                self.queued_bytes + len(sub.raw) > self._queued_bytes_max and self._queue
+            ):
+                self.dropped += 1
+                continue
+            admitted.record(sub.node, sub.incarnation, sub.number)
+            self._queue.append(sub.raw)
+            self.queued_bytes += len(sub.raw)
+
+    def admit_own(self, node: int, incarnation: int, number: int, raw: bytes) -> None:
+        """``admit`` for this node's own next sub-batch, which needs no decoding."""
+        admitted = self._admitted
+        if admitted is None or not admitted.is_next(node, incarnation, number):
+            self.admit(raw)
+            return
+        admitted.record(node, incarnation, number)
+        self._queue.append(raw)
+        self.queued_bytes += len(raw)
 
     def is_due(self, *, is_disk_idle: bool, is_alone: bool) -> bool:
-        """Whether what gathered should go now.
+        """Whether the queue should be proposed now.
 
         Args:
-            is_disk_idle: whether all that this node's disk was given is durable.
-            is_alone: a cluster of one has no clients elsewhere to wait for.
+            is_disk_idle: whether everything given to this node's disk is durable.
+            is_alone: a cluster of one has no clients on other nodes to wait for.
         """
-        if not self.intake or (self.in_flight and not is_disk_idle):
+        if not self._queue or (self.in_flight and not is_disk_idle):
             return False
-        return is_alone or self._gathering.is_enough(
-            self.intake.bytes_gathered, is_round_over=not self.in_flight
-        )
+        return is_alone or self.delay.is_enough(self.queued_bytes, is_round_over=not self.in_flight)
+
+    @property
+    def needs_timer(self) -> bool:
+        """Whether batches are queued that neither a commit nor a running delay will release."""
+        return bool(self._queue) and not self.in_flight and not self.delay.waiting
 
     def entries(self, now_ms: int) -> Iterator[bytes]:
-        """Everything that gathered, as payloads of entries with this time or a later one."""
-        while self.intake:
+        """Empty the queue into entry payloads with this time or a later one."""
+        while self._queue:
             self._time_ms = max(now_ms, self._time_ms)
-            payload = encode_entry(self._time_ms, self.intake.take(self._entry_bytes_max))
+            payload = encode_entry(self._time_ms, self.take(self._entry_bytes_max))
             self.in_flight += 1
-            self._gathering.proposed(len(payload))
+            self.delay.proposed(len(payload))
             yield payload
 
+    def take(self, bytes_max: int) -> list[bytes]:
+        """Dequeue the sub-batches of one entry; only the first may exceed ``bytes_max``."""
+        taken: list[bytes] = []
+        size = 0
+        while self._queue and (not taken or size + len(self._queue[0]) <= bytes_max):
+            raw = self._queue.popleft()
+            size += len(raw)
+            taken.append(raw)
+        self.queued_bytes -= size
+        return taken
+
     def note(self, now_ms: int, note: bytes) -> bytes:
-        """The payload of an entry for a note, with this time or a later one."""
+        """The entry payload for a note, with this time or a later one."""
         self._time_ms = max(now_ms, self._time_ms)
         payload = encode_note(self._time_ms, note)
         self.in_flight += 1
-        self._gathering.proposed(len(payload))
+        self.delay.proposed(len(payload))
         return payload
 
     def committed(self, sizes_bytes: list[int]) -> None:
-        """Entries of this leadership with payloads of these sizes were delivered."""
+        """Record that entries of this leadership with these payload sizes were delivered."""
         if sizes_bytes:
             self.in_flight -= len(sizes_bytes)
             assert self.in_flight >= 0
-            self._gathering.committed(sum(sizes_bytes), self.intake.bytes_gathered)
+            self.delay.committed(sum(sizes_bytes), self.queued_bytes)
             if not self.in_flight:
-                self._gathering.round_over()
-
-    # ---- waiting for more ----------------------------------------------------------------------
-
-    @property
-    def needs_a_moment(self) -> bool:
-        """Whether what gathered is not due, no commit will change that, and nobody was asked to."""
-        return bool(self.intake) and not self.in_flight and not self._gathering.waiting
-
-    def wait(self) -> int:
-        """Begin to wait; ``stop_waiting`` is to be called with this number in a moment."""
-        return self._gathering.wait()
-
-    def stop_waiting(self, wait: int) -> None:
-        """The moment is over: what there is goes."""
-        self._gathering.give_up(wait)
+                self.delay.round_over()
 
     def tick(self) -> None:
-        """End a wait that the last tick saw already: nobody called in a moment."""
-        self._gathering.give_up(self._waited_at_tick)
-        self._waited_at_tick = self._gathering.waiting
+        """End a delay that has lasted since the last tick: the driver's timer did not fire."""
+        self.delay.give_up(self._wait_at_last_tick)
+        self._wait_at_last_tick = self.delay.waiting

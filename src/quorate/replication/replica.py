@@ -8,7 +8,7 @@ what time it is except as it is told.
 
 One write through a replica, on the leader and on the origin node:
 
-    submit -> outbox -> (FORWARD) -> intake -> Propose -> engine -> persists, sends
+    submit -> outbox -> (FORWARD) -> proposer -> Propose -> engine -> persists, sends
     committed -> applied once (``origins.py``) -> results of local batches
 
 Invariants:
@@ -173,7 +173,7 @@ class Replica(Replicated):
             self.engine.step(Received(peer, self.engine.decode(payload)))
         elif channel == Channel.FORWARD:
             if self.leadership.leader == self.node_id:
-                self._proposer.intake.admit(payload)
+                self._proposer.admit(payload)
         elif channel == Channel.DIGEST:
             self._digests.receive(peer, payload)
             self._check_digests()
@@ -214,7 +214,7 @@ class Replica(Replicated):
 
     def end_commit_delay(self, wait: int) -> None:
         """A moment after ``Turn.propose_soon`` gave this number: propose what there is."""
-        self._proposer.stop_waiting(wait)
+        self._proposer.delay.give_up(wait)
 
     def transfer_leadership(self, to: int = 0) -> None:
         """Ask the engine to hand leadership over (to the best voter by default)."""
@@ -248,8 +248,8 @@ class Replica(Replicated):
         applied, and every later leader knows that the id was used.
         """
         assert node != self.node_id
-        if self._proposer.intake.is_open:
-            self._proposer.intake.admit(encode_sub_batch(node, incarnation, 1, b""))
+        if self._proposer.is_open:
+            self._proposer.admit(encode_sub_batch(node, incarnation, 1, b""))
 
     def snapshot_saved(self, meta: SnapshotMeta, size_bytes: int) -> None:
         """The running SnapshotJob is durable."""
@@ -296,8 +296,8 @@ class Replica(Replicated):
             if not self._stepped_again:
                 break
         self._maybe_snapshot(turn)
-        if self._proposer.intake.bytes_gathered and self._needs_a_moment():
-            turn.propose_soon = self._proposer.wait()
+        if self._proposer.queued_bytes and self._needs_timer():
+            turn.propose_soon = self._proposer.delay.wait()
         if turn.persists:
             turn.may_wait_for_disk = self._is_alone or self.leadership.leader != self.node_id
         turn.fatal = self._fatal
@@ -314,10 +314,7 @@ class Replica(Replicated):
             or self._out.released
             or self._out.results
             or self._outbox.has_unsent
-            or (
-                self._proposer.intake.bytes_gathered
-                and (self._may_propose() or self._needs_a_moment())
-            )
+            or (self._proposer.queued_bytes and (self._may_propose() or self._needs_timer()))
             or (self._committed and self._installing is None)
             or self._fatal is not None
             or not self.engine.is_quiet()
@@ -338,7 +335,7 @@ class Replica(Replicated):
             engine=self.engine.statistics(),
             applied_index=self.applied_index,
             time_ms=self.log_state.time_ms,
-            intake_dropped=self._proposer.intake.dropped,
+            intake_dropped=self._proposer.dropped,
             digest_agreed_index=self._digests.agreed_index,
             outbox=self._outbox,
             snapshots=self._snapshots,
@@ -353,7 +350,7 @@ class Replica(Replicated):
         fresh = self._outbox.take_unsent()
         if leader == self.node_id:
             for number, raw in fresh:
-                self._proposer.intake.admit_own(leader, self.incarnation, number, raw)
+                self._proposer.admit_own(leader, self.incarnation, number, raw)
             return
         group: list[bytes] = []
         size = 0
@@ -373,15 +370,15 @@ class Replica(Replicated):
 
     def _may_propose(self) -> bool:
         return (
-            self._proposer.intake.bytes_gathered > 0
+            self._proposer.queued_bytes > 0
             and self._takes_batches
             and self._proposer.is_due(
                 is_disk_idle=self._durable == self._issued, is_alone=self._is_alone
             )
         )
 
-    def _needs_a_moment(self) -> bool:
-        return self._takes_batches and self._proposer.needs_a_moment
+    def _needs_timer(self) -> bool:
+        return self._takes_batches and self._proposer.needs_timer
 
     def _maybe_propose(self) -> None:
         if self._may_propose():
@@ -449,12 +446,12 @@ class Replica(Replicated):
         self._figures.leads(leadership.leader)
         if leadership[:2] != before[:2]:
             self._outbox.resend()
-            self._proposer.end()
+            self._proposer.close()
             self.timekeeper.follow()
-        if leadership.established and not self._proposer.intake.is_open:
-            # Not so when a hand-over of leadership was given up: the intake kept what it knows.
+        if leadership.established and not self._proposer.is_open:
+            # Not so when a hand-over of leadership was given up: the proposer kept what it knows.
             assert leadership.leader == self.node_id
-            self._proposer.begin(self._applied)
+            self._proposer.open(self._applied)
             self.timekeeper.lead(self.log_state)
         if leadership.leader != NO_LEADER and self._barriers.unanswered:
             self._retry_barriers()

@@ -3,8 +3,8 @@
 from fake_engine import Bench
 
 from quorate.replication.batch import encode_entry, iterate_sub_batches
-from quorate.replication.intake import Intake
 from quorate.replication.origins import AppliedBatches
+from quorate.replication.proposer import Proposer
 from quorate.replication.turn import Channel
 
 INTERVAL_MS = 500
@@ -12,7 +12,7 @@ COUNT = 64
 
 
 class Follower:
-    """Node 2, its clients' batches, and the intake of node 1, which leads.
+    """Node 2, its clients' batches, and the proposer of node 1, which leads.
 
     Attributes:
         forwarded: numbers of all batches that were sent to node 1, in order.
@@ -23,8 +23,8 @@ class Follower:
         self.bench = Bench(node_id=2, resend_ms=INTERVAL_MS)
         self.replica = self.bench.replica
         self.bench.lead(1)
-        self.intake = Intake(1 << 30)
-        self.intake.open(AppliedBatches())
+        self.proposer = Proposer(1 << 30, 1 << 30)
+        self.proposer.open(AppliedBatches())
         self.now_ms = 0
         self.forwarded = []
         self.is_lossy = False
@@ -45,7 +45,7 @@ class Follower:
                 if channel == Channel.FORWARD:
                     self.forwarded += [sub.number for sub in iterate_sub_batches(data)]
                     if not self.is_lossy:
-                        self.intake.admit(data)
+                        self.proposer.admit(data)
 
     def wait(self, duration_ms):
         """Nothing but time."""
@@ -56,7 +56,7 @@ class Follower:
 
     def commit(self, bytes_max=1 << 30):
         """One entry of what the leader has; whether there was anything."""
-        batches = self.intake.take(bytes_max)
+        batches = self.proposer.take(bytes_max)
         if batches:
             self.bench.commit(encode_entry(1, batches))
             self.turn()

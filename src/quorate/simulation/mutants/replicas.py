@@ -6,9 +6,9 @@ from typing import Any
 
 from quorate.consensus.entry import Entry
 from quorate.replication.digests import DigestAgreement
-from quorate.replication.intake import Intake
 from quorate.replication.origins import AppliedBatches
 from quorate.replication.outbox import Outbox
+from quorate.replication.proposer import Proposer
 from quorate.replication.replica import Replica
 from quorate.replication.state_machine import ApplyContext
 from quorate.simulation.mutants.mutant import Group, Patches
@@ -89,14 +89,8 @@ def never_sends_a_batch_again(patches: Patches) -> None:
 @GROUP.mutant("dissertation §6.3")
 def proposes_twice(patches: Patches) -> None:
     """A new leader does not propose again what its log already holds, and nobody applies it."""
-
-    def open_blind(self: Intake, _applied: AppliedBatches) -> None:
-        self._ahead = AppliedBatches()
-        held, self._held, self._held_bytes = self._held, [], 0
-        for data in held:
-            self.admit(data)
-
-    patches.put(Intake, "open", open_blind)
+    real_open = Proposer.open
+    patches.put(Proposer, "open", lambda self, _applied: real_open(self, AppliedBatches()))
     patches.put(AppliedBatches, "is_next", lambda *_: True)
     patches.put(Outbox, "applied", _settle_if_pending)
 
