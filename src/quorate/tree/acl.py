@@ -7,7 +7,7 @@ the constant ``OPEN_ACL``: the hot paths compare identity first and never come h
 Schemes: ``world`` (only ``anyone``), ``digest`` (``user:hash``), ``ip`` (``address`` or
 ``address/bits``), ``sasl`` and ``x509`` (compared as they are), and ``auth``, which stands for "the
 identities I have now" and is expanded when the ACL is set. A session with an identity of scheme
-``super`` passes every check. How a connection proves an identity is not known here.
+``super`` passes every check. Authentication is in ``service/authenticator.py``.
 
 Invariant: two interned ACLs with the same ``wire`` mean the same; the open one is always
 ``OPEN_ACL`` itself, also after a snapshot was restored.
@@ -26,22 +26,21 @@ Identities: TypeAlias = tuple[tuple[str, str], ...]
 """What a connection has proved: pairs of scheme and id, such as ``("ip", "10.0.0.7")``."""
 
 _SASL_SUPER: Final = ("sasl", "super")
-"""ZooKeeper's rule: the SASL user of this name is every SASL user, but nobody else."""
+"""As in ZooKeeper, this SASL user matches every ``sasl`` entry, but no other scheme."""
 
 ENTRY_SIZE_MIN: Final = 12
 """Bytes of the smallest entry on the wire: the bits and two empty strings."""
 
 INTERNED_BYTES_MAX: Final = 2 << 20
-"""Wire forms that are remembered; as objects they take some twenty times as much."""
+"""Maximum wire size of all interned ACLs; the objects take about twenty times as much."""
 
 ENTRIES_MAX: Final = 1_000
-"""Of a new ACL, with what ``auth`` stands for: each takes memory, and time when somebody else asks
-for permission. All nodes must agree on it, so it is no setting."""
+"""Maximum entries in a new ACL after expanding ``auth``; each costs memory and checking time. All
+nodes must agree on it, so it is not a setting.
+"""
 
 
 class Entry(NamedTuple):
-    """One line of an ACL."""
-
     permissions: int
     scheme: str
     id: str
@@ -56,7 +55,7 @@ class Acl:
         assert entries
         self.entries = entries
         self.wire = _encode(entries)
-        self._asked: Identities | None = None  # who asked last, and what they may
+        self._asked: Identities | None = None  # cache of the last check, with _granted
         self._granted = 0
 
     def __repr__(self) -> str:
@@ -69,7 +68,7 @@ class Acl:
         return self._granted & permission != 0
 
     def _grants(self, identities: Identities) -> int:
-        """All that a session with these identities may do."""
+        """The permission bits granted to these identities."""
         if any(scheme == "super" for scheme, _ in identities):
             return Permission.ALL
         granted = 0
@@ -79,7 +78,7 @@ class Acl:
         return granted
 
     def without_secrets(self) -> Acl:
-        """What somebody without ADMIN may see: hashes of digest ids are replaced by ``x``."""
+        """The ACL as shown without ADMIN permission: digest hashes are replaced by ``x``."""
         if all(entry.scheme != "digest" for entry in self.entries):
             return self
         return Acl(
@@ -119,12 +118,12 @@ def _contains(expression: str, address: str) -> bool:
     """Whether ``address`` lies in ``expression``, which was valid when the ACL was set."""
     try:
         return ip_address(address) in ip_network(expression, strict=False)
-    except ValueError:  # the service could not tell the address, or the ACL came from elsewhere
+    except ValueError:  # the address is unknown, or the ACL came from elsewhere
         return False
 
 
 def _is_valid(entry: Entry) -> bool:
-    """Whether an entry of any scheme but ``auth`` makes sense."""
+    """Whether an entry of any scheme but ``auth`` is well formed."""
     if entry.scheme == "world":
         return entry.id == "anyone"
     if entry.scheme == "digest":
@@ -148,12 +147,12 @@ def _is_valid_network(expression: str) -> bool:
 
 
 def read_acl(reader: Reader) -> tuple[Entry, ...] | None:
-    """Read an ACL from the wire; ``None`` when it holds something no ACL can hold (no UTF-8).
+    """Read an ACL from the wire; ``None`` if a scheme or id is not UTF-8.
 
-    A null id is an empty one: kazoo sends ``auth:`` so.
+    A null id is read as empty: kazoo sends one for ``auth:``.
 
     Raises:
-        RemoteProtocolError: the bytes are no vector of entries; nothing happened.
+        RemoteProtocolError: the bytes are not a vector of entries; nothing happened.
     """
     count = reader.count(ENTRY_SIZE_MIN)
     entries: list[Entry] = []
@@ -168,10 +167,10 @@ def read_acl(reader: Reader) -> tuple[Entry, ...] | None:
 
 
 class InternedAcls:
-    """Gives equal ACLs one object. That saves memory and nothing else, so it may forget them.
+    """A cache that shares one object among equal ACLs. It only saves memory and may be cleared.
 
     Attributes:
-        size_bytes: of all that are remembered, as they go over the wire.
+        size_bytes: total wire size of the cached ACLs.
     """
 
     __slots__ = ("_known", "size_bytes")
@@ -181,7 +180,7 @@ class InternedAcls:
         self.size_bytes = 0
 
     def find(self, entries: tuple[Entry, ...]) -> Acl:
-        """The object that stands for these entries."""
+        """The shared object for these entries."""
         if entries == OPEN_ACL.entries:
             return OPEN_ACL
         acl = self._known.get(entries)
@@ -205,8 +204,7 @@ def resolve_acl(
     """
     if not entries:
         raise Refused(ErrorCode.INVALID_ACL)
-    # An address is where you are and "super" is not an id that can be granted: neither counts as
-    # who you are.
+    # ``auth`` excludes "ip", which is not authenticated, and "super", which cannot be granted.
     mine = [identity for identity in identities if identity[0] not in {"ip", "super"}]
     resolved: dict[Entry, None] = {}
     for entry in entries:

@@ -1,18 +1,16 @@
-"""The digest of a tree: 64 bits that are equal when the trees are, and cheap to keep up.
+"""The digest of a tree: an incremental 64-bit checksum for comparing replicas.
 
-The digest is the sum (mod 2^64) of one hash per znode and per session plus one of the zxid, so it
-does not depend on any order, and a change costs one subtraction and one addition. Nothing is hashed
-while writes are applied: a write only notes the path (one dict operation), and ``fold`` hashes
-each changed znode once, however often it changed.
+The digest is the sum (mod 2^64) of one hash per znode, one per session and one of the zxid. So it
+is independent of order, and a change costs one subtraction and one addition. A write only marks its
+path dirty (a *note*: one dict operation); ``fold`` hashes each dirty znode once.
 
-The note keeps the hash that is *in the sum* for that path, taken from the znode when it is first
-touched after a fold; a znode that was never folded counts as 0. So a znode that comes and goes
-between two folds leaves no trace, and notes never outnumber znodes now plus znodes at the last
-fold: the only bound that is needed.
+A note keeps the hash that the sum currently holds for its path, or 0 for a znode that was never
+folded. So a znode created and deleted between two folds leaves no note, and notes never outnumber
+the current znodes plus those at the last fold.
 
-After a large snapshot was loaded the digest is *behind*: its records are not hashed yet, and what
-changes meanwhile is noted. ``catch_up`` works that off in slices while the node serves already;
-``fold`` still gives the exact digest at any time, and takes as long as it takes.
+After a large snapshot is loaded the digest is *behind*: the records are not hashed yet.
+``catch_up`` hashes them, and later changes, in slices while the node serves. ``fold`` is exact at
+any time, but slow until then.
 """
 
 from __future__ import annotations
@@ -27,7 +25,7 @@ from quorate.tree.znode import Stored, Znode, encode_record, hash_record
 _MASK: Final = 2**64 - 1
 
 SLICE_ZNODES: Final = 4_000
-"""So many are hashed at once while the digest catches up: 3 to 4 ms."""
+"""Znodes hashed per slice while the digest is rebuilt: 3 to 4 ms."""
 
 _SESSION: Final = Struct(">q16siqqqii")
 _PAIR: Final = Struct(">ii")
@@ -35,7 +33,7 @@ _ZXID: Final = Struct(">4sq")
 
 
 def encode_session(session: Session) -> bytes:
-    """Everything about a session but its ephemerals, which the znodes name themselves.
+    """Encode a session without its ephemerals, whose own records name their owner.
 
     Layout: id, password, timeout in ms, owner (node, incarnation, connection), number of
     identities, size of what follows; then for each identity the sizes of scheme and id and both.
@@ -57,7 +55,7 @@ def encode_session(session: Session) -> bytes:
 
 
 def hash_session(session: Session) -> int:
-    """A session's part of the digest: what ``encode_session`` says, and its stored answers."""
+    """A session's part of the digest: its record and its stored results."""
     record = encode_session(session)
     if session.results is not None:
         record += session.results.digest_record()
@@ -68,7 +66,7 @@ def decode_session(data: bytes, at: int) -> tuple[Session, int]:
     """Read a session's record at ``data[at:]``; also returns where the next one begins.
 
     Raises:
-        struct.error, UnicodeDecodeError, RemoteProtocolError: the bytes are no session.
+        struct.error, UnicodeDecodeError, RemoteProtocolError: the record is malformed.
     """
     session_id, password, timeout_ms, node, incarnation, connection, count, size = (
         _SESSION.unpack_from(data, at)
@@ -76,7 +74,7 @@ def decode_session(data: bytes, at: int) -> tuple[Session, int]:
     at += _SESSION.size
     end = at + size
     if session_id <= 0 or timeout_ms < 0 or size < 0 or end > len(data):
-        raise RemoteProtocolError("a session's record has impossible numbers")
+        raise RemoteProtocolError("a session's record has an invalid id, timeout or size")
     identities: list[tuple[str, str]] = []
     for _ in range(count):
         scheme_size, id_size = _PAIR.unpack_from(data, at)
@@ -99,7 +97,7 @@ class Digest:
         znodes: path -> hash that the sum holds for it, or the record that this is the hash of. Hot
             paths write ``znodes.setdefault(path, znode.folded)`` before they change a znode.
         sessions: the same by session id.
-        is_behind: so much is to be hashed that ``fold`` would hold everything up.
+        is_behind: the backlog is large enough that ``fold`` would stall the node.
     """
 
     __slots__ = ("_loaded", "_sum", "is_behind", "sessions", "znodes")
@@ -112,7 +110,7 @@ class Digest:
         self.sessions: dict[int, int] = {}
 
     def begin_with(self, total: int, records: list[bytes]) -> None:
-        """A snapshot was loaded: ``total`` is the sum of what was hashed, the rest are records."""
+        """Start from a snapshot: ``total`` is the sum so far, ``records`` are not yet hashed."""
         assert not self.znodes
         assert not self.sessions
         self._sum = total & _MASK
@@ -120,7 +118,7 @@ class Digest:
         self.is_behind = len(records) > SLICE_ZNODES
 
     def catch_up(self, znodes: dict[bytes, Stored]) -> None:
-        """Hash a slice of what the digest is behind with."""
+        """Hash one slice of the backlog."""
         loaded, notes = self._loaded, self.znodes
         if loaded:
             self._sum = (self._sum + sum(map(hash_record, loaded[-SLICE_ZNODES:]))) & _MASK

@@ -1,12 +1,12 @@
 """Multi: several writes as one transaction, all or nothing.
 
-The parts are applied to the live tree one after another, so later parts see earlier ones without an
-overlay, and each leaves behind how to undo it. When a part is refused the earlier ones are undone,
-last first. Nobody can look in between: a multi is applied within one call, events are held back
-until it has succeeded, and a snapshot under way keeps records of before the first part.
+The parts are applied to the live tree in order, with an undo log, so later parts see earlier ones
+without an overlay. If a part is refused, the earlier ones are undone in reverse. Intermediate
+states are invisible: a multi runs within one call, events are deferred until it succeeds, and a
+running snapshot keeps the records from before the first part.
 
-The whole request is read before the first part is applied: what cannot be read changes nothing.
-Its size is bounded by the frame, and every part takes at least nine bytes of it.
+The whole request is parsed first, so a malformed one changes nothing. Its size is bounded by the
+frame, and every part takes at least nine bytes.
 """
 
 from __future__ import annotations
@@ -40,23 +40,17 @@ class Create(NamedTuple):
 
 
 class Delete(NamedTuple):
-    """``delete``."""
-
     path: bytes
     version: int
 
 
 class SetData(NamedTuple):
-    """``setData``."""
-
     path: bytes
     data: bytes | None
     version: int
 
 
 class Check(NamedTuple):
-    """``check``."""
-
     path: bytes
     version: int
 
@@ -110,7 +104,7 @@ def _read_part(reader: Reader, opcode: int) -> Part:
 
 
 class _ParentCounters(NamedTuple):
-    """What a create or delete changes at the parent, as it was."""
+    """The parent's counters before a create or delete."""
 
     path: bytes
     cversion: int
@@ -191,7 +185,7 @@ def apply_multi(state: State, txn: Transaction, parts: list[Part]) -> tuple[bool
     deferred = txn.watches = DeferredWatches(watches)
     try:
         for part in parts:
-            # Not extend: the length tells how far we got, and extend promises none of that.
+            # Not extend: after an exception, the length must be the index of the failed part.
             results.append(_apply_part(state, txn, part, undo_log))  # noqa: PERF401
     except Refused as refused:
         for undo in reversed(undo_log):

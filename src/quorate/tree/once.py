@@ -1,21 +1,20 @@
-"""Exactly once: a command that its client may send again, through any node, after any crash.
+"""Exactly-once writes: a client may retry a command through any node, after any crash.
 
 The request wraps an ordinary write (docs/exactly-once.md)::
 
     serial i64 | first unanswered serial i64 | opcode i32 of the write | body of the write
 
-The first time, the write is done and its answer kept with the session; every other time, the answer
-is given again and nothing happens. Both are decided here, at apply, in log order: a command may be
-in the log many times. A write that is refused (BAD_VERSION, say) has an answer like any other, and
-keeps it. What is refused *here* was not done and is not kept:
+The first copy executes the write and stores its reply with the session; later copies only return
+that reply. This is decided at apply, so a command may be in the log many times. A failed write
+(BAD_VERSION, say) is stored like any other. With these errors nothing is executed or stored:
 
-    SERIAL_SETTLED   below what the client said it has answers to: it may have happened, long ago
-    SERIAL_REUSED    this serial was another command
-    RESULTS_FULL     too many answers kept; say first which have arrived
-    UNIMPLEMENTED    the wrapped request is no write; BAD_ARGUMENTS, MARSHALLING_ERROR: malformed
+    SERIAL_SETTLED   the client has acknowledged this serial; it may have been executed earlier
+    SERIAL_REUSED    this serial was used for another command
+    RESULTS_FULL     too many stored replies; the client must acknowledge some first
+    UNIMPLEMENTED    the wrapped request is not a write; BAD_ARGUMENTS, MARSHALLING_ERROR: malformed
 
-A session that is over, or speaks through another connection, is refused before (``tree.py``), so a
-command is never done for a session that cannot remember it.
+``tree.py`` refuses ended and moved sessions earlier, so a command is never executed for a session
+that cannot store its reply.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ _REPLY_PACK: Final = Struct(">ii").pack
 _REFUSAL_PACK: Final = Struct(">qi").pack  # zxid, error
 
 Handler: TypeAlias = Callable[[State, Transaction, bytes, int, int, int, bool], bytes]
-"""Applies a write; ``requests.py`` says what it is given."""
+"""Applies a write; see ``requests.py`` for the arguments."""
 
 
 def once_handler(handlers: Mapping[int, Handler]) -> Handler:
@@ -72,7 +71,7 @@ def once_handler(handlers: Mapping[int, Handler]) -> Handler:
             assert txn.session.results is not None
             txn.session.results.keep(serial, Result(checksum, answer))
         else:
-            txn.zxid = state.zxid  # nothing happens
+            txn.zxid = state.zxid  # a duplicate takes no zxid
         return _REPLY_PACK(4 + len(answer), xid) + answer
 
     return apply_once
@@ -81,7 +80,7 @@ def once_handler(handlers: Mapping[int, Handler]) -> Handler:
 def find_answer(
     state: State, session: Session, serial: int, first_unanswered: int, checksum: int
 ) -> bytes | None:
-    """The answer that a command got before; None when it may be done now.
+    """The stored reply to a command; None if the command is new.
 
     Raises:
         Refused: SERIAL_SETTLED, SERIAL_REUSED or RESULTS_FULL; nothing happened now.
@@ -106,7 +105,7 @@ def find_answer(
 def _perform(
     handler: Handler, state: State, txn: Transaction, inner: tuple[bytes, int, int, int]
 ) -> bytes:
-    """Do the write; its answer from the zxid on, refusals included."""
+    """Execute the write; return its reply, success or error, from the zxid field on."""
     frames, at, stop, xid = inner
     try:
         return handler(state, txn, frames, at, stop, xid, True)[_ANSWER_AT:]

@@ -1,12 +1,11 @@
-"""Which paths may exist. Paths are bytes, exactly as the client sent them.
+"""Path validation and ancestor lookup. Paths are bytes, exactly as the client sent them.
 
-A path is a key: nothing here splits it into parts. Validity is decided once, when a znode is
-created; afterwards a successful lookup *is* the proof of validity. And since a parent that exists
-proves everything before the last slash, only the last name needs to be looked at (one exception,
-noted in ``is_valid_name``'s caller: the root is a parent that ends in a slash).
+A path is a dict key. It is validated once, at creation; afterwards a successful lookup proves it
+valid. An existing parent proves everything before the last slash, so only the last name is checked
+(``writes.create`` handles the exception: the root is a parent that ends in a slash).
 
-The rules are those of ZooKeeper's ``PathUtils``, which speaks of UTF-16 units: characters outside
-the basic plane are surrogate pairs to it, so they are refused, and so is the private use area.
+The rules are those of ZooKeeper's ``PathUtils``, which works on UTF-16 units: it refuses
+surrogates, hence all characters outside the basic plane, and the private use area.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ from typing import Final, TypeVar
 _Value = TypeVar("_Value")
 
 _PLAIN: Final = bytes(range(0x20, 0x2E)) + bytes(range(0x30, 0x7F))
-"""Printable ASCII but for the dot and the slash: valid anywhere in a name."""
+"""Printable ASCII except dot and slash: valid anywhere in a name."""
 
 _FORBIDDEN: Final = re.compile(
     r"[\x00-\x1f\x7f-\x9f\ud800-\uf8ff\ufff0-\uffff\U00010000-\U0010ffff/]"
@@ -26,7 +25,7 @@ _FORBIDDEN: Final = re.compile(
 
 
 def is_valid_name(name: bytes) -> bool:
-    """Whether ``name`` may stand between two slashes."""
+    """Whether ``name`` is a valid path component."""
     if not name.translate(None, _PLAIN):
         return name != b""
     if name in {b".", b".."}:
@@ -52,10 +51,10 @@ def parent_of(path: bytes) -> bytes:
 
 
 def found_above(path: bytes, known: Mapping[bytes, _Value]) -> list[_Value]:
-    """What ``known`` has for ``path`` and for everything above it, nearest first.
+    """The values in ``known`` for ``path`` and its ancestors, nearest first.
 
-    Usually each level is looked up. But a path may have 30,000 levels, and cutting it at each would
-    take half a second; then whatever is known is compared with it instead.
+    Usually each level is looked up. With 30,000 levels that would take half a second, so a deep
+    path is compared with the keys of ``known`` instead.
     """
     if path.count(b"/") * len(path) > 1_000 * len(known):
         below = path + b"/"

@@ -1,48 +1,43 @@
-"""Quotas: how many znodes and bytes a subtree has, and how many it may have.
+"""Quotas: usage and limits of a subtree, in znodes and bytes.
 
-Set and read as in ZooKeeper, by znodes below ``/zookeeper/quota``; ``setquota`` and ``listquota``
-of ``zkCli`` do just that. For the subtree ``/app``, which counts itself::
+As in ZooKeeper, clients set and read them through znodes below ``/zookeeper/quota``, so ``zkCli``'s
+``setquota`` and ``listquota`` work. For the subtree ``/app``, including ``/app`` itself::
 
     /zookeeper/quota/app/zookeeper_limits    count=100,bytes=-1=;byteHardLimit=4096;...
-    /zookeeper/quota/app/zookeeper_stats     count=17,bytes=1234            written by us
+    /zookeeper/quota/app/zookeeper_stats     count=17,bytes=1234            written by the tree
 
-A limit below zero is none. ``count`` and ``bytes`` are soft: passing them is said in the log.
-``countHardLimit`` and ``byteHardLimit`` are hard: what would pass them is refused, and so is growth
-beyond them when there is too much already. Whoever frees something is never refused.
+A negative limit means unlimited. ``count`` and ``bytes`` are soft: exceeding them is logged.
+``countHardLimit`` and ``byteHardLimit`` are hard: growth that ends above them is refused. A write
+that reduces usage is never refused.
 
-What differs from ZooKeeper: a znode counts for every quota above it, not for the nearest alone; and
-a multi is measured part by part, not against the numbers from before it.
+Unlike in ZooKeeper, a znode counts for every quota above it, not only the nearest, and a multi is
+checked part by part, not against the usage before it.
 
-A tree has ``Quotas`` while something is below ``/zookeeper/quota``, or is still counted; otherwise
-a write pays for one comparison. With quotas it pays for one look-up per part of its path, and 1 to
-2 us for each that counts it. Beginning to count walks the subtree once, on every node, within the
-apply of that write: less than a second for a million znodes. Two rules keep clients from making it
-happen again and again, by requests that cost them nothing:
+A tree has ``Quotas`` only while a znode is below ``/zookeeper/quota`` or a subtree is still
+counted; otherwise a write pays one comparison. With quotas it pays one lookup per path component,
+and 1 to 2 us per quota that covers it. A new quota walks its subtree once, on every node, during
+apply: under a second for a million znodes. Two rules keep cheap requests from repeating that walk:
 
-* A subtree is counted on after its quota has gone, until a tenth as many changes as it has znodes
-  have been made in it. Who wants the quota back before that gets it with its count.
-* Subtrees more than 16 levels down have no quota, so that few can overlap.
-
-Refuses to know requests, sessions and replies.
+* After its quota is deleted, a subtree stays counted for a tenth as many changes as it has znodes.
+  A quota recreated in that time reuses the count.
+* Subtrees more than 16 levels deep cannot have a quota, so few can overlap.
 
 Invariants (``check`` verifies them in tests):
-    * every quota's count is what a walk over its subtree would give
-    * the data of ``zookeeper_stats`` is that count, whatever anybody writes there: so it is a
-      function of the tree, and equal on all replicas, restored or not
-    * what is counted on without a quota shows nowhere: a restored replica does not have it
+    * every quota's count equals the result of walking its subtree
+    * ``zookeeper_stats`` holds that count, whatever a client writes there, so it is a function of
+      the tree and equal on all replicas, restored or not
+    * the count of a deleted quota is invisible: a restored replica does not have it
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections.abc import Iterable
+from typing import Final, NamedTuple, Protocol
 
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.paths import found_above
 from quorate.tree.refused import Refused
 from quorate.tree.znode import Stored, Znode, data_of, data_size_of
-
-if TYPE_CHECKING:
-    from quorate.tree.state import State
 
 QUOTA: Final = b"/zookeeper/quota"
 BELOW_QUOTA: Final = QUOTA + b"/"
@@ -53,14 +48,14 @@ _SYSTEM: Final = b"/zookeeper"
 _EXCESSES_MAX: Final = 100
 
 LEVELS_MAX: Final = 16
-"""How far down a subtree with a quota may be. All nodes must agree."""
+"""Maximum depth of a subtree with a quota. All nodes must agree."""
 
 ZNODES_PER_CHANGE: Final = 10
-"""So many are counted in the time that a few changes take to be noted."""
+"""Number of znodes that a walk counts in the time it takes to track a few changes."""
 
 
 class Limits(NamedTuple):
-    """What a subtree may have; -1: as much as it likes."""
+    """The limits of a subtree; -1 means unlimited."""
 
     znodes: int = -1
     size_bytes: int = -1
@@ -72,13 +67,13 @@ NO_LIMITS: Final = Limits()
 
 
 class Excess(NamedTuple):
-    """A limit was passed, or would have been.
+    """A limit was exceeded, or would have been.
 
     Attributes:
         path: of the subtree.
         what: ``znodes`` or ``bytes``.
         used: how many there are, or would be.
-        limit: how many may be.
+        limit: the maximum allowed.
         is_refused: the limit is hard, and the write did not happen.
     """
 
@@ -89,10 +84,21 @@ class Excess(NamedTuple):
     is_refused: bool
 
 
-class Quota:
-    """One subtree that is counted.
+class ZnodeStore(Protocol):
+    """The part of ``State`` that quotas use."""
 
-    ``changes_left`` is 0 while anybody wants to know; afterwards, how many changes more are noted.
+    znodes: dict[bytes, Stored]
+    excesses: dict[Excess, None]
+
+    def find(self, path: bytes) -> Znode | None: ...
+    def children_of(self, path: bytes) -> Iterable[bytes]: ...
+    def touch(self, path: bytes, znode: Znode) -> None: ...
+
+
+class Quota:
+    """Usage and limits of one subtree.
+
+    ``changes_left`` is 0 while the quota exists; afterwards, the number of changes still to track.
     """
 
     __slots__ = (
@@ -116,18 +122,18 @@ class Quota:
         """The data of ``zookeeper_stats``."""
         return b"count=%d,bytes=%d" % (self.znodes, self.size_bytes)
 
-    def measure(self, state: State) -> None:
-        """Count what is there now: a family at a time, because others wait meanwhile."""
+    def measure(self, state: ZnodeStore) -> None:
+        """Walk the subtree to count its usage, in groups of siblings for speed: it blocks apply."""
         self.znodes = self.size_bytes = 0
         find = state.znodes.__getitem__
-        families = [[self.path]] if self.path in state.znodes else []
-        while families:
-            family = list(map(find, families.pop()))
-            self.znodes += len(family)
-            self.size_bytes += sum(map(data_size_of, family))
-            families += [
+        groups = [[self.path]] if self.path in state.znodes else []
+        while groups:
+            siblings = list(map(find, groups.pop()))
+            self.znodes += len(siblings)
+            self.size_bytes += sum(map(data_size_of, siblings))
+            groups += [
                 list(znode.children)
-                for znode in family
+                for znode in siblings
                 if isinstance(znode, Znode) and znode.children  # packed ones have none
             ]
 
@@ -138,7 +144,7 @@ def size_of(data: bytes | None) -> int:
 
 
 def read_limits(data: bytes | None) -> Limits:
-    """The limits in a znode's data. What cannot be read is no limit.
+    """Parse a limits znode; a malformed value means unlimited.
 
     ``=`` may follow a number: ZooKeeper writes one there for readers older than hard limits.
     """
@@ -156,7 +162,7 @@ class Quotas:
     """All quotas of a tree.
 
     Args:
-        excesses: gets the limits that are passed; local, no part of the state.
+        excesses: collects exceeded limits; local, not replicated.
     """
 
     __slots__ = ("_by_path", "excesses")
@@ -166,7 +172,7 @@ class Quotas:
         self.excesses = excesses
 
     @classmethod
-    def of(cls, state: State) -> Quotas | None:
+    def of(cls, state: ZnodeStore) -> Quotas | None:
         """The quotas of a tree that came from a snapshot; None: nothing is below ``QUOTA``."""
         pending = list(state.children_of(QUOTA))
         if not pending:
@@ -183,10 +189,10 @@ class Quotas:
         """Whether nothing is counted."""
         return not self._by_path
 
-    # ---- a write asks --------------------------------------------------------------------------
+    # ---- before a write------------------------------------------------------------------------
 
     def admit(self, path: bytes, data: bytes | None) -> None:
-        """A znode is about to be created.
+        """Check a create against the hard limits.
 
         Raises:
             Refused: QUOTA_EXCEEDED, or BAD_ARGUMENTS for a quota too far down; nothing happened.
@@ -194,13 +200,19 @@ class Quotas:
         if path.startswith(BELOW_QUOTA) and path.endswith((b"/" + _LIMITS, b"/" + _STATS)):
             if _target(path).count(b"/") > LEVELS_MAX:
                 raise Refused(ErrorCode.BAD_ARGUMENTS)
-            return  # nothing that counts is there
+            return  # no quota covers these znodes
         self._admit(found_above(path, self._by_path), 1, size_of(data))
 
     def replace(
-        self, state: State, path: bytes, znode: Znode, data: bytes | None, *, is_undo: bool = False
+        self,
+        state: ZnodeStore,
+        path: bytes,
+        znode: Znode,
+        data: bytes | None,
+        *,
+        is_undo: bool = False,
     ) -> bytes | None:
-        """A znode is about to get other data; gives what it really gets.
+        """Check and count a change of data; return the data to store.
 
         Raises:
             Refused: QUOTA_EXCEEDED, unless something is undone; nothing happened.
@@ -218,28 +230,28 @@ class Quotas:
             quota.limits = read_limits(data)
         return quota.stats() if quota is not None and path == quota.stats_path else data
 
-    # ---- the state tells -----------------------------------------------------------------------
+    # ---- after a write - -----------------------------------------------------------------------
 
-    def added(self, state: State, path: bytes, znode: Stored) -> None:
-        """A znode was put at ``path``."""
+    def added(self, state: ZnodeStore, path: bytes, znode: Stored) -> None:
+        """Count a new znode."""
         above = found_above(path, self._by_path)
         if above:
             self._count(state, above, 1, data_size_of(znode))
         elif path.startswith(BELOW_QUOTA):
             self._begin(state, path, data_of(znode))
 
-    def removed(self, state: State, path: bytes, znode: Stored) -> None:
-        """A znode was taken from ``path``."""
+    def removed(self, state: ZnodeStore, path: bytes, znode: Stored) -> None:
+        """Stop counting a deleted znode."""
         above = found_above(path, self._by_path)
         if above:
             self._count(state, above, -1, -data_size_of(znode))
         elif path.startswith(BELOW_QUOTA):
             self._end(state, path)
 
-    # ---- inside --------------------------------------------------------------------------------
+    # ---- internals-----------------------------------------------------------------------------
 
-    def _begin(self, state: State, path: bytes, data: bytes | None) -> None:
-        """Something came below ``QUOTA``: count a subtree if it asks for that."""
+    def _begin(self, state: ZnodeStore, path: bytes, data: bytes | None) -> None:
+        """Start counting a subtree if ``path`` is its limits or stats znode."""
         target, name = _target(path), path[path.rfind(b"/") + 1 :]
         if name not in (_LIMITS, _STATS) or not _is_countable(target):
             return
@@ -250,10 +262,10 @@ class Quotas:
         quota.changes_left = 0
         if name == _LIMITS:
             quota.limits = read_limits(data)
-        self._show(state, quota)
+        self._update_stats(state, quota)
 
-    def _end(self, state: State, path: bytes) -> None:
-        """Something went from below ``QUOTA``: stop counting soon when nobody wants to know."""
+    def _end(self, state: ZnodeStore, path: bytes) -> None:
+        """Schedule the end of counting once both the limits and the stats znode are deleted."""
         quota = self._by_path.get(_target(path))
         if quota is None or quota.changes_left:
             return
@@ -274,7 +286,7 @@ class Quotas:
                 self._note(quota, "bytes", quota.size_bytes + size, limits.size_bytes_hard, True)
                 raise Refused(ErrorCode.QUOTA_EXCEEDED)
 
-    def _count(self, state: State, above: list[Quota], znodes: int, size: int) -> None:
+    def _count(self, state: ZnodeStore, above: list[Quota], znodes: int, size: int) -> None:
         for quota in above:
             limits = quota.limits
             if quota.znodes <= limits.znodes < quota.znodes + znodes:
@@ -284,13 +296,13 @@ class Quotas:
             quota.znodes += znodes
             quota.size_bytes += size
             if not quota.changes_left:
-                self._show(state, quota)
+                self._update_stats(state, quota)
                 continue
             quota.changes_left -= 1
             if not quota.changes_left:
                 del self._by_path[quota.path]
 
-    def _show(self, state: State, quota: Quota) -> None:
+    def _update_stats(self, state: ZnodeStore, quota: Quota) -> None:
         """Bring ``zookeeper_stats`` up to date; as in ZooKeeper its Stat stays, no watch fires."""
         text = quota.stats()
         stored = state.znodes.get(quota.stats_path)
@@ -305,8 +317,8 @@ class Quotas:
             path = quota.path.decode(errors="replace")
             self.excesses[Excess(path, what, used, limit, is_refused)] = None
 
-    def check(self, state: State) -> bool:
-        """Whether everything is as a new count would find it. Slow: for tests."""
+    def check(self, state: ZnodeStore) -> bool:
+        """Whether all quotas match a full recount. Slow: for tests."""
         wanted = {
             _target(path)
             for path in state.znodes
@@ -319,7 +331,7 @@ class Quotas:
             self._is_right(state, quota) for quota in self._by_path.values()
         )
 
-    def _is_right(self, state: State, quota: Quota) -> bool:
+    def _is_right(self, state: ZnodeStore, quota: Quota) -> bool:
         fresh = Quota(quota.path)
         fresh.measure(state)
         limits = state.znodes.get(quota.limits_path)
@@ -332,10 +344,10 @@ class Quotas:
 
 
 def _target(path: bytes) -> bytes:
-    """The subtree that a znode below ``QUOTA`` speaks about, if it is one of the two."""
+    """The subtree that a limits or stats znode refers to."""
     return path[len(QUOTA) : path.rfind(b"/")]
 
 
 def _is_countable(target: bytes) -> bool:
-    """As in ZooKeeper the root has no quota; nor has ``/zookeeper``, which would count counts."""
+    """The root has no quota, as in ZooKeeper; nor has ``/zookeeper``, which holds the stats."""
     return target != b"" and target != _SYSTEM and not target.startswith(_SYSTEM + b"/")

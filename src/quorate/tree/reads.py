@@ -1,8 +1,8 @@
-"""The reads: answered from this replica's tree, one whole request frame to one whole reply frame.
+"""Read requests, answered from the local tree: one request frame in, one reply frame out.
 
-A read changes nothing that is replicated; it may arm a watch. Whether this replica is fresh enough
-to answer is decided before it gets here. ``exists`` is the only read that arms a watch on a path
-where nothing is, and the only one that needs no permission.
+A read changes no replicated state, but may arm a watch. The caller decides whether this replica is
+fresh enough. ``exists`` is the only read that arms a watch on a missing path, and the only one that
+needs no permission.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ def read(
     ``watcher`` is armed when the request asks for a watch and it is not ``None``.
 
     Raises:
-        RemoteProtocolError: the frame is no read, or too short to have a header; close the
+        RemoteProtocolError: the frame is not a read, or too short to have a header; close the
             connection. Nothing happened.
     """
     try:
@@ -83,14 +83,14 @@ def read(
             return _encode_data(xid, state.zxid, znode)
         handler = _HANDLERS.get(opcode)
         if handler is None:
-            raise RemoteProtocolError(f"opcode {opcode} is no read; the client must not send it so")
+            raise RemoteProtocolError(f"opcode {opcode} is not a read request")
         return handler(_Request(state, watches, session, watcher, xid), Reader(frame, 12))
     except Refused as refused:
         return REPLY_HEADER.pack(REPLY_SIZE, xid, state.zxid, refused.code)
 
 
 def _short_head(frame: bytes) -> tuple[int, int, int]:
-    """The header of a frame that has no room for a path."""
+    """The header of a frame too short to hold a path."""
     reader = Reader(frame)
     reader.int32()
     return reader.int32(), reader.int32(), -1
@@ -107,7 +107,7 @@ def _refuse_get_data(frame: bytes) -> Refused:
 
 
 def _encode_packed_data(xid: int, zxid: int, record: bytes, data_at: int) -> bytes:
-    """A whole getData reply, cut out of the record as ``znode.py`` cuts a Stat out of it."""
+    """A whole getData reply, sliced from a packed record (see ``znode.py``)."""
     size = len(record) - data_at
     return b"".join(
         (
@@ -122,7 +122,7 @@ def _encode_packed_data(xid: int, zxid: int, record: bytes, data_at: int) -> byt
 
 
 def _encode_data(xid: int, zxid: int, znode: Znode) -> bytes:
-    """A whole getData reply; encode_stat written out, because this is the hottest read."""
+    """A whole getData reply; ``encode_stat`` is inlined because this is the hottest read."""
     data = znode.data
     children = znode.children
     owner = znode.ephemeral_owner
@@ -166,7 +166,7 @@ class _Request:
         return REPLY_HEADER.pack(size, self.xid, self.state.zxid, 0) + b"".join(body)
 
     def find(self, path: bytes, permission: int) -> Znode:
-        """The znode at ``path``, if the session may; to look at, not to change.
+        """The znode at ``path``, if the session has ``permission``; do not modify it.
 
         Raises:
             Refused: NO_NODE or NO_AUTH.
@@ -245,7 +245,7 @@ def _get_children2(request: _Request, reader: Reader) -> bytes:
 
 
 REPLY_SIZE_MAX: Final = 64 * 1024 * 1024
-"""What a multiRead may answer: its parts can name one large znode again and again."""
+"""Maximum size of a multiRead reply; its parts can name the same large znode many times."""
 
 
 def _multi_read(request: _Request, reader: Reader) -> bytes:

@@ -1,7 +1,7 @@
-"""The one exception inside the tree: a request that is answered with an error code.
+"""The exception for a request that is answered with an error code.
 
-It never leaves the tree: whoever parses the request turns it into a reply. Raised before anything
-was changed, so *it did not happen* (a multi undoes its earlier parts).
+The code that parsed the request turns it into a reply. It is raised before any change, so the
+request had no effect (a multi undoes its earlier parts).
 """
 
 from __future__ import annotations

@@ -1,15 +1,15 @@
-"""From a write frame to its reply: parse, apply, encode.
+"""Write request handlers: parse the frame, apply the write, encode the reply.
 
 One function per opcode, ``(state, txn, frames, at, stop, xid, with_reply) -> reply``. The frame is
-``frames[at:stop]``, length included, and is parsed where it lies: nothing is copied but paths and
-data. Everything is read before anything is changed, so a malformed frame is refused
-(``MARSHALLING_ERROR``) like any other mistake, the same way on every replica.
+``frames[at:stop]``, length included, and is parsed in place: only paths and data are copied.
+Parsing precedes any change, so every replica refuses a malformed frame (``MARSHALLING_ERROR``)
+alike.
 
-``with_reply`` false means that the client is somebody else's: then no reply is built at all. It
-must not change anything else.
+``with_reply`` is false when the client is on another node. Then no reply is built; nothing else may
+depend on it.
 
-Budget on CPython 3.11, reply included: setData 2 us, create 4 us. What that costs in style: bodies
-of setData, create and delete are unpacked by hand instead of through ``jute.Reader``.
+Budget on CPython 3.11, reply included: setData 2 us, create 4 us. To meet it, setData, create and
+delete are unpacked by hand instead of through ``jute.Reader``.
 """
 
 from __future__ import annotations
@@ -161,11 +161,10 @@ def apply_set_acl(
 def apply_multi_request(
     state: State, txn: Transaction, frames: bytes, at: int, stop: int, xid: int, with_reply: bool
 ) -> bytes:
-    """Parts and an end mark, answered by results and an end mark.
+    """``parts, end mark -> results, end mark``.
 
-    A multi whose parts were refused is answered without an error in the header, so it cannot be a
-    ``Refused``; it is the one request that comes back without having happened. It says so by
-    leaving ``txn.zxid`` at the last applied number.
+    A failed multi has no error in its reply header, so it cannot raise ``Refused``. It signals
+    failure by resetting ``txn.zxid`` to the last applied zxid.
     """
     try:
         parts = read_multi(Reader(frames, at + 12, stop))
@@ -197,7 +196,7 @@ _ONCE: Final[dict[int, Handler]] = {
     OpCode.SET_ACL: apply_set_acl,
     OpCode.MULTI: apply_multi_request,
 }
-"""What can be asked exactly once. Not the end of a session, which forgets everything."""
+"""Writes that ONCE may wrap; not closeSession, which discards the stored replies."""
 
 HANDLERS: Final[dict[int, Handler]] = {
     **_ONCE,

@@ -1,15 +1,13 @@
-"""Rebuilding a tree from a snapshot; the format is in ``snapshot.py``.
+"""Restores a tree from a snapshot; the format is in ``snapshot.py``.
 
-Children, ephemerals and containers are not in a snapshot: they follow from the znodes, and are
-rebuilt and thereby checked, in the same pass: a znode always comes behind its parent. FrameKind
-boundaries mean nothing. Whatever is wrong with the bytes is reported as ``CorruptData`` with the
-offset of the block.
+The indexes of children, ephemerals and containers are not stored. They are rebuilt and validated in
+the same pass, since a znode always follows its parent. Chunk boundaries are arbitrary. Any damage
+raises ``CorruptData`` with the offset of the block.
 
-The digest is not in the snapshot: then it would say what the tree should be and not what was made
-of it. It is made of the records that the tree now holds, but not here: a node serves sooner when it
-hashes them later, in slices (``digest.py``).
+The digest is not stored either, because it must describe the tree that was actually restored. It is
+computed later, in slices (``digest.py``), so that the node serves sooner.
 
-Cost: about 1 us for each znode.
+Cost: about 1 us per znode.
 """
 
 from __future__ import annotations
@@ -61,21 +59,21 @@ _PLAIN: Final = bytes(range(0x20, 0x7F))
 
 
 class _Damaged(Exception):
-    """The content of a block makes no sense; becomes a ``CorruptData`` with its offset."""
+    """A block's content is invalid; becomes a ``CorruptData`` with its offset."""
 
 
 def restore_state(state: State, chunks: Iterable[bytes]) -> None:
     """Replace the whole of ``state`` by what a snapshot holds.
 
     Raises:
-        CorruptData: the bytes are no (whole) snapshot; ``state`` is undefined.
+        CorruptData: the bytes are not a complete snapshot; ``state`` is undefined.
     """
     state.reset()
     with_results = 0
     is_begun = False
     expected: tuple[int, int] | None = None
-    total = 0  # of the hashes that make the digest
-    records: list[bytes] = []  # that are to be hashed
+    total = 0  # sum of hashes, for the digest
+    records: list[bytes] = []  # to be hashed later
     offset = 0
     for offset, payload in _read_blocks(chunks):
         kind = payload[0]
@@ -110,11 +108,11 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
         reason = f"results of {found_results} sessions of {with_results}; use another snapshot"
         raise CorruptData(_NAME, offset, reason)
     state.quotas = Quotas.of(state)
-    state.reconsider()
+    state.update_accounting()
 
 
 def _read_blocks(chunks: Iterable[bytes]) -> Iterator[tuple[int, bytes]]:
-    """Yield the offset and payload of each block, whatever the pieces they come in."""
+    """Yield the offset and payload of each block, regardless of chunk boundaries."""
     buffer = bytearray()
     offset = 0
     for chunk in chunks:
@@ -156,7 +154,7 @@ def _read_sessions(state: State, payload: bytes) -> int:
     while at < len(payload):
         session, at = decode_session(payload, at)
         if session.session_id in state.sessions:
-            raise _Damaged(f"session 0x{session.session_id:x} comes twice")
+            raise _Damaged(f"session 0x{session.session_id:x} appears twice")
         state.sessions[session.session_id] = session
         session.folded = hash_session(session)
         total += session.folded
@@ -164,9 +162,9 @@ def _read_sessions(state: State, payload: bytes) -> int:
 
 
 def _read_results(state: State, payload: bytes) -> tuple[int, int]:
-    """Read answers that sessions may still ask for.
+    """Add a block of exactly-once results.
 
-    Returns how many sessions have some altogether, and by how much the sum of hashes changes.
+    Returns the total number of sessions with results, and the change in the sum of hashes.
     """
     change = 0
     (count,) = RESULTS_COUNT.unpack_from(payload, 1)
@@ -175,7 +173,7 @@ def _read_results(state: State, payload: bytes) -> tuple[int, int]:
         session_id, results, at = decode_results(payload, at)
         session = state.sessions.get(session_id)
         if session is None or session.results is not None:
-            raise _Damaged(f"results of session 0x{session_id:x} come twice or of no session")
+            raise _Damaged(f"session 0x{session_id:x} is unknown or its results appear twice")
         session.results = results
         before, session.folded = session.folded, hash_session(session)
         change += session.folded - before
@@ -183,10 +181,9 @@ def _read_results(state: State, payload: bytes) -> tuple[int, int]:
 
 
 def _read_znodes(state: State, payload: bytes, records: list[bytes]) -> int:
-    """Add a block of znodes; returns the sum of their hashes, but for those put to ``records``.
+    """Add a block of znodes; return the sum of the hashes of those not appended to ``records``.
 
-    A loop without calls where that can be had: a million times through here is what a restart of
-    a large tree consists of. Plain znodes, and most are, stay the bytes that they are.
+    This loop dominates the restart of a large tree, so it avoids calls. Plain znodes stay packed.
     """
     znodes, zxid_max = state.znodes, state.zxid
     sizes_at, fixed_size, keep = _SIZES_AT, RECORD.size, records.append
@@ -201,7 +198,7 @@ def _read_znodes(state: State, payload: bytes, records: list[bytes]) -> int:
         end = data_at + data_size
         path = payload[at + fixed_size : data_at]
         if czxid > zxid_max or mzxid > zxid_max or pzxid > zxid_max:
-            raise _Damaged(f"the znode {path!r} comes from the future")
+            raise _Damaged(f"the znode {path!r} has a zxid above the snapshot's {zxid_max}")
         znode: Stored
         if acl_size or owner or data_size < 0:
             znode, end = _read_special(state, payload, at, path)
@@ -221,20 +218,20 @@ def _read_znodes(state: State, payload: bytes, records: list[bytes]) -> int:
         count += 1
         at = end
     if len(znodes) - before != count:
-        raise _Damaged("a znode comes twice")
+        raise _Damaged("a znode appears twice")
     _check_names(znodes, count)
     return total
 
 
 def _check_names(znodes: dict[bytes, Stored], count: int) -> None:
-    """See that the last ``count`` paths are valid, each below a parent that is."""
+    """Validate the names of the last ``count`` znodes; their parents are already checked."""
     paths = list(islice(reversed(znodes), count))
-    # All at once, if they are as plain as nearly all names are.
+    # Fast path: check all at once if they are plain ASCII, as nearly all are.
     together = b"".join(paths) + b"/"
     if together.translate(None, _PLAIN) or b"//" in together or b"/." in together:
         for path in paths:
             if path != ROOT and not is_valid_name(path[path.rfind(b"/") + 1 :]):
-                raise _Damaged(f"the path {path!r} is no path")
+                raise _Damaged(f"the path {path!r} is invalid")
 
 
 def _read_special(state: State, payload: bytes, at: int, path: bytes) -> tuple[Znode, int]:
@@ -267,12 +264,12 @@ def _read_special(state: State, payload: bytes, at: int, path: bytes) -> tuple[Z
 def _read_acl(path: bytes, reader: Reader, interned: InternedAcls) -> Acl:
     entries = read_acl(reader)
     if not entries:
-        raise _Damaged(f"the ACL of {path!r} is empty or no text")
+        raise _Damaged(f"the ACL of {path!r} is empty or not UTF-8")
     return interned.find(entries)
 
 
 def _siblings(state: State, path: bytes, slash: int) -> dict[bytes, None]:
-    """The children of the parent of ``path``. A parent was made before, so it comes before."""
+    """The children of the parent of ``path``; a parent precedes its children in a snapshot."""
     if path == ROOT:
         return {}
     parent = state.find(path[:slash] or ROOT) if slash >= 0 else None
@@ -289,5 +286,5 @@ def _link_owner(state: State, path: bytes, owner: int) -> None:
         return
     session = state.sessions.get(owner)
     if session is None:
-        raise _Damaged(f"the owner 0x{owner:x} of {path!r} is no session")
+        raise _Damaged(f"the owner 0x{owner:x} of {path!r} is not a known session")
     session.ephemerals.add(path)

@@ -1,17 +1,16 @@
-"""Results of commands that were asked for exactly once: what a retry is answered with.
+"""Stored replies of exactly-once commands, used to answer retries.
 
-One ``Results`` per session that asked (dissertation §6.3; RIFL, SOSP '15): by serial number, the
-answer as it went to the client the first time, from the zxid on. The client says with every command
-which of its serials is the lowest that it has no answer to; what is below is forgotten, and a
-command below is refused, because nobody can tell any more whether it happened. The session's end,
-which is an entry in the log, takes all of it along.
+One ``Results`` per session that uses them (dissertation §6.3; RIFL, SOSP '15) maps a serial number
+to its first reply, from the zxid field on. Every command carries the client's lowest unanswered
+serial. Replies below it are discarded, and commands below it are refused, because their outcome is
+no longer known. The log entry that ends the session discards them all.
 
-Replicated state: all bounds are constants, equal on all nodes. Knows neither frames nor trees.
+This is replicated state, so all limits are constants, equal on all nodes.
 
 Invariants:
     * every serial kept is at or above ``first_unanswered``, which never falls
     * a serial's answer never changes while it is kept
-    * ``size_bytes`` and ``total`` are what the results add up to
+    * ``size_bytes`` and ``total`` are sums over the stored results
 """
 
 from __future__ import annotations
@@ -23,10 +22,10 @@ from quorate.errors import RemoteProtocolError
 from quorate.tree.znode import hash_record
 
 RESULTS_MAX: Final = 1_024
-"""Results kept for one session. A command beyond is refused: it did not happen."""
+"""Maximum results stored per session; further commands are refused without being executed."""
 
 RESULT_BYTES_MAX: Final = 256 * 1024
-"""The same in bytes of answers; the last one admitted may exceed it."""
+"""Maximum bytes of replies stored per session; the last one admitted may exceed it."""
 
 _MASK: Final = 2**64 - 1
 _HEAD: Final = Struct(">qqII")  # session, first unanswered serial, number of results, size
@@ -47,10 +46,10 @@ class Result(NamedTuple):
 
 
 class Results:
-    """What one session may still ask again.
+    """The replies to commands that one session may still retry.
 
     Attributes:
-        first_unanswered: what the client said last; serials below are settled.
+        first_unanswered: as last reported by the client; serials below are settled.
         by_serial: results by serial.
         size_bytes: of all answers.
         total: sum of the results' hashes, for the digest.
@@ -66,11 +65,11 @@ class Results:
 
     @property
     def is_full(self) -> bool:
-        """Whether the client must first say that it has answers."""
+        """Whether the client must acknowledge replies before it sends a new command."""
         return len(self.by_serial) >= RESULTS_MAX or self.size_bytes >= RESULT_BYTES_MAX
 
     def settle(self, first_unanswered: int) -> None:
-        """The client has the answers to everything below; forget them."""
+        """Discard the replies below this serial, which the client has acknowledged."""
         if first_unanswered <= self.first_unanswered:
             return
         self.first_unanswered = first_unanswered
@@ -88,7 +87,7 @@ class Results:
         self.total = (self.total + _hash(serial, result)) & _MASK
 
     def digest_record(self) -> bytes:
-        """What stands for these results in the digest of a session."""
+        """The contribution of these results to the session's hash."""
         return _DIGEST.pack(self.first_unanswered, self.total, len(self.by_serial))
 
 
@@ -98,7 +97,7 @@ def _hash(serial: int, result: Result) -> int:
 
 
 def encode_results(session_id: int, results: Results) -> bytes:
-    """One session's results as a snapshot has them."""
+    """Encode one session's results for a snapshot."""
     parts: list[bytes] = []
     for serial, (checksum, answer) in results.by_serial.items():
         parts += (_RESULT.pack(serial, checksum, len(answer)), answer)
@@ -111,13 +110,13 @@ def decode_results(data: bytes, at: int) -> tuple[int, Results, int]:
     """Read a record at ``data[at:]``: session, results, and where the next one begins.
 
     Raises:
-        struct.error, RemoteProtocolError: the bytes are no such record.
+        struct.error, RemoteProtocolError: the record is malformed.
     """
     session_id, first_unanswered, count, size = _HEAD.unpack_from(data, at)
     at += _HEAD.size
     end = at + size
     if first_unanswered < 1 or end > len(data):
-        raise RemoteProtocolError("a record of results has impossible numbers")
+        raise RemoteProtocolError("a record of results has an invalid serial or size")
     results = Results()
     results.first_unanswered = first_unanswered
     for _ in range(count):
@@ -125,7 +124,7 @@ def decode_results(data: bytes, at: int) -> tuple[int, Results, int]:
         at += _RESULT.size
         stop = at + length
         if stop > end or serial < first_unanswered or serial in results.by_serial:
-            raise RemoteProtocolError("a record of results has an impossible result")
+            raise RemoteProtocolError("a record of results has an invalid result")
         results.keep(serial, Result(checksum, data[at:stop]))
         at = stop
     if at != end:

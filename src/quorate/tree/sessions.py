@@ -1,9 +1,8 @@
-"""Sessions: who holds ephemeral znodes, and through which connection they may speak.
+"""Replicated session state: password, timeout, owning connection and ephemeral znodes.
 
-A session belongs to one connection at a time, its *owner*. Attaching is an entry in the log, so
-all replicas agree on the owner at every point, and requests that an earlier owner sent but that are
-ordered after the change are refused. When a session expires is not decided here: the leader says
-so through the log.
+A session belongs to one connection at a time, its *owner*. Attaching goes through the log, so all
+replicas agree on the owner, and refuse requests of a former owner that are ordered after the
+change. The leader decides expiry, also through the log.
 """
 
 from __future__ import annotations
@@ -30,11 +29,11 @@ class Session:
     Attributes:
         session_id: the zxid that created it, so never used twice.
         password: 16 bytes; proves that a connection may attach.
-        timeout_ms: how long the session outlives its last sign of life.
-        owner: the connection that speaks for it now.
+        timeout_ms: how long the session survives without activity.
+        owner: the connection that it is attached to.
         identities: what the present connection has proved; replaced by every attachment.
-        ephemerals: paths of the znodes that go when it goes. Iterate over them sorted.
-        results: answers to commands that were asked for exactly once; None when none ever was.
+        ephemerals: paths of the znodes deleted when it ends. Iterate over them sorted.
+        results: stored replies of exactly-once commands; None before the first.
         folded: the session's share of the tree's digest when that was last brought up to date.
     """
 

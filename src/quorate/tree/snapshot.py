@@ -1,13 +1,13 @@
-"""Snapshots: the tree at one instant, written out while it goes on changing.
+"""Copy-on-write snapshots: the tree at one instant, serialized while writes continue.
 
 ``Capture`` remembers which znodes and sessions existed at the start (their keys: the only work
-done at once, 15 ms for a million) and walks them in slices of about 64 KiB, half a ms each. Whoever
-changes or removes one first hands it to ``keep_...``, and its record as it was is kept aside;
+done at once, 15 ms for a million) and walks them in slices of about 64 KiB, half a ms each. A
+write that changes or removes one first passes it to ``keep_...``, which saves its old record;
 znodes made later are not among the keys. So the result is exact, and a write pays for a snapshot
 only at the first touch of a znode.
 
 Rejected: knowing which keys the walk has passed, to keep fewer records. It takes a dict of all keys
-instead of a list and so a stop at the start that is ten times as long. Records kept never outnumber
+instead of a list and so an initial pause that is ten times as long. Records kept never outnumber
 the znodes at the start either way.
 
 Format, version 1, all big-endian. A snapshot is a sequence of blocks::
@@ -22,7 +22,7 @@ Format, version 1, all big-endian. A snapshot is a sequence of blocks::
     kind 4     = u64 znodes, u64 sessions                           exactly one, last
 
 Blocks hold whole records. The counts at the end tell a truncated snapshot from a whole one; a
-snapshot says nothing about watches, which are local.
+snapshot contains no watches, which are local.
 """
 
 from __future__ import annotations
@@ -38,10 +38,10 @@ from quorate.tree.sessions import Session
 from quorate.tree.znode import Stored, czxid_of, encode_record
 
 CHUNK_SIZE: Final = 64 * 1024
-"""Bytes a block grows to before it is handed out; a single znode may make one larger."""
+"""Target size of a block; a single znode may make one larger."""
 
 BLOCK_SIZE_MAX: Final = 64 * 1024 * 1024
-"""A block that says it is larger is damaged."""
+"""A block that declares a larger size is corrupt."""
 
 MAGIC: Final = b"quorate tree"
 VERSION: Final = 1
@@ -62,7 +62,7 @@ Value = TypeVar("Value", Stored, Session)
 
 
 class _Table(Generic[Key, Value]):
-    """The keys of one dict at an instant, and records kept aside for the walk."""
+    """The keys of one dict at the start of a snapshot, and the old records of changed values."""
 
     __slots__ = ("_encode", "_keys", "_live", "kept")
 
@@ -88,11 +88,11 @@ class _Table(Generic[Key, Value]):
 
 
 class Capture:
-    """A snapshot under way: an iterator of its chunks. ``close`` gives it up.
+    """A running snapshot: an iterator of its chunks. ``close`` aborts it.
 
     Args:
         znodes, sessions, zxid: the state to capture, as it is now.
-        on_done: called once, when the last chunk was handed out or the capture was given up.
+        on_done: called once, after the last chunk or on abort.
     """
 
     def __init__(
@@ -114,12 +114,12 @@ class Capture:
         self._chunks: Generator[bytes, None, None] = self._walk()
 
     def keep_znode(self, path: bytes, znode: Stored) -> None:
-        """``znode`` is about to change or go: keep what the snapshot needs of it."""
+        """Save the record of ``znode`` before it is changed or deleted."""
         if czxid_of(znode) <= self._zxid:
             self._znodes.keep(path, znode)
 
     def keep_session(self, session: Session) -> None:
-        """``session`` is about to change or go."""
+        """Save the records of ``session`` before it is changed or ended."""
         self._sessions.keep(session.session_id, session)
         if session.session_id in self._with_results:
             self._results.keep(session.session_id, session)
@@ -135,7 +135,7 @@ class Capture:
             raise
 
     def close(self) -> None:
-        """Stop; writes pay nothing for this snapshot any more. Harmless when already done."""
+        """Stop the snapshot and its copy-on-write. Idempotent."""
         self._chunks.close()
         if self._on_done is not None:
             self._on_done()

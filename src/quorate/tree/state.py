@@ -1,10 +1,9 @@
-"""What the tree is: znodes, sessions and one counter, and the only ways to change them.
+"""The tree's data (znodes, sessions, zxid) and the primitives that modify it.
 
 Everything here is state that all replicas share; requests, replies and watches are elsewhere.
-Every change of a znode goes through ``touch`` (or the same two lines written out in
-``writes.set_data``), which keeps the two promises that are easy to break: a snapshot under way sees
-the znode as it was, and the digest hears of the change. Whoever wants to change one gets it from
-``find``, which unpacks it; a packed one never changes.
+Every change of a znode goes through ``touch`` (inlined in ``writes.set_data``), so that a running
+snapshot keeps the old znode and the digest rehashes it. A packed znode is immutable; a writer gets
+it from ``find``, which unpacks it.
 
 Invariants (``check_state`` verifies them in tests):
     1. every znode but ``/`` has a parent, and is in its parent's ``children``, and vice versa;
@@ -13,8 +12,8 @@ Invariants (``check_state`` verifies them in tests):
     3. ``containers`` holds exactly the paths whose owner is < 0;
     4. no zxid in a znode exceeds ``zxid``;
     5. a packed znode is plain: no children, open ACL, no owner, data that is not null;
-    6. there are quotas while something is below ``QUOTA``, and they count right;
-    7. ``needs_accounts`` while there are quotas or containers.
+    6. there are quotas while something is below ``QUOTA``, and their counts are correct;
+    7. ``needs_accounting`` while there are quotas or containers.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ SYSTEM: Final = b"/zookeeper"
 CONFIG: Final = b"/zookeeper/config"
 
 UNDELETABLE: Final = frozenset({ROOT, SYSTEM, CONFIG, QUOTA})
-"""Znodes that exist from the start and for ever."""
+"""Znodes that always exist."""
 
 
 class State:
@@ -49,13 +48,12 @@ class State:
         sessions: by id.
         containers: paths of containers and of znodes with a TTL.
         acls: one object for equal ACLs; a cache, not state.
-        digest_notes: what the digest must look at again.
-        capture: the snapshot under way, if any.
-        excesses: limits of quotas that were passed; for logs, not state.
-        quotas: what counts subtrees; ``None`` while nothing is counted, nor may be asked for.
-        needs_accounts: whether ``account`` must hear of new data. One question for all that few
-            trees have, on a path that every ``setData`` takes.
-        time_ms: of the log, as told with each batch; not the date.
+        digest_notes: the digest, with the znodes and sessions to rehash.
+        capture: the running snapshot, if any.
+        excesses: exceeded quota limits; for logs, not state.
+        quotas: ``None`` while no subtree is counted and nothing is below ``QUOTA``.
+        needs_accounting: whether ``setData`` must call ``account``; one check on the hot path.
+        time_ms: the log's time, set for each batch; not the date.
     """
 
     __slots__ = (
@@ -64,7 +62,7 @@ class State:
         "containers",
         "digest_notes",
         "excesses",
-        "needs_accounts",
+        "needs_accounting",
         "quotas",
         "sessions",
         "time_ms",
@@ -90,7 +88,7 @@ class State:
         self.digest_notes.znodes.update(dict.fromkeys(self.znodes, 0))
 
     def reset(self) -> None:
-        """Become empty, without even the znodes of a new tree: the start of a restore."""
+        """Remove everything, including the system znodes, before a restore."""
         assert self.capture is None
         self.zxid = 0
         self.znodes: dict[bytes, Stored] = {}
@@ -98,10 +96,10 @@ class State:
         self.containers: dict[bytes, None] = {}
         self.digest_notes = Digest()
         self.quotas: Quotas | None = None
-        self.needs_accounts = False
+        self.needs_accounting = False
 
     def find(self, path: bytes) -> Znode | None:
-        """The znode at ``path``, to be changed, or to have a child."""
+        """The znode at ``path``, unpacked in place so that it can be modified."""
         znode = self.znodes.get(path)
         if isinstance(znode, bytes):
             record, znode = znode, unpack(znode)
@@ -116,26 +114,26 @@ class State:
         return (znode.children or ()) if isinstance(znode, Znode) else ()
 
     def touch(self, path: bytes, znode: Znode) -> None:
-        """``znode`` is about to change."""
+        """Call before changing ``znode``: informs a running snapshot and the digest."""
         if self.capture is not None:
             self.capture.keep_znode(path, znode)
         self.digest_notes.znodes.setdefault(path, znode.folded)
 
     def touch_session(self, session: Session) -> None:
-        """``session`` is about to change."""
+        """Call before changing ``session``."""
         if self.capture is not None:
             self.capture.keep_session(session)
         self.digest_notes.sessions.setdefault(session.session_id, session.folded)
 
     def add_znode(self, path: bytes, znode: Stored, parent: Znode) -> None:
-        """Put ``znode`` at ``path``; counters of the parent are the caller's."""
+        """Insert ``znode`` at ``path``; the caller updates the parent's counters."""
         assert path not in self.znodes
         self.znodes[path] = znode
         if parent.children is None:
             parent.children = {path: None}
             if self.quotas is None and path.startswith(BELOW_QUOTA):
                 self.quotas = Quotas(self.excesses)
-                self.needs_accounts = True
+                self.needs_accounting = True
         else:
             parent.children[path] = None
         if isinstance(znode, bytes):
@@ -148,12 +146,12 @@ class State:
                 self.sessions[owner].ephemerals.add(path)
             elif owner < 0:
                 self.containers[path] = None
-                self.needs_accounts = True
+                self.needs_accounting = True
         if self.quotas is not None:
             self.quotas.added(self, path, znode)
 
     def remove_znode(self, path: bytes, znode: Stored, parent: Znode) -> None:
-        """Take ``znode`` from ``path``; counters of the parent are the caller's."""
+        """Remove ``znode`` from ``path``; the caller updates the parent's counters."""
         assert isinstance(znode, bytes) or not znode.children
         assert parent.children is not None
         if self.capture is not None:
@@ -169,19 +167,19 @@ class State:
                 self.sessions[owner].ephemerals.discard(path)
             elif owner < 0:
                 del self.containers[path]
-                self.reconsider()
+                self.update_accounting()
         if self.quotas is not None:
             self.quotas.removed(self, path, znode)
             if self.quotas.is_idle and not self.children_of(QUOTA):
                 self.quotas = None
-                self.reconsider()
+                self.update_accounting()
 
-    def reconsider(self) -> None:
-        """Quotas or containers came or went."""
-        self.needs_accounts = self.quotas is not None or bool(self.containers)
+    def update_accounting(self) -> None:
+        """Recompute ``needs_accounting`` after quotas or containers changed."""
+        self.needs_accounting = self.quotas is not None or bool(self.containers)
 
     def account(self, path: bytes, znode: Znode, data: bytes | None) -> bytes | None:
-        """``znode`` is about to get new data; what it really gets.
+        """Update quotas and the TTL before ``znode`` gets new data; return the data to store.
 
         Raises:
             Refused: QUOTA_EXCEEDED; nothing happened.
@@ -195,13 +193,13 @@ class State:
 
 
 class Transaction:
-    """What the writes of one run of requests have in common; only ``zxid`` moves on.
+    """Context shared by the writes of one run; only ``zxid`` changes.
 
     Attributes:
-        session: who asks.
+        session: the requesting session.
         zxid: the number this write gets if it succeeds.
         time_ms: the date in the log entry.
-        watches: whom to tell.
+        watches: receives the watch events.
     """
 
     __slots__ = ("session", "time_ms", "watches", "zxid")
@@ -214,7 +212,7 @@ class Transaction:
 
 
 def count_child_change(parent: Znode, zxid: int) -> None:
-    """A child came or went."""
+    """Update the parent's Stat after a child was created or deleted."""
     parent.cversion = next_version(parent.cversion)
     parent.pzxid = zxid
 
@@ -253,4 +251,4 @@ def check_state(state: State) -> None:
     expect(state.quotas is not None or not state.children_of(QUOTA), 6, QUOTA)
     expect(state.quotas is None or state.quotas.check(state), 6, QUOTA)
     has_some = state.quotas is not None or bool(state.containers)
-    expect(state.needs_accounts == has_some, 7, "in total")
+    expect(state.needs_accounting == has_some, 7, "in total")

@@ -1,9 +1,8 @@
 """The coordination tree: ZooKeeper's data model as a pure state machine.
 
-What goes in: runs of write frames exactly as clients sent them, session changes, and times, all
-from the log; and read frames of this replica's own clients. What comes out: reply frames, calls of
-``Watches.fire``, snapshots, a digest. What it refuses to know: sockets, clocks, nodes, who leads,
-and why a session expires.
+Input: runs of write frames exactly as clients sent them, session changes, and times, all
+from the log; and read frames of this replica's own clients. Output: reply frames, calls of
+``Watches.fire``, snapshots, a digest. It has no sockets, clocks, leadership or session timers.
 
     log -> service -> Tree.apply_frames -> requests (parse, reply) -> writes -> State
                       Tree.read         -> reads                   ---------> State
@@ -15,7 +14,7 @@ each session that opened and each that ended, and for nothing else. A read, and 
 refused write, carry the last applied zxid.
 
 Rejected: resolving writes at the leader and shipping idempotent transactions (ZAB). Deciding at
-apply, in log order, is simpler and lets raw frames travel (acceptance ZK-9).
+apply, in log order, is simpler and lets raw frames travel.
 """
 
 from __future__ import annotations
@@ -59,7 +58,7 @@ FOLD_ZNODES = 2_000
 
 
 class _Znodes(Mapping[bytes, Znode]):
-    """Znodes by path; packed ones are unpacked for whoever looks."""
+    """A read-only view of znodes by path that unpacks packed ones on access."""
 
     __slots__ = ("_stored",)
 
@@ -81,7 +80,7 @@ class Tree:
     """The tree of one replica.
 
     Args:
-        watches: told of every change; may influence nothing.
+        watches: notified of changes; must not influence the tree.
     """
 
     __slots__ = ("_state", "watches")
@@ -90,7 +89,7 @@ class Tree:
         self.watches: Watches = watches if watches is not None else NullWatches()
         self._state = State()
 
-    # ---- looking -------------------------------------------------------------------------------
+    # ---- reading -------------------------------------------------------------------------------
 
     @property
     def zxid(self) -> int:
@@ -99,12 +98,12 @@ class Tree:
 
     @property
     def sessions(self) -> dict[int, Session]:
-        """Living sessions by id. Look, do not touch."""
+        """Live sessions by id; do not modify."""
         return self._state.sessions
 
     @property
     def znodes(self) -> Mapping[bytes, Znode]:
-        """Znodes by path, to look at: changes of what it gives may be lost."""
+        """Znodes by path, for reading only: changes to them may be lost."""
         return _Znodes(self._state.znodes)
 
     def read(self, session: Session, frame: bytes, watcher: Any, out: list[bytes]) -> None:
@@ -114,7 +113,7 @@ class Tree:
         ``watcher`` is not ``None``, ``watches.add`` is called with it.
 
         Raises:
-            RemoteProtocolError: the frame is no read; close the connection. Nothing happened.
+            RemoteProtocolError: the frame is not a read; close the connection. Nothing happened.
         """
         out.append(reads.read(self._state, self.watches, session, frame, watcher))
 
@@ -149,7 +148,7 @@ class Tree:
         return self._state.time_ms
 
     def begin_batch(self, time_ms: int) -> None:
-        """What is applied from now on happens at this time of the log."""
+        """Set the log's time for the writes that follow."""
         self._state.time_ms = time_ms
 
     # ---- sessions ------------------------------------------------------------------------------
@@ -173,7 +172,7 @@ class Tree:
         owner: Owner,
         identities: Identities,
     ) -> Session | None:
-        """Make ``owner`` the connection that speaks for a session; earlier ones are refused.
+        """Attach a session to the connection ``owner``; earlier owners are then refused.
 
         Identities belong to connections, so they are replaced. Takes no zxid.
 
@@ -224,7 +223,7 @@ class Tree:
         """Apply a run of whole write frames of one session, in order.
 
         Args:
-            session_id: whose they are; an unknown session's are answered SESSION_EXPIRED.
+            session_id: the sender; requests of an unknown session are answered SESSION_EXPIRED.
             owner: the connection they came from; requests of a former owner change nothing.
             frames: one or more frames with their lengths, as the client sent them.
             time_ms: the date in the log entry.
@@ -291,27 +290,27 @@ class Tree:
         )
 
     def reapable(self, time_ms: int, *, with_containers: bool = True) -> list[bytes]:
-        """Containers and TTL znodes that have outlived themselves at this time of the log, sorted.
+        """Containers and TTL znodes that are due for deletion at this log time, sorted.
 
-        The leader asks and proposes ``reap`` for each: a container that had children and has none,
+        The leader proposes ``reap`` for each: a container that had children and has none,
         a TTL znode without children that was not modified for its TTL.
         """
         return sorted(
             path
             for path in self._state.containers
-            if self._is_over(path, time_ms, with_containers=with_containers)
+            if self._is_reapable(path, time_ms, with_containers=with_containers)
         )
 
     def reap(self, path: bytes, time_ms: int) -> bool:
         """Delete a znode that ``reapable`` named, if that is still true; else nothing happens."""
         state = self._state
-        if not self._is_over(path, time_ms):
+        if not self._is_reapable(path, time_ms):
             return False
         state.zxid += 1
         remove(state, self.watches, state.zxid, path, state.znodes[path])
         return True
 
-    def _is_over(self, path: bytes, time_ms: int, *, with_containers: bool = True) -> bool:
+    def _is_reapable(self, path: bytes, time_ms: int, *, with_containers: bool = True) -> bool:
         znode = self._state.znodes.get(path)
         if not isinstance(znode, Znode) or znode.ephemeral_owner >= 0 or znode.children:
             return False
@@ -324,8 +323,7 @@ class Tree:
     def snapshot(self) -> Iterator[bytes]:
         """Begin a snapshot of the tree as it is now; yield it in pieces while applies go on.
 
-        At most one is under way: a new one gives up the one before. Close the iterator to give
-        it up.
+        At most one runs at a time. Starting another, or closing the iterator, aborts it.
         """
         state = self._state
         if state.capture is not None:
@@ -337,21 +335,21 @@ class Tree:
         self._state.capture = None
 
     def take_excesses(self) -> list[Excess]:
-        """Limits of quotas that were passed here since the last call; for logs."""
+        """Quota limits exceeded since the last call; for logs."""
         excesses = list(self._state.excesses)
         self._state.excesses.clear()
         return excesses
 
     @property
     def excesses(self) -> dict[Excess, None]:
-        """What ``take_excesses`` would give; always the same object."""
+        """What ``take_excesses`` would return; always the same object."""
         return self._state.excesses
 
     def restore(self, chunks: Iterable[bytes]) -> None:
-        """Replace everything by a snapshot; a snapshot under way is given up.
+        """Replace everything by a snapshot; a running snapshot is aborted.
 
         Raises:
-            CorruptData: the bytes are no whole snapshot; the tree is undefined.
+            CorruptData: the bytes are not a complete snapshot; the tree is undefined.
         """
         if self._state.capture is not None:
             self._state.capture.close()
@@ -360,7 +358,7 @@ class Tree:
     def fold_changes(self) -> None:
         """Bring the digest up to date once much has changed, so that ``digest`` never takes long.
 
-        Asked after each batch: writes all over a large tree would otherwise be hashed in one go,
+        Called after each batch: writes all over a large tree would otherwise be hashed in one go,
         0.1 s and more, at the same index and so at the same moment on every node.
         """
         notes = self._state.digest_notes
@@ -373,10 +371,7 @@ class Tree:
         return self._state.digest_notes.is_behind
 
     def catch_up(self) -> bool:
-        """Do a slice of the hashing that the loading of a snapshot put off; false when it is done.
-
-        To be called at each tick after ``restore``.
-        """
+        """Rebuild a slice of the digest; False when done. Call on each tick after ``restore``."""
         notes = self._state.digest_notes
         if notes.is_behind:
             notes.catch_up(self._state.znodes)

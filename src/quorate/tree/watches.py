@@ -1,21 +1,19 @@
-"""Who wants to be told about which znode: the watches of this node's connections.
+"""Watch tables: which of this node's connections watch which paths.
 
-Local and soft: never replicated, never in a snapshot; a connection takes its watches with it.
-The tree calls ``fire`` (its side of the contract: ``tree/watching.py``) while it applies a
-transaction and before it appends the reply, so an event is on its connection before any answer
-that shows the change.
+Watches are local: never replicated, never in a snapshot, and dropped with their connection. The
+tree calls ``fire`` (see ``watching.py``) while it applies a transaction and before it appends the
+reply, so an event is queued before any reply that shows the change.
 
-One-shot watches are held per (connection, path, table). ``data`` is set by getData, and by exists
-also on a missing path; ``children`` by getChildren. Standing watches (addWatch) are not removed by
-firing and survive the znode. A persistent one stands in both tables of its path, beside a one-shot
-one if there is one (ZOOKEEPER-4466 lost either); a recursive one hears of creations, deletions and
-data changes of its path and of everything below it.
+One-shot watches are kept per (connection, path, table). getData and exists (also on a missing path)
+use ``data``; getChildren uses ``children``. Watches from addWatch survive firing and the znode's
+deletion. A persistent one is in both tables, beside any one-shot watch (ZOOKEEPER-4466 lost one of
+the two); a recursive one reports creations, deletions and data changes in its whole subtree.
 
-Nobody is told twice of one event. A holder that may not read the znode is not told at all
-(CVE-2024-23944), but a one-shot watch of it is gone all the same.
+A connection gets each event at most once. Without READ permission it gets none (CVE-2024-23944),
+but its one-shot watch is still consumed.
 
-Invariant: the tables and ``_held`` (what each connection holds) say the same, and no empty
-entry stays behind in either; ``_weights`` and ``_weight`` are what ``_held`` adds up to.
+Invariant: the tables agree with ``_held`` (watches by connection), neither keeps empty entries, and
+``_weights`` and ``_weight`` are sums over ``_held``.
 """
 
 from __future__ import annotations
@@ -29,7 +27,7 @@ from quorate.tree.acl import OPEN_ACL, Acl
 from quorate.tree.paths import found_above
 
 _ONE_SHOT: Final = 1
-_STANDING: Final = 2
+_PERSISTENT: Final = 2
 _DELETED: Final = int(EventType.DELETED)
 _READ: Final = int(Permission.READ)
 
@@ -38,7 +36,7 @@ WATCHES_MAX: Final = 4_000_000
 """About 1 GB."""
 
 _PATH_BYTES: Final = 256
-"""A watch counts once more for each of these in its path, which may be as long as a request."""
+"""A watch counts once more per this many bytes of its path, which may be as long as a request."""
 
 
 class Kind(IntEnum):
@@ -63,7 +61,7 @@ class Watcher(Hashable, Protocol):
     """One connection of a client, as the holder of watches.
 
     Attributes:
-        session: has ``identities``, which decide what the connection may be told about.
+        session: has ``identities``, which decide which events the connection may get.
     """
 
     session: Any
@@ -72,11 +70,11 @@ class Watcher(Hashable, Protocol):
         """Queue a complete event frame on the connection."""
 
     def refuse_watch(self) -> None:
-        """One watch too many: the connection can not be told what it expects, and must end."""
+        """A watch limit is exceeded: the connection would miss events and must be closed."""
 
 
 Table: TypeAlias = dict[bytes, dict[Any, int]]
-"""Path -> holder -> bits; holders in the order in which they came."""
+"""Path -> watcher -> bits; watchers in registration order."""
 
 
 class ClientWatches:
@@ -99,17 +97,16 @@ class ClientWatches:
         self.recursive: Table = {}
         self._held: dict[Watcher, dict[tuple[Kind, bytes], None]] = {}
         self._count = 0
-        self._weights: dict[Watcher, int] = {}  # what each connection holds, as the bounds count it
+        self._weights: dict[Watcher, int] = {}  # per connection, counted against the limit
         self._weight = 0
-        # Holders told of the last deletion by way of ``data``: the tree reports it to ``children``
-        # directly afterwards.
-        self._told: dict[Watcher, int] = {}
-        self._told_of = (b"", 0)
+        # Watchers notified of the last deletion through ``data``; ``children`` must skip them.
+        self._notified: dict[Watcher, int] = {}
+        self._notified_of = (b"", 0)
 
     def __len__(self) -> int:
         return self._count
 
-    # ---- looking -------------------------------------------------------------------------------
+    # ---- listing -------------------------------------------------------------------------------
 
     @property
     def watchers(self) -> int:
@@ -149,7 +146,7 @@ class ClientWatches:
         self.arm(Kind.DATA if table is self.data else Kind.CHILDREN, path, watcher)
 
     def arm(self, kind: Kind, path: bytes, watcher: Watcher) -> None:
-        """Set a watch of any kind. A standing watch replaces the other standing kind."""
+        """Set a watch. Persistent and recursive watches on one path replace each other."""
         if self.holds(kind, path, watcher):
             return
         weight = _weight_of(path)
@@ -174,21 +171,21 @@ class ClientWatches:
         return (kind, path) in self._held.get(watcher, ())
 
     def holds_any(self, watch_type: int, path: bytes, watcher: Watcher) -> bool:
-        """Whether it has a watch of this type, in the words of checkWatches."""
+        """Whether the connection has a watch of this ``WatchType`` (checkWatches)."""
         return any(self.holds(kind, path, watcher) for kind in _KINDS_OF_TYPE.get(watch_type, ()))
 
     def remove_all(self, watch_type: int, path: bytes, watcher: Watcher) -> bool:
-        """Take its watches of this type away, in the words of removeWatches; false: none."""
+        """Remove the watches of this ``WatchType`` (removeWatches); False if there were none."""
         removed = False
         for kind in _KINDS_OF_TYPE.get(watch_type, ()):
             removed |= self.remove(kind, path, watcher)
         return removed
 
     def remove(self, kind: Kind, path: bytes, watcher: Watcher) -> bool:
-        """Take a watch away; false when there was none."""
+        """Remove a watch; False if there was none."""
         if not self.holds(kind, path, watcher):
             return False
-        self._let_go(kind, path, watcher)
+        self._unindex(kind, path, watcher)
         for table, bit in self._places(kind):
             holders = table[path]
             holders[watcher] &= ~bit
@@ -199,19 +196,19 @@ class ClientWatches:
         return True
 
     def drop(self, watcher: Watcher) -> None:
-        """Take all watches of a connection away: it is gone."""
+        """Remove all watches of a closed connection."""
         for kind, path in list(self._held.get(watcher, ())):
             removed = self.remove(kind, path, watcher)
             assert removed
         assert watcher not in self._held
-        self._told.pop(watcher, None)
+        self._notified.pop(watcher, None)
 
     # ---- firing --------------------------------------------------------------------------------
 
     def fire(
         self, table: Mapping[bytes, Any], event_type: int, path: bytes, zxid: int, acl: Acl
     ) -> None:
-        """Tell those who watch ``path`` in ``table`` and may read it; remove one-shot watches.
+        """Notify the watchers of ``path`` in ``table`` that may read it; remove one-shot watches.
 
         Args:
             table: ``data`` or ``children`` of this object.
@@ -221,49 +218,51 @@ class ClientWatches:
             acl: of the znode as it is, or was when it is gone.
         """
         in_data = table is self.data
-        told = self._take(self.data if in_data else self.children, path, in_data=in_data)
+        notified = self._take(self.data if in_data else self.children, path, in_data=in_data)
         if in_data:
             if self.recursive:
                 for holders in found_above(path, self.recursive):
-                    told.update(holders)
+                    notified.update(holders)
             if event_type == _DELETED:
-                self._told, self._told_of = told, (path, zxid)
-        elif event_type == _DELETED and self._told_of == (path, zxid):
-            told = {watcher: bits for watcher, bits in told.items() if watcher not in self._told}
-        if not told:
+                self._notified, self._notified_of = notified, (path, zxid)
+        elif event_type == _DELETED and self._notified_of == (path, zxid):
+            notified = {
+                watcher: bits for watcher, bits in notified.items() if watcher not in self._notified
+            }
+        if not notified:
             return
         frame = encode_event(event_type, path, zxid)
-        for watcher in told:
+        for watcher in notified:
             if acl is OPEN_ACL or acl.permits(_READ, watcher.session.identities):
                 watcher.notify(frame)
 
     def _take(self, table: Table, path: bytes, *, in_data: bool) -> dict[Watcher, int]:
-        """Give the holders of a path and take their one-shot watches away."""
+        """Return the watchers of a path and remove their one-shot watches."""
         holders = table.pop(path, None)
         if holders is None:
             return {}
         kind = Kind.DATA if in_data else Kind.CHILDREN
-        standing: dict[Watcher, int] = {}
+        persistent: dict[Watcher, int] = {}
         for watcher, bits in holders.items():
             if bits & _ONE_SHOT:
-                self._let_go(kind, path, watcher)
-            if bits & _STANDING:
-                standing[watcher] = _STANDING
-        if standing:
-            table[path] = standing
+                self._unindex(kind, path, watcher)
+            if bits & _PERSISTENT:
+                persistent[watcher] = _PERSISTENT
+        if persistent:
+            table[path] = persistent
         return holders
 
     def _places(self, kind: Kind) -> tuple[tuple[Table, int], ...]:
-        """Where a kind of watch stands, and as what."""
+        """The tables that hold this kind of watch, each with its bit."""
         if kind is Kind.DATA:
             return ((self.data, _ONE_SHOT),)
         if kind is Kind.CHILDREN:
             return ((self.children, _ONE_SHOT),)
         if kind is Kind.PERSISTENT:
-            return ((self.data, _STANDING), (self.children, _STANDING))
-        return ((self.recursive, _STANDING),)
+            return ((self.data, _PERSISTENT), (self.children, _PERSISTENT))
+        return ((self.recursive, _PERSISTENT),)
 
-    def _let_go(self, kind: Kind, path: bytes, watcher: Watcher) -> None:
+    def _unindex(self, kind: Kind, path: bytes, watcher: Watcher) -> None:
         held = self._held[watcher]
         del held[kind, path]
         weight = _weight_of(path)
@@ -275,5 +274,5 @@ class ClientWatches:
 
 
 def _weight_of(path: bytes) -> int:
-    """For how many watches one on this path counts."""
+    """How much a watch on this path counts against the limits."""
     return 1 + len(path) // _PATH_BYTES

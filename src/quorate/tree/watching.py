@@ -1,11 +1,11 @@
-"""How the tree tells the outside that a znode changed.
+"""The interface through which the tree fires watch events.
 
 Watches are local: each replica keeps those of its own clients, they are not in the log, the
 snapshot or the digest, and they must never influence what the tree does. So the tree only sees
-this small interface. It asks ``path in watches.data`` before it calls anything: for the many
-changes that nobody watches, that lookup is the whole cost.
+this small interface. It checks ``path in watches.data`` before it calls anything: for the many
+unwatched changes, that lookup is the whole cost.
 
-Promise of the tree: ``fire`` is called while the change is applied, before the reply of the write
+Guarantee: ``fire`` is called while the change is applied, before the reply of the write
 that made it and before any read can show it. Failed writes and failed multis fire nothing; the
 events of a multi come after all its parts are in place, in their order.
 """
@@ -21,7 +21,7 @@ from quorate.tree.acl import Acl
 
 
 class Audience(Protocol):
-    """Whom a write tells of its changes: the watch tables of one replica's clients.
+    """The watch tables as writes see them: they receive events.
 
     Attributes:
         data: watched paths of getData and exists (the two share one table).
@@ -42,7 +42,7 @@ class Audience(Protocol):
     def fire(
         self, table: Mapping[bytes, Any], event_type: int, path: bytes, zxid: int, acl: Acl
     ) -> None:
-        """Report a change to whoever watches ``path`` in ``table`` and may READ by ``acl``.
+        """Report a change to the watchers of ``path`` in ``table`` that may READ by ``acl``.
 
         A deletion is reported to ``data`` and directly after it to ``children``; a session that
         watches both must be told once.
@@ -60,7 +60,7 @@ _NOTHING: Final[Mapping[bytes, Any]] = MappingProxyType({})
 
 
 class NullWatches:
-    """Nobody watches anything."""
+    """Watch tables that are always empty."""
 
     data = _NOTHING
     children = _NOTHING
@@ -69,14 +69,14 @@ class NullWatches:
     def fire(
         self, table: Mapping[bytes, Any], event_type: int, path: bytes, zxid: int, acl: Acl
     ) -> None:
-        """Tell nobody."""
+        """Ignore the event."""
 
     def add(self, table: Mapping[bytes, Any], path: bytes, watcher: Any) -> None:
-        """Forget at once."""
+        """Ignore the watch."""
 
 
 class DeferredWatches:
-    """Stands before the real watches while a multi runs: collects, then delivers or forgets."""
+    """Buffers watch events during a multi, to deliver them only if it succeeds."""
 
     __slots__ = ("_fired", "_watches", "children", "data", "recursive")
 
@@ -90,11 +90,10 @@ class DeferredWatches:
     def fire(
         self, table: Mapping[bytes, Any], event_type: int, path: bytes, zxid: int, acl: Acl
     ) -> None:
-        """Remember an event."""
         self._fired.append((table, event_type, path, zxid, acl))
 
     def deliver(self) -> None:
-        """The multi succeeded: pass on everything, in order."""
+        """Fire the buffered events, in order."""
         for table, event_type, path, zxid, acl in self._fired:
             if path in table or self.recursive:
                 self._watches.fire(table, event_type, path, zxid, acl)
@@ -109,7 +108,7 @@ _CHILDREN_CHANGED: Final = int(EventType.CHILDREN_CHANGED)
 def fire_created(
     watches: Audience, path: bytes, parent_path: bytes, zxid: int, acl: Acl, parent_acl: Acl
 ) -> None:
-    """Report that ``path`` came into being."""
+    """Report that ``path`` was created."""
     if path in watches.data or watches.recursive:
         watches.fire(watches.data, _CREATED, path, zxid, acl)
     if parent_path in watches.children:
@@ -119,7 +118,7 @@ def fire_created(
 def fire_deleted(
     watches: Audience, path: bytes, parent_path: bytes, zxid: int, acl: Acl, parent_acl: Acl
 ) -> None:
-    """Report that ``path`` is gone."""
+    """Report that ``path`` was deleted."""
     if path in watches.data or watches.recursive:
         watches.fire(watches.data, _DELETED, path, zxid, acl)
     if path in watches.children:

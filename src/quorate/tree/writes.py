@@ -1,12 +1,10 @@
-"""The writes: create, delete, setData, setACL, check, and the end of a session.
+"""Write operations: create, delete, setData, setACL, check, and ending a session.
 
-Each function first decides, then changes: ``Refused`` is raised before anything was touched. The
-order of the checks is ZooKeeper's (``PrepRequestProcessor``), because a request that is wrong in
-two ways must be answered the same way. (One exception: quotas are asked last, where they also
-count.) None of them knows frames or replies.
+Each function raises ``Refused`` before it changes anything. Checks run in ZooKeeper's order
+(``PrepRequestProcessor``), so that a request with two errors gets the same reply. The exception is
+quotas, which are checked last, where usage is updated. Frames and replies are in ``requests.py``.
 
-The caller moves ``state.zxid`` on when a write has succeeded; a write that was refused takes no
-number.
+The caller advances ``state.zxid`` after a successful write; a refused write takes no zxid.
 """
 
 from __future__ import annotations
@@ -60,7 +58,7 @@ def require(acl: Acl, permission: int, session: Session) -> None:
 
 
 def missing(path: bytes) -> Refused:
-    """Why a path that the client named leads nowhere: it is malformed, or nothing is there."""
+    """The error for a path that was not found: BAD_ARGUMENTS if malformed, else NO_NODE."""
     return Refused(ErrorCode.NO_NODE if is_valid_path(path) else ErrorCode.BAD_ARGUMENTS)
 
 
@@ -83,9 +81,9 @@ def set_data(
     present = znode.version
     if version not in (-1, present):
         raise Refused(ErrorCode.BAD_VERSION)
-    if state.needs_accounts:
+    if state.needs_accounting:
         data = state.account(path, znode, data)
-    # State.touch and next_version, written out: this is the hottest path there is.
+    # State.touch and next_version, inlined on the hot path.
     if state.capture is not None:
         state.capture.keep_znode(path, znode)
     state.digest_notes.znodes.setdefault(path, znode.folded)
@@ -100,12 +98,12 @@ def set_data(
 
 
 def ephemeral_owner(flags: int, ttl_ms: int | None, session: Session) -> int:
-    """What a create's flags make of ``ephemeralOwner``.
+    """The ``ephemeralOwner`` for a create with these flags.
 
     Args:
         flags: the request's create mode.
         ttl_ms: the TTL, ``None`` when the request has no such field.
-        session: who asks, and would own an ephemeral.
+        session: the owner, if the znode is ephemeral.
 
     Raises:
         Refused: BAD_ARGUMENTS; nothing happened.
@@ -116,7 +114,7 @@ def ephemeral_owner(flags: int, ttl_ms: int | None, session: Session) -> int:
         if ttl_ms is None or not 0 < ttl_ms <= TTL_MS_MAX:
             raise Refused(ErrorCode.BAD_ARGUMENTS)
         return TTL_OWNER + ttl_ms
-    if ttl_ms is not None and ttl_ms >= 0:  # a TTL for a znode that lives otherwise
+    if ttl_ms is not None and ttl_ms >= 0:  # a TTL with a create mode that has none
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     if flags == _CONTAINER:
         return CONTAINER_OWNER
@@ -158,7 +156,7 @@ def create(
         require(parent.acl, _CREATE, session)
     if flags & _SEQUENTIAL:
         path = b"%b%010d" % (path, parent.sequence)
-    # The parent exists, so what stands before the last slash is valid, unless it is "/" itself.
+    # The parent exists, so the part before the last slash is valid, unless it is "/" itself.
     if slash == 1 or not is_valid_name(path[slash + 1 :]):
         raise Refused(ErrorCode.NODE_EXISTS if path == ROOT else ErrorCode.BAD_ARGUMENTS)
     if path in state.znodes:
@@ -186,7 +184,7 @@ def delete(state: State, txn: Transaction, path: bytes, version: int) -> None:
     """Delete a childless znode.
 
     Raises:
-        Refused: BAD_ARGUMENTS (malformed, or a znode that exists for ever), NO_NODE, NO_AUTH
+        Refused: BAD_ARGUMENTS (malformed, or a system znode), NO_NODE, NO_AUTH
             (DELETE at the parent), BAD_VERSION or NOT_EMPTY; nothing happened.
     """
     slash = path.rfind(b"/")
@@ -209,7 +207,7 @@ def delete(state: State, txn: Transaction, path: bytes, version: int) -> None:
 
 
 def remove(state: State, watches: Audience, zxid: int, path: bytes, znode: Stored) -> None:
-    """Take a childless znode away: what delete, expiry and reaping have in common."""
+    """Remove a childless znode; shared by delete, session expiry and reaping."""
     parent_path = path[: path.rfind(b"/")] or ROOT
     parent = state.znodes[parent_path]
     assert isinstance(parent, Znode), "it has a child"

@@ -1,24 +1,20 @@
 """A znode: data, counters, and the paths of its children.
 
-There are millions, and most are written once and read now and then. So a *plain* znode (no
-children, open ACL, no owner, data that is not null) is kept *packed*: as its record, the very bytes
-that snapshots and digests are made of. That takes a quarter less memory than an object, a restart
-only cuts it out of the snapshot, a snapshot writes it as it is, and the garbage collector never
-sees it. It becomes a ``Znode`` when it changes for the first time, and stays one.
+There may be millions, most written once and rarely read. So a *plain* znode (no children, open ACL,
+no owner, non-null data) is kept *packed*: as the byte record that snapshots and digests use. That
+takes a quarter less memory than an object, needs no decoding or encoding for snapshots, and is
+invisible to the garbage collector. It becomes a ``Znode`` on its first change, and stays one.
 
-An object has slots, no reference to parent or siblings (no cycles), children only when there are
-any, and as whole paths, because those bytes exist anyway as keys of the tree. It does not know its
-own path.
+A ``Znode`` has slots, and no path or reference to parent or siblings (no cycles). Children, if any,
+are full paths, because those bytes already exist as keys of the tree. The record holds all of a
+znode's replicated state.
 
-What is not in the record is not state.
+A TTL znode also stores the log's time of its last change. If that differs from ``mtime``, the
+record holds the full ACL followed by that time, and ``WITH_SINCE`` is added to the ACL's length.
 
-A znode with a TTL also knows when it was changed by the log's stopwatch. Its record holds that
-where it differs from the date: then the ACL, written out, is followed by it, and ``WITH_SINCE`` is
-added to the length of the ACL.
-
-Invariants: ``cversion`` = creates + deletes below it since it exists (both wrap as 32-bit numbers
-do in Java); ``sequence`` = creates ever, never wraps; ``pzxid`` = zxid of the last create or delete
-of a child, at first that of its own creation.
+Invariants: ``cversion`` = creates + deletes of children (wraps as Java's ``int`` does);
+``sequence`` = creates of children, never wraps; ``pzxid`` = zxid of the last create or delete of a
+child, initially that of its own creation.
 """
 
 from __future__ import annotations
@@ -46,13 +42,13 @@ _DATA_SIZE_AT: Final = Struct(">4xi").unpack_from
 _CZXID_AT: Final = Struct(">12xq").unpack_from
 _VERSION_AT: Final = Struct(">52xi").unpack_from
 PACKED_STAT_END: Final = Struct(">qii").pack
-"""Owner, length of the data, children: what a record has not as a Stat has it."""
+"""Owner, data length and child count: the Stat fields that cannot be sliced from a record."""
 
 
 class Znode:
-    """One znode. See the module for the meaning of the counters; times are ms since 1970.
+    """One znode. See the module for the counters; ``ctime`` and ``mtime`` are ms since 1970.
 
-    But for ``since_ms``, which is 0 without a TTL: that is when the log's stopwatch saw it change.
+    ``since_ms`` is the log's time of the last change, or 0 without a TTL.
     """
 
     __slots__ = (
@@ -83,8 +79,7 @@ class Znode:
         self.ctime = self.mtime = time_ms
         self.version = self.cversion = self.aversion = self.sequence = self.since_ms = 0
         self.ephemeral_owner = ephemeral_owner
-        # Its share of the tree's digest when that was last brought up to date; or the record that
-        # the share is the hash of.
+        # Its hash as of the digest's last fold, or the record to compute that hash from.
         self.folded: int | bytes = 0
 
 
@@ -98,12 +93,12 @@ def has_ttl(owner: int) -> bool:
 
 
 def pack_new(path: bytes, data: bytes, zxid: int, time_ms: int) -> bytes:
-    """A plain znode that is created now."""
+    """The packed record of a new plain znode."""
     return _NEW(len(path), len(data), zxid, zxid, zxid, time_ms, time_ms) + path + data
 
 
 def unpack(record: bytes) -> Znode:
-    """The object that a packed znode stands for."""
+    """Decode a packed znode."""
     path_size, _, _, czxid, mzxid, pzxid, ctime, mtime, *counters, _ = RECORD.unpack_from(record)
     znode = Znode(record[_RECORD_SIZE + path_size :], OPEN_ACL, czxid, ctime, 0)
     znode.mzxid, znode.pzxid, znode.mtime = mzxid, pzxid, mtime
@@ -113,7 +108,6 @@ def unpack(record: bytes) -> Znode:
 
 
 def czxid_of(znode: Stored) -> int:
-    """Which transaction created it."""
     if isinstance(znode, Znode):
         return znode.czxid
     (czxid,) = _CZXID_AT(znode)
@@ -121,7 +115,6 @@ def czxid_of(znode: Stored) -> int:
 
 
 def version_of(znode: Stored) -> int:
-    """How often the data was set."""
     if isinstance(znode, Znode):
         return znode.version
     (version,) = _VERSION_AT(znode)
@@ -129,7 +122,7 @@ def version_of(znode: Stored) -> int:
 
 
 def data_size_of(znode: Stored) -> int:
-    """How many bytes of data it has; 0 for none."""
+    """The data length in bytes; 0 for null."""
     if isinstance(znode, Znode):
         return len(znode.data) if znode.data else 0
     (size,) = _DATA_SIZE_AT(znode)
@@ -137,7 +130,6 @@ def data_size_of(znode: Stored) -> int:
 
 
 def data_of(znode: Stored) -> bytes | None:
-    """Its data."""
     return znode.data if isinstance(znode, Znode) else unpack(znode).data
 
 
@@ -181,7 +173,7 @@ def encode_stat(znode: Stored) -> bytes:
 
 
 def encode_record(path: bytes, znode: Stored) -> bytes:
-    """Everything about a znode but its children, who speak for themselves."""
+    """Encode a znode without its children, which have their own records."""
     if isinstance(znode, bytes):
         return znode
     data = znode.data
@@ -216,5 +208,5 @@ def encode_record(path: bytes, znode: Stored) -> bytes:
 
 
 def hash_record(record: bytes) -> int:
-    """64 bits that stand for a record in the digest of the tree; the same on every machine."""
+    """A record's 64-bit hash for the digest; the same on every machine."""
     return int.from_bytes(blake2b(record, digest_size=8).digest())

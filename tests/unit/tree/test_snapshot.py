@@ -162,7 +162,7 @@ def test_without_the_barrier_the_snapshot_would_be_fuzzy(client, monkeypatch):
     client.write(wire.set_data(b"/p", b"too late"))
     chunks += capture
     tree = Tree()
-    with pytest.raises(CorruptData, match="future"):
+    with pytest.raises(CorruptData, match="zxid above the snapshot"):
         tree.restore(chunks)
     assert tree.digest() != expected
 
