@@ -26,9 +26,9 @@ from quorate.service.batch import (
     Attach,
     Expire,
     Frames,
-    Held,
     Open,
     Reap,
+    SilentSession,
     encode_run,
     read_run,
 )
@@ -77,7 +77,7 @@ RUNS: dict[str, Any] = {
     "run open": Open(5, 10_000, b"p" * 16, (_ME,)),
     "run attach": Attach(0x11, 6, 10_000, b"p" * 16, ()),
     "run identities": AddIdentities(0x11, 6, (_ME, ("world", "anyone"))),
-    "run expire": Expire(1_700_000_000_000, (Held(0x11, 2, 3, 6),), epoch=8),
+    "run expire": Expire(1_700_000_000_000, (SilentSession(0x11, 2, 3, 6),), epoch=8),
     "run reap": Reap((b"/container",)),
 }
 HELLO = Hello("c1" * 16, 2, "d2" * 16, 3, 0x0102030405060708, version=2, version_min=2)

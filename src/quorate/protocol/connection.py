@@ -1,9 +1,9 @@
-"""A client's connection as bytes: chunks in, pieces out.
+"""Framing of a client connection: splits bytes into *pieces*, each a frame or a run of writes.
 
-Sans-IO: no socket, no clock, no session. Finds frame boundaries, checks lengths and sorts frames
-by what has to happen to them; their bodies are somebody else's. A chunk is the unit of work:
+Sans-IO: no socket, no clock, no session. Finds frame boundaries, checks lengths and classifies
+frames by opcode, without parsing their bodies. A chunk is the unit of work:
 neighbouring writes stay one slice of the bytes the client sent, which goes unchanged to the
-leader, into the log and to apply. Sketch: 0.25 µs a frame, a tuple per run of writes or per read.
+leader, into the log and to apply. Cost: 0.25 µs a frame, a tuple per run of writes or per read.
 
 Invariants:
     * the length of a frame is checked before any of it is kept, so a connection never holds more
@@ -26,14 +26,14 @@ from quorate.protocol.zookeeper import FRAME_SIZE_MAX, READS, REQUEST_HEADER, WR
 
 _LENGTH = Struct(">i")
 _HTTP = frozenset({b"GET ", b"POST", b"HEAD", b"PUT ", b"OPTI", b"DELE", b"PRI "})
-"""How a request of HTTP begins. As the length of a frame each would mean over a gigabyte."""
+"""First bytes of HTTP requests. As a frame length, each would mean over a gigabyte."""
 
 _HEAD_BYTES = REQUEST_HEADER.size
 _FRAME_BYTES_MIN = 8
 
 
 class FrameKind(IntEnum):
-    """What a piece of a client's bytes is, by what has to happen to it.
+    """How the service must handle a piece.
 
     ``WRITES`` holds one frame or more; all frames keep their length prefix.
     """
@@ -46,12 +46,12 @@ class FrameKind(IntEnum):
     PING = 5
     SYNC = 6
     RECONFIG = 12  # changes the members: answered when that is done
-    AUTH = 7  # auth and sasl: who the client is
+    AUTH = 7  # auth and sasl
     WATCH = 8  # sets or removes watches: answered here, but not by the tree
-    UNKNOWN = 9  # an opcode we do not have
-    BROKEN = 10  # not the protocol; the bytes are the reason, for people
-    REFUSED = 11  # a write that may not even be asked
-    DENIED = 13  # never from here: whoever guards the connection makes it of the others
+    UNKNOWN = 9  # an unimplemented opcode
+    BROKEN = 10  # a protocol error; the bytes are the error message
+    REFUSED = 11  # a write rejected before the log
+    DENIED = 13  # needs authentication first; set by GuardedConnection, never here
 
 
 Pieces: TypeAlias = list[tuple[FrameKind, bytes]]
@@ -83,9 +83,9 @@ class ClientConnection:
     Args:
         frame_bytes_max: longest frame accepted, without its length prefix.
         number: of the connection, for ``unfinished``.
-        unfinished: where all connections note what they hold.
-        short_bytes_max: longer writes are shown to ``is_refused`` first.
-        is_refused: whether a write may not be asked.
+        unfinished: accounts for the incomplete frames of all connections.
+        short_bytes_max: longer writes are passed to ``is_refused`` first.
+        is_refused: whether to reject a write before the log.
     """
 
     __slots__ = (
@@ -116,11 +116,11 @@ class ClientConnection:
         self._unfinished = unfinished or Unfinished()
         self._connected = False
         self._ended = False
-        self._held = bytearray()  # the beginning of a frame whose rest has not come
+        self._held = bytearray()  # an incomplete frame
         self._needed_bytes = 4
 
     def receive(self, chunk: bytes) -> Pieces:
-        """Take bytes from the wire, whatever they are; give the pieces they complete."""
+        """Consume untrusted bytes; return the pieces that they complete."""
         if self._held:
             self._held += chunk
             self._unfinished.grow(len(chunk))
@@ -140,7 +140,7 @@ class ClientConnection:
         return pieces
 
     def drop(self) -> None:
-        """Hold nothing any more."""
+        """Discard the incomplete frame, if any."""
         if self._held:
             self._unfinished.end(self._number, len(self._held))
             self._held.clear()
@@ -153,7 +153,7 @@ class ClientConnection:
     # ---- before the handshake ------------------------------------------------------------------
 
     def _connect(self, chunk: bytes, pieces: Pieces) -> int:
-        """Read a word or the handshake; return where the bytes behind it begin."""
+        """Read a four-letter word or the handshake; return the position after it."""
         if len(chunk) < 4:
             self._hold(chunk, 0, 4)
             return 0
@@ -179,12 +179,12 @@ class ClientConnection:
     # ---- after the handshake -------------------------------------------------------------------
 
     def _split(self, data: bytes, position: int, pieces: Pieces) -> None:
-        """The hot loop: sort the frames of ``data`` from ``position`` on."""
+        """The hot loop: classify the frames of ``data`` from ``position`` on."""
         end = len(data)
         limit = self._short_bytes_max
         unpack = REQUEST_HEADER.unpack_from
         kind_of = _PIECES.get
-        # Locals: looking a member up on its enum takes as long as unpacking the frame's head.
+        # Locals: an enum member lookup takes as long as unpacking the frame's header.
         writes, reads = FrameKind.WRITES, FrameKind.READ
         run = -1  # where the present run of writes begins
         while position + _HEAD_BYTES <= end:
@@ -223,7 +223,7 @@ class ClientConnection:
     def _split_rare(
         self, kind: FrameKind | None, opcode: int, frame: bytes, pieces: Pieces
     ) -> bool:
-        """Add a frame that is neither write nor read; say whether it was the last."""
+        """Add a frame that is neither write nor read; return whether it was the last."""
         if kind is FrameKind.BROKEN:
             self._break(pieces, f"opcode {opcode} outside a multi")
             return True
@@ -233,7 +233,7 @@ class ClientConnection:
         return self._ended
 
     def _hold_rest(self, data: bytes, position: int, pieces: Pieces) -> None:
-        """Keep an incomplete frame, once its length (if that much has come) is known to be fine."""
+        """Buffer an incomplete frame, validating its length first if that has arrived."""
         if len(data) - position < 4:
             self._hold(data, position, 4)
             return

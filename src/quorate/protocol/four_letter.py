@@ -1,20 +1,18 @@
-"""Four-letter words: what operators and monitoring agents ask on the client port.
+"""Output formats of the four-letter words, ZooKeeper's monitoring commands on the client port.
 
-The first four bytes of a connection are a word when they are ASCII letters; as the length of a
-frame they would mean 1.6 GB, so the two can not be confused. The answer is text; then the
-connection is closed. Field names and layout are ZooKeeper's, because agents parse them. What agents
-do with it decides more than what looks good:
+A four-letter word is the first four bytes of a connection; as a frame length they would mean 1.6
+GB, so the two cannot be confused. The node answers in text and closes the connection. Field names
+and layout are ZooKeeper's, because monitoring agents parse them:
 
-    * Telegraf gives the whole ``mntr`` up at the first line that does not begin with ``zk_``
-    * collectd reads 4,096 bytes of ``mntr`` and no more
-    * Datadog and zktop read ``stat`` line by line: version, clients up to an empty line, figures
+    * Telegraf discards all of ``mntr`` at the first line that does not begin with ``zk_``
+    * collectd reads only the first 4,096 bytes of ``mntr``
+    * Datadog and zktop read ``stat`` line by line: version, clients up to an empty line, statistics
 
-Knows how answers look, not where the figures come from: ``ServerInfo`` is filled by whoever runs
-the node, ``ServiceStatistics`` and ``Holdings`` by ``tree/``. The admin address shows the same
-figures as JSON, from the same ``View``.
+The driver supplies ``ServerInfo``; ``service/`` supplies ``ServiceStatistics`` and ``Listings``.
+The admin address serves the same ``View`` as JSON.
 
-Invariant: a node that does not serve says so, in ZooKeeper's words, and shows no figures that a
-client might take for the cluster's.
+Invariant: a node that is not serving answers with ZooKeeper's message for that, and shows no
+statistics that a client might mistake for the cluster's.
 """
 
 from __future__ import annotations
@@ -24,10 +22,10 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias
 
 from quorate.protocol import four_letter_lists as lists
-from quorate.protocol.holdings import Holdings, NothingHeld
+from quorate.protocol.holdings import EmptyListings, Listings
 
 COMPATIBLE_WITH = "3.8.0"
-"""The ZooKeeper whose protocol we speak; clients parse it and switch features on it."""
+"""The ZooKeeper version reported to clients, which enable features based on it."""
 
 NO_DIGEST_YET = "This node loaded a large snapshot and still computes its digest: ask again soon"
 
@@ -49,10 +47,10 @@ ALLOWED_WORDS: Final = WORDS - {
     b"stmk",
     b"kill",
 }
-"""Words answered unless a setting says otherwise: those that list no paths and change nothing."""
+"""Words allowed by default: those that list no paths and change nothing."""
 
 RESETS: Final = frozenset({b"crst", b"srst"})
-"""Words that change something; the service does it, and the answer says so."""
+"""Words that reset counters; the service performs the reset."""
 
 
 Figure: TypeAlias = int | float | str
@@ -60,7 +58,7 @@ Figure: TypeAlias = int | float | str
 
 @dataclass(slots=True)
 class ServerInfo:
-    """What a node knows about itself when a word is asked.
+    """A node's identity, role and settings, for four-letter words.
 
     Attributes:
         mode: ``leader``, ``follower``, ``observer``, ``standalone`` or ``read-only``; empty when
@@ -74,7 +72,7 @@ class ServerInfo:
         configuration: settings in ``name=value`` form, for ``conf``.
         members: the members in the form of ``zoo.cfg``, for ``conf``.
         environment: names and values for ``envi``.
-        figures: further figures for ``mntr``, without ``zk_``.
+        figures: further metrics for ``mntr``, without ``zk_``.
         directory_bytes: sizes of snapshots and log; looked up when asked for.
     """
 
@@ -93,10 +91,10 @@ class ServerInfo:
 
 
 class ServiceStatistics(NamedTuple):
-    """Figures of one node's client service since it started.
+    """Statistics of one node's client service since it started.
 
-    Latencies are those of writes, from the chunk that brought them to their answer, in ms, since
-    the last ``srst``. ``*_before`` is what had been counted then; what words show begins there.
+    Latencies are those of writes, from arrival to reply, since the last ``srst``. ``*_before`` are
+    the counts at that reset, which four-letter words subtract.
     """
 
     connections: int = 0
@@ -130,27 +128,27 @@ class ServiceStatistics(NamedTuple):
 
 
 class View:
-    """A node as words and the admin address show it; looked at when something is asked.
+    """Data sources for four-letter words and the admin address, evaluated per request.
 
     Args:
-        info: what the node knows about itself.
-        statistics: what its client service counts.
-        held: what can be listed.
-        allowed: words that may be asked on the client port.
-        list_max: most lines of one list.
+        info: returns the node's identity, role and settings.
+        statistics: returns the counters of the client service.
+        held: lists connections, sessions and watches.
+        allowed: words allowed on the client port.
+        list_max: maximum number of lines per list.
     """
 
     def __init__(
         self,
         info: Callable[[], ServerInfo],
         statistics: Callable[[], ServiceStatistics],
-        held: Holdings | None = None,
+        held: Listings | None = None,
         allowed: frozenset[bytes] = ALLOWED_WORDS,
         list_max: int = 2_000,
     ) -> None:
         self.info = info
         self.statistics = statistics
-        self.held: Holdings = held or NothingHeld()
+        self.held: Listings = held or EmptyListings()
         self.allowed = allowed
         self.list_max = list_max
 
@@ -163,7 +161,7 @@ def answer_word(word: bytes, view: View) -> bytes:
         if word != _KILL:
             text += "A node answers the words in its setting four_letter_words.\n"
         return text.encode()
-    if word == b"ruok":  # asked every few seconds by somebody who wants nothing else
+    if word == b"ruok":  # frequent health check: skip collecting the info
         return b"imok"
     info = view.info()
     if not info.mode and word in _NEED_A_LEADER:
@@ -177,7 +175,7 @@ def zookeeper_version(info: ServerInfo) -> str:
 
 
 def monitor(info: ServerInfo, statistics: ServiceStatistics) -> dict[str, Figure]:
-    """The figures of ``mntr``, without ``zk_`` before their names; ZooKeeper's come first."""
+    """The metrics of ``mntr``, without the ``zk_`` prefix; ZooKeeper's come first."""
     figures: dict[str, Figure] = {
         "version": zookeeper_version(info),
         "server_state": info.mode,

@@ -1,7 +1,7 @@
-"""Four-letter words that list what a node holds: connections, sessions, watches.
+"""Output formats of the four-letter words that list connections, sessions and watches.
 
-Layout as ZooKeeper 3.8 prints it. Every list ends after ``list_max`` lines with one that says so:
-a node with ten thousand clients must answer them, too, while somebody looks.
+The layout is ZooKeeper 3.8's. Lists are truncated after ``list_max`` lines, with a final line that
+reports it, so that monitoring cannot stall a node with ten thousand clients.
 """
 
 from __future__ import annotations
@@ -9,57 +9,58 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from itertools import chain
 
-from quorate.protocol.holdings import ConnectionRow, Holdings, first, path_text
+from quorate.protocol.holdings import ConnectionRow, Listings, first, path_text
 
 
-def connections_text(held: Holdings, list_max: int, clock_offset_ms: int) -> str:
+def connections_text(listings: Listings, list_max: int, clock_offset_ms: int) -> str:
     """``cons``: every connection in full."""
     rows = (
-        f"{_connection_head(row)}{_details(row, clock_offset_ms)})\n" for row in held.connections()
+        f"{_connection_head(row)}{_details(row, clock_offset_ms)})\n"
+        for row in listings.connections()
     )
     return _cut(rows, list_max) + "\n"
 
 
-def clients_text(held: Holdings, list_max: int) -> tuple[str, int]:
-    """The clients in ``stat``, and how many these are.
+def clients_text(listings: Listings, list_max: int) -> tuple[str, int]:
+    """The client lines of ``stat``, and their number.
 
-    That some are left out is not said here: agents take each line for a client.
+    Truncation is not reported here, because agents parse every line as a client.
     """
-    rows, _ = first(held.connections(), list_max)
+    rows, _ = first(listings.connections(), list_max)
     return "".join(f"{_connection_head(row)})\n" for row in rows), len(rows)
 
 
-def watches_by_session_text(held: Holdings, list_max: int) -> str:
+def watches_by_session_text(listings: Listings, list_max: int) -> str:
     """``wchc``."""
     groups = (
-        (f"0x{number:x}", map(path_text, paths)) for number, paths in held.watches_by_session()
+        (f"0x{number:x}", map(path_text, paths)) for number, paths in listings.watches_by_session()
     )
     return _cut(_grouped(groups), list_max) + "\n"
 
 
-def watches_by_path_text(held: Holdings, list_max: int) -> str:
+def watches_by_path_text(listings: Listings, list_max: int) -> str:
     """``wchp``."""
-    groups = ((path_text(path), map(_hex, numbers)) for path, numbers in held.watches_by_path())
+    groups = ((path_text(path), map(_hex, numbers)) for path, numbers in listings.watches_by_path())
     return _cut(_grouped(groups), list_max) + "\n"
 
 
-def watch_summary_text(held: Holdings) -> str:
+def watch_summary_text(listings: Listings) -> str:
     """``wchs``."""
-    connections, paths, watches = held.watch_summary()
+    connections, paths, watches = listings.watch_summary()
     return f"{connections} connections watching {paths} paths\nTotal watches:{watches}\n"
 
 
-def dump_text(held: Holdings, list_max: int, *, sessions: int, connections: int) -> str:
+def dump_text(listings: Listings, list_max: int, *, sessions: int, connections: int) -> str:
     """``dump``: sessions, their ephemerals, and this node's connections.
 
-    As a follower of ZooKeeper has it, on every node: they all know all sessions.
+    Every node knows all sessions and uses the layout of a ZooKeeper follower.
     """
-    owners = sum(1 for _ in held.ephemerals())
-    known = (f"{_hex(number)}\t{timeout_ms}ms\n" for number, timeout_ms in held.sessions())
-    owned = ((f"{_hex(number)}:", map(path_text, paths)) for number, paths in held.ephemerals())
+    owners = sum(1 for _ in listings.ephemerals())
+    known = (f"{_hex(number)}\t{timeout_ms}ms\n" for number, timeout_ms in listings.sessions())
+    owned = ((f"{_hex(number)}:", map(path_text, paths)) for number, paths in listings.ephemerals())
     clients = (
         f"\tip: /{row.address}:{row.port} sessionId: 0x{row.session_id:x}\n"
-        for row in held.connections()
+        for row in listings.connections()
     )
     return "".join(
         (
@@ -85,10 +86,10 @@ def _connection_head(row: ConnectionRow) -> str:
 
 
 def _details(row: ConnectionRow, clock_offset_ms: int) -> str:
-    """What only a connection with a session has.
+    """The fields shown only for a connection with a session.
 
-    The last request is not remembered for this; it is shown as ZooKeeper shows one that it has
-    forgotten (lop=NA and so on), because programs look for the names.
+    The last request is not tracked. Its fields have ZooKeeper's placeholders (lop=NA and so on),
+    because parsers expect the names.
     """
     if not row.session_id:
         return ""

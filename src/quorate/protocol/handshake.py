@@ -1,17 +1,15 @@
-"""The first exchange on a client's connection: ConnectRequest and ConnectResponse.
+"""The client handshake: ConnectRequest and ConnectResponse.
 
-Knows the bytes and nothing of sessions: whether an id is known, a password right or a zxid too
-new is for ``service/service.py`` to say.
+Encoding only: ``service/service.py`` checks the session id, password and zxid.
 
     request    int protocolVersion | long lastZxidSeen | int timeOut | long sessionId
                | buffer passwd | [bool readOnly]
     response   int protocolVersion | int timeOut | long sessionId | buffer passwd | [bool readOnly]
 
 Clients from before ZooKeeper 3.4 (and some of today's) leave the read-only byte out, which makes
-44 and 36 bytes instead of 45 and 37. The answer has the form of the question.
+44 and 36 bytes instead of 45 and 37. The response has the byte only if the request did.
 
-Invariant: a request of any other length or shape is refused, so that bytes which are no handshake
-never reach a session.
+Invariant: a request of any other length or shape is refused and never reaches a session.
 """
 
 from __future__ import annotations
@@ -35,7 +33,7 @@ _RESPONSE = Struct(">iiiqi16s")
 
 
 class ConnectRequest(NamedTuple):
-    """What a client says first.
+    """A client's first message.
 
     Attributes:
         last_zxid_seen: the newest state this client has ever been shown, on any node.
@@ -43,7 +41,7 @@ class ConnectRequest(NamedTuple):
         session_id: the session to resume, 0 for a new one.
         password: 16 bytes that prove the session is its own; zeros for a new one.
         has_read_only: whether the request ended with the read-only byte.
-        is_read_only: what that byte says: a node without a quorum will do.
+        is_read_only: the value of that byte: the client accepts a read-only node.
     """
 
     last_zxid_seen: int
@@ -58,18 +56,18 @@ def parse_connect(body: bytes) -> ConnectRequest:
     """Read a ConnectRequest, without its length prefix.
 
     Raises:
-        RemoteProtocolError: these bytes are no handshake. Nothing happened.
+        RemoteProtocolError: the request is malformed. Nothing happened.
     """
     if not CONNECT_BYTES_MIN <= len(body) <= CONNECT_BYTES_MAX:
-        raise RemoteProtocolError(f"a handshake of {len(body)} bytes; it has 44 or 45")
+        raise RemoteProtocolError(f"a handshake of {len(body)} bytes; expected 44 or 45")
     version, last_zxid, timeout_ms, session_id, length = _REQUEST.unpack_from(body)
     if version != 0:
         raise RemoteProtocolError(f"protocol version {version}; only 0 exists")
     if length not in (-1, 0, PASSWORD_BYTES):
-        raise RemoteProtocolError(f"a session password of {length} bytes; it has 16")
+        raise RemoteProtocolError(f"a session password of {length} bytes; expected 16")
     end = _REQUEST.size + max(length, 0)
     if len(body) - end not in (0, 1):
-        raise RemoteProtocolError("the handshake's length and its password's do not agree")
+        raise RemoteProtocolError("the handshake's length does not match its password length")
     password = body[_REQUEST.size : end] or NO_PASSWORD
     assert len(password) == PASSWORD_BYTES
     has_read_only = len(body) > end
@@ -85,7 +83,7 @@ def encode_connected(
     has_read_only: bool,
     is_read_only: bool = False,
 ) -> bytes:
-    """Answer a handshake: this session, with this timeout. Complete with its length prefix."""
+    """A ConnectResponse that grants a session, with its length prefix."""
     assert has_read_only or not is_read_only
     assert len(password) == PASSWORD_BYTES
     body_bytes = 37 if has_read_only else 36
@@ -94,7 +92,7 @@ def encode_connected(
 
 
 def encode_refused(*, has_read_only: bool) -> bytes:
-    """Answer a handshake: there is no such session (any more)."""
+    """A ConnectResponse for an unknown or expired session."""
     return encode_connected(0, 0, NO_PASSWORD, has_read_only=has_read_only)
 
 
@@ -114,11 +112,11 @@ def parse_connected(frame: bytes) -> tuple[int, int, bytes]:
     The session is 0 when it was refused.
 
     Raises:
-        RemoteProtocolError: these bytes are no answer to a handshake.
+        RemoteProtocolError: the response is malformed.
     """
     if len(frame) not in (_RESPONSE.size, _RESPONSE.size + 1):
         raise RemoteProtocolError(f"an answer of {len(frame)} bytes to a handshake")
     _, _, timeout_ms, session_id, length, password = _RESPONSE.unpack_from(frame)
     if length != PASSWORD_BYTES:
-        raise RemoteProtocolError(f"a session password of {length} bytes; it has 16")
+        raise RemoteProtocolError(f"a session password of {length} bytes; expected 16")
     return (timeout_ms, session_id, password) if timeout_ms > 0 else (0, 0, NO_PASSWORD)

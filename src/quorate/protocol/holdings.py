@@ -1,9 +1,9 @@
-"""What a node holds for its clients, as plain rows, and how much of it one answer shows.
+"""Listings of connections, sessions and watches for monitoring: the interface and its row types.
 
-Four-letter words show these rows as text (``four_letter_lists.py``), the admin address as JSON.
-Whoever has them gives iterators, so that a list of a million costs no more than what is shown.
+Four-letter words show the rows as text (``four_letter_lists.py``), the admin address as JSON.
+Listings are iterators, so a list of a million rows costs only as much as is shown.
 
-Invariant: whatever a client put into a path, its text is one line of bounded length.
+Invariant: the text of any path is one line of bounded length.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import NamedTuple, Protocol, TypeVar
 _Row = TypeVar("_Row")
 
 PATH_CHARACTERS_MAX = 1_000
-"""A longer path is shown with dots at its end."""
+"""A longer path is truncated, with an ellipsis."""
 
 
 class ConnectionRow(NamedTuple):
@@ -56,8 +56,8 @@ class WatchSummary(NamedTuple):
     watches: int
 
 
-class Holdings(Protocol):
-    """What can be listed. Nothing is computed before an iterator is advanced."""
+class Listings(Protocol):
+    """A node's listings. Nothing is computed before an iterator is advanced."""
 
     def connections(self) -> Iterator[ConnectionRow]:
         """Clients' connections of this node."""
@@ -69,47 +69,40 @@ class Holdings(Protocol):
         """Sessions that own ephemerals, and their paths."""
 
     def watches_by_session(self) -> Iterator[tuple[int, Iterable[bytes]]]:
-        """Sessions of this node's clients that watch something, and what."""
+        """This node's sessions that have watches, with the watched paths."""
 
     def watches_by_path(self) -> Iterator[tuple[bytes, Iterable[int]]]:
-        """The same by path."""
+        """Watched paths, with the sessions that watch them."""
 
     def watch_summary(self) -> WatchSummary:
-        """How many there are."""
+        """The numbers of watching connections, watched paths and watches."""
 
     def digest(self) -> tuple[int, int] | None:
-        """The last applied zxid, and the digest of the state there; None: it would take long."""
+        """The last applied zxid and the digest at it; None while the digest is being rebuilt."""
 
 
-class NothingHeld:
-    """``Holdings`` of a node without clients and state."""
+class EmptyListings:
+    """``Listings`` of a node without clients and state."""
 
     def connections(self) -> Iterator[ConnectionRow]:
-        """None."""
         return iter(())
 
     def sessions(self) -> Iterator[tuple[int, int]]:
-        """None."""
         return iter(())
 
     def ephemerals(self) -> Iterator[tuple[int, Iterable[bytes]]]:
-        """None."""
         return iter(())
 
     def watches_by_session(self) -> Iterator[tuple[int, Iterable[bytes]]]:
-        """None."""
         return iter(())
 
     def watches_by_path(self) -> Iterator[tuple[bytes, Iterable[int]]]:
-        """None."""
         return iter(())
 
     def watch_summary(self) -> WatchSummary:
-        """Nothing."""
         return WatchSummary(0, 0, 0)
 
     def digest(self) -> tuple[int, int]:
-        """Of nothing."""
         return 0, 0
 
 
@@ -121,7 +114,7 @@ def first(rows: Iterable[_Row], count_max: int) -> tuple[list[_Row], bool]:
 
 
 def path_text(path: bytes) -> str:
-    """A path for people and programs: what could end a line or is no text is escaped."""
+    """A path for display, with unprintable characters and invalid UTF-8 escaped."""
     text = path[: 4 * PATH_CHARACTERS_MAX].decode("utf-8", "backslashreplace")
     if not text.isprintable():
         text = text.encode("unicode_escape").decode("ascii")

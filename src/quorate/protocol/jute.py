@@ -4,11 +4,11 @@ Everything is big-endian. ``int`` is 4 bytes, ``long`` 8, ``boolean`` 1; a *buff
 an int length and that many bytes, length -1 meaning null; a vector is an int count and its
 elements, count -1 meaning null (shown here as empty where the difference never matters).
 
-This module knows bytes, not meanings: opcodes and records are in ``zookeeper.py``.
+Opcodes and records are in ``zookeeper.py``.
 
 Invariants: nothing outside ``[at, end)`` is ever read; nothing is allocated before the length
 that asks for it has been checked against the bytes that are there, so memory used is bounded by
-the size of the input whatever its numbers say. Strings stay bytes: who needs text decodes it.
+the size of the input whatever lengths it declares. Strings stay bytes; the caller decodes them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The members of an ensemble in ZooKeeper's words: ``/zookeeper/config``, and what changes it.
+"""ZooKeeper's text format for membership, used in ``/zookeeper/config`` and ``reconfig`` requests.
 
 One line for each member, then the version::
 
@@ -6,13 +6,12 @@ One line for each member, then the version::
     server.4=10.0.0.4:2281:2282:observer
     version=1f
 
-Host, port for replication, port for elections, role, and where clients connect, which is left out
-where nobody knows it. The version is hexadecimal, without a line end. We have one port for both
-purposes; but Java clients read nothing at all when a line names a port twice, so the next number is
-written. Clients read the lines (Curator follows the addresses in them) and send single ones to
-change the members. Knows text only: who belongs is somebody else's business.
+The fields are host, replication port, election port, role and, if known, the client address. The
+version is hexadecimal, without a newline. quorate has no election port, but Java clients reject the
+whole text if a line repeats a port, so the next port number is written. Clients read the lines
+(Curator follows their addresses) and send single lines to change the membership.
 
-Invariant: what ``encode_members`` writes ``decode_members`` reads as the same lines.
+Invariant: ``decode_members`` returns the lines that ``encode_members`` was given.
 """
 
 from __future__ import annotations
@@ -43,9 +42,9 @@ class ServerLine(NamedTuple):
         node_id: its number, from 1.
         host: where other members reach it; an IPv6 address is in brackets.
         port: for replication.
-        election_port: for elections; another one, though ours needs none.
-        is_observer: it gets everything and does not vote.
-        client: where clients connect, ``HOST:PORT``; empty when nobody knows.
+        election_port: unused by quorate; must differ from ``port``.
+        is_observer: it replicates the log and does not vote.
+        client: where clients connect, ``HOST:PORT``; empty if unknown.
     """
 
     node_id: int
@@ -67,7 +66,7 @@ class ServerLine(NamedTuple):
 
 
 def next_port(port: int) -> int:
-    """What stands for a port for elections."""
+    """The placeholder election port for a replication port."""
     return port % PORT_MAX + 1
 
 
@@ -75,7 +74,7 @@ def parse_server(text: str) -> ServerLine:
     """Read one line: ``server.ID=HOST:PORT:PORT[:ROLE][;[HOST:]PORT]``.
 
     Raises:
-        UsageError: it is none; nothing happened.
+        UsageError: the line is malformed; nothing happened.
     """
     match = _SERVER.fullmatch(text.strip())
     if match is None:
@@ -83,15 +82,15 @@ def parse_server(text: str) -> ServerLine:
     node, host, port, election_port, role, client_host, client_port = match.groups()
     ports = [int(port), int(election_port), int(client_port or 1)]
     if not 1 <= int(node) <= NODE_ID_MAX or not all(1 <= each <= PORT_MAX for each in ports):
-        raise UsageError(f"{text!r:.300} names an impossible id or port")
+        raise UsageError(f"{text!r:.300} has an id or port out of range")
     if ports[0] == ports[1]:
-        raise UsageError(f"{text!r:.300} names one port twice")
+        raise UsageError(f"{text!r:.300} uses the same port twice; give two different ports")
     client = f"{client_host or _EVERYWHERE}:{ports[2]}" if client_port else ""
     return ServerLine(int(node), host, ports[0], ports[1], role == "observer", client)
 
 
 def parse_servers(text: str) -> tuple[ServerLine, ...]:
-    """Read lines that commas or line ends separate; a line with a version is passed over.
+    """Read lines separated by commas or newlines, skipping any version line.
 
     Raises:
         UsageError: one is malformed, a member is named twice, or there are too many.
@@ -99,7 +98,7 @@ def parse_servers(text: str) -> tuple[ServerLine, ...]:
     items = [item.strip() for item in text.replace(",", "\n").split("\n")]
     lines = [parse_server(item) for item in items if item and not item.startswith("version=")]
     if len({line.node_id for line in lines}) != len(lines) or len(lines) > LINES_MAX:
-        raise UsageError("a member is named twice, or there are too many")
+        raise UsageError(f"a member is named twice, or there are more than {LINES_MAX}")
     return tuple(lines)
 
 
@@ -110,13 +109,10 @@ def encode_members(lines: Iterable[ServerLine], version: int) -> bytes:
 
 
 def decode_members(data: bytes | None) -> tuple[tuple[ServerLine, ...], int]:
-    """Read the members and the version; somebody may have written anything there by hand.
-
-    What cannot be read counts as not said: no members, version 0.
-    """
+    """Parse members and version; malformed data (clients can write it) gives no members and 0."""
     text = (data or b"").decode("utf-8", "replace")
     body, _, version = text.rpartition("version=")
     try:
         return parse_servers(body), int(version, 16)
-    except ValueError:  # UsageError is one
+    except ValueError:  # includes UsageError
         return (), 0

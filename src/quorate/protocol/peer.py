@@ -1,25 +1,24 @@
-"""Links between nodes: bytes in, (channel, payload) out.
+"""Framing and handshake of links between nodes: bytes in, (channel, payload) out.
 
-Sans-IO, like ``connection.py``: no socket, no clock. Knows frames and the hello that opens a link;
-what travels on a channel is its user's business.
+Sans-IO, like ``connection.py``: no socket, no clock. Payloads are opaque, except for the hello.
 
     frame    length u32 (channel and payload) | crc32 u32 (of the same) | channel u8 | payload
-    hello    the first frame of either side, on channel 0: who speaks, and which cluster it means
+    hello    the first frame of either side, on channel 0: identifies the node and its cluster
 
     hello = magic 8 | highest version u16 | node u32 | incarnation u64 | nonce u64
             | cluster: length u16, text | directory: length u16, text | fields
     field = tag u8 | length u16 | bytes
             1: lowest version u16    2: address, text    3: clients' address, text
             4: further addresses, text, with commas      5: cluster feature level u16
-            6: fingerprint of its address in the log u32 7: node that is looked for u32
+            6: fingerprint of its address in the log u32 7: expected node u32
 
-The hello's own layout never changes again, because it is read before anything is agreed: later
-releases add fields, and fields that are not known are passed over. Each side says which versions
-of everything else it speaks, and both use the highest that they share (``common_version``).
+The hello's own layout is fixed, because it is read before anything is agreed: later
+releases add fields, and unknown fields are skipped. Each side announces the protocol versions
+that it supports, and both use the highest that they share (``common_version``).
 
 Invariants:
     * a length is checked against its bound before a byte of the frame is kept; until the hello
-      has come the bound is a few hundred bytes, because anybody may connect
+      has come the bound is a few hundred bytes, because the sender is unidentified
     * a frame whose checksum is wrong is never delivered: the link is closed and opened anew
     * after an error a ``PeerConnection`` delivers nothing more
 """
@@ -61,28 +60,26 @@ _CHANNEL_CRC = tuple(crc32(bytes((channel,))) for channel in range(256))
 
 
 class Hello(NamedTuple):
-    """Who speaks on a link. Both sides send it first.
+    """The handshake that identifies a node. Both sides of a link send it first.
 
     Attributes:
-        cluster_id: the cluster this node belongs to; links never cross clusters. Empty: whoever
-            speaks belongs to none (yet) and only asks; it is never linked.
-        node_id: the node that speaks, at least 1.
+        cluster_id: the sender's cluster; links never cross clusters. Empty if the sender has none
+            (yet): it may send requests, but is never linked.
+        node_id: the sender, at least 1.
         directory_id: its data directory; two directories with one node id are an operator's error.
         incarnation: which start of that directory.
-        boot_nonce: drawn at start; tells two processes apart that claim to be the same node.
-        address: where this node can be dialled, ``HOST:PORT``; empty: nowhere. A node that is
-            reached by one it has not heard of yet (it was away while members changed) answers
-            there.
-        client_address: where clients reach it, ``HOST:PORT``; empty: it does not say.
-        version: the highest version of this protocol that it speaks.
+        boot_nonce: random per start; distinguishes two processes that claim to be the same node.
+        address: its peer address, ``HOST:PORT``, or empty. A node that missed a membership change
+            uses it to reach a sender that it does not know yet.
+        client_address: its client address, ``HOST:PORT``, or empty.
+        version: the highest version of this protocol that it supports.
         version_min: the lowest.
-        more_addresses: further addresses at which it can be dialled.
+        more_addresses: further peer addresses.
         level: the highest cluster feature level that it can apply; 0 for releases without levels.
-        began_with: fingerprint (``identity/addresses.py``) of the address that its log had for it
-            when it started; 0: it does not say. So a move that is prepared in the log can be told
-            from one that was made.
-        meant: the node that is looked for at this address; 0: it does not say. Another one there
-            must not take this connection for the link to itself.
+        began_with: fingerprint (``identity/addresses.py``) of its own address in its log at start,
+            or 0. Distinguishes an address change prepared in the log from a completed one.
+        meant: the node that the sender expects at this address, or 0. Any other node must not
+            accept the connection as its link.
     """
 
     cluster_id: str
@@ -101,13 +98,13 @@ class Hello(NamedTuple):
 
     @property
     def versions(self) -> str:
-        """The versions it speaks, for people."""
+        """The supported versions, for messages."""
         if self.version == self.version_min:
             return f"version {self.version}"
         return f"versions {self.version_min} to {self.version}"
 
     def encode(self) -> bytes:
-        """Give the hello as the payload of a frame on ``HELLO_CHANNEL``."""
+        """Encode the hello as the payload of a frame on ``HELLO_CHANNEL``."""
         cluster, directory = self.cluster_id.encode(), self.directory_id.encode()
         address = self.address.encode()
         assert max(len(cluster), len(directory)) <= _NAME_BYTES_MAX
@@ -145,11 +142,11 @@ class Hello(NamedTuple):
         """Read a hello, of whatever version its sender is.
 
         Raises:
-            RemoteProtocolError: whoever connected is no node of ours.
+            RemoteProtocolError: the hello is malformed, or the sender is not a quorate node.
         """
         if not payload.startswith(_MAGIC):
             raise RemoteProtocolError(
-                "the link did not open with a hello: is this port given to something else?"
+                "the link did not open with a hello: is another program using this port?"
             )
         try:
             _magic, version, node_id, incarnation, nonce = _HELLO.unpack_from(payload)
@@ -233,12 +230,12 @@ class PeerConnection:
         self.frame_bytes_max = frame_bytes_max
         self.hello: Hello | None = None
         self._limit = HELLO_BYTES_MAX
-        self._held: list[bytes] = []  # the beginning of a frame whose rest has not come
+        self._held: list[bytes] = []  # an incomplete frame
         self._held_bytes = 0
         self._needed_bytes = _HEAD.size
 
     def receive(self, chunk: bytes) -> list[tuple[int, bytes]]:
-        """Take bytes from the wire; give the frames they complete. The hello is kept, not given.
+        """Consume bytes; return the frames that they complete. The hello goes to ``hello``.
 
         Raises:
             RemoteProtocolError: the bytes are damaged or foreign. Nothing of this chunk was

@@ -7,13 +7,12 @@ does. Service and realm are fixed (``zookeeper``, ``zk-sasl-md5``), whatever hos
     client -> username="bob",realm=...,nonce=...,cnonce=...,nc=00000001,digest-uri=...,response=...
     server -> rspauth=...
 
-A password never travels, nor does this module ever see one again: it is told ``secrets_of`` a user,
-hashes of name, realm and password. Refuses to know connections, files and where randomness comes
-from. The method is from 2000 and MD5 with it: it proves who somebody is to whoever knows the
-password too, and protects nothing else (docs/access.md).
+The password is never sent, and verification needs only hashes of name, realm and password
+(``secrets_of``). The caller supplies those and the randomness. The mechanism dates from 2000 and
+uses MD5: it proves knowledge of a shared password and protects nothing else (docs/access.md).
 
 Invariants:
-    * one ``Exchange`` takes one response, so a response that was overheard is worth nothing
+    * one ``Exchange`` takes one response, so a captured response cannot be replayed
     * an unknown user costs as much work as a wrong password
     * a response is bounded before it is read
 """
@@ -40,18 +39,18 @@ Secrets: TypeAlias = tuple[bytes, ...]
 
 _DIRECTIVE: Final = re.compile(rb'\s*([a-z-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s",]+))\s*(,|$)')
 _QUOTED_PAIR: Final = re.compile(rb"\\(.)", re.DOTALL)
-_NOBODY: Final = (bytes(16),)
+_UNKNOWN_USER: Final = (bytes(16),)
 
 
 class Proof(NamedTuple):
-    """Who answered the challenge, and what confirms it to them."""
+    """An authenticated user, and the ``rspauth`` to send back."""
 
     user: str
     confirmation: bytes
 
 
 def secrets_of(user: str, password: str) -> Secrets:
-    """What to keep of a user's password.
+    """The hashes to store for a user's password.
 
     Clients disagree about names and passwords beyond ASCII: the RFC wants Latin-1 where that is
     enough, Java does so for names only, and Python's ``pure-sasl`` never.
@@ -92,42 +91,41 @@ class Exchange:
         self._is_over = False
 
     def challenge(self) -> bytes:
-        """What the client has to answer."""
         return b'realm="%b",nonce="%b",charset=utf-8,algorithm=md5-sess' % (REALM, self._nonce)
 
     def check(self, response: bytes, find: Callable[[str], Secrets | None]) -> Proof | None:
-        """Check the client's only response; None: it proves nobody.
+        """Check the client's only response; None if authentication fails.
 
         Args:
-            response: as it came.
-            find: gives the secrets of a user, or None.
+            response: as received.
+            find: returns the secrets of a user, or None.
         """
         if self._is_over:
             return None
         self._is_over = True
-        said = _read_directives(response)
-        if said is None or not self._is_for_us(said):
+        fields = _read_directives(response)
+        if fields is None or not self._is_for_us(fields):
             return None
-        user = _decode(said[b"username"])
-        if said.get(b"authzid", said[b"username"]) != said[b"username"]:
-            return None  # nobody speaks for somebody else
+        user = _decode(fields[b"username"])
+        if fields.get(b"authzid", fields[b"username"]) != fields[b"username"]:
+            return None  # acting as another user is not supported
         secrets = find(user)
-        for secret in secrets or _NOBODY:
-            key = _session_key(secret, said)
-            expected = _answer(key, said, b"AUTHENTICATE:")
-            if compare_digest(expected, said[b"response"]) and secrets is not None:
-                return Proof(user, b"rspauth=" + _answer(key, said, b":"))
+        for secret in secrets or _UNKNOWN_USER:
+            key = _session_key(secret, fields)
+            expected = _answer(key, fields, b"AUTHENTICATE:")
+            if compare_digest(expected, fields[b"response"]) and secrets is not None:
+                return Proof(user, b"rspauth=" + _answer(key, fields, b":"))
         return None
 
-    def _is_for_us(self, said: dict[bytes, bytes]) -> bool:
+    def _is_for_us(self, fields: dict[bytes, bytes]) -> bool:
         """Whether everything needed is there and answers this challenge."""
         return (
-            {b"username", b"nonce", b"cnonce", b"nc", b"digest-uri", b"response"} <= said.keys()
-            and compare_digest(said[b"nonce"], self._nonce)
-            and said.get(b"realm", b"") == REALM
-            and said[b"nc"] == b"00000001"
-            and said[b"digest-uri"].lower() == DIGEST_URI
-            and said.get(b"qop", b"auth") == b"auth"
+            {b"username", b"nonce", b"cnonce", b"nc", b"digest-uri", b"response"} <= fields.keys()
+            and compare_digest(fields[b"nonce"], self._nonce)
+            and fields.get(b"realm", b"") == REALM
+            and fields[b"nc"] == b"00000001"
+            and fields[b"digest-uri"].lower() == DIGEST_URI
+            and fields.get(b"qop", b"auth") == b"auth"
         )
 
 
@@ -147,18 +145,18 @@ def _read_directives(response: bytes) -> dict[bytes, bytes] | None:
     return found
 
 
-def _session_key(secret: bytes, said: dict[bytes, bytes]) -> bytes:
+def _session_key(secret: bytes, fields: dict[bytes, bytes]) -> bytes:
     """HEX(H(A1)) of the RFC."""
-    parts = [secret, said[b"nonce"], said[b"cnonce"]]
-    if b"authzid" in said:
-        parts.append(said[b"authzid"])
+    parts = [secret, fields[b"nonce"], fields[b"cnonce"]]
+    if b"authzid" in fields:
+        parts.append(fields[b"authzid"])
     return _hex(parts)
 
 
-def _answer(key: bytes, said: dict[bytes, bytes], prefix: bytes) -> bytes:
+def _answer(key: bytes, fields: dict[bytes, bytes], prefix: bytes) -> bytes:
     """The response (prefix ``AUTHENTICATE:``) or what confirms it (prefix ``:``)."""
-    request = _hex([prefix + said[b"digest-uri"]])
-    return _hex([key, said[b"nonce"], said[b"nc"], said[b"cnonce"], b"auth", request])
+    request = _hex([prefix + fields[b"digest-uri"]])
+    return _hex([key, fields[b"nonce"], fields[b"nc"], fields[b"cnonce"], b"auth", request])
 
 
 def _hash(*parts: bytes) -> bytes:

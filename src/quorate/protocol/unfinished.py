@@ -1,12 +1,10 @@
-"""Requests of which only a part has come: how much memory they hold, and since when.
+"""Accounting for partly received requests: their total size and their age.
 
-A connection may announce a request of a megabyte, send most of it and wait. One such costs little;
-ten thousand are a way to fill a node's memory without ever asking for anything. So all connections
-of a node note here what they hold, which costs nothing for requests that come in one piece.
+Ten thousand connections that each send most of a 1 MiB request and then stall could exhaust a
+node's memory. So all connections record their buffered bytes here; a request that arrives whole
+costs nothing. ``service/admission.py`` decides which connections to close.
 
-Whether somebody is let go for it is decided elsewhere.
-
-Invariant: ``size_bytes`` is the sum over ``since_ms``; who holds nothing is not in it.
+Invariant: ``since_ms`` has exactly the connections with buffered bytes; ``size_bytes`` is the sum.
 """
 
 from __future__ import annotations
@@ -16,7 +14,7 @@ class Unfinished:
     """Parts of requests, by connection.
 
     Attributes:
-        now_ms: the time, told by whoever knows it.
+        now_ms: monotonic time, set by the service.
         size_bytes: of all parts.
         since_ms: connection -> when its request began; the oldest comes first.
     """
@@ -29,16 +27,16 @@ class Unfinished:
         self.since_ms: dict[int, int] = {}
 
     def begin(self, connection: int, size_bytes: int) -> None:
-        """The first part of a request came."""
+        """Record the first part of a request."""
         assert connection not in self.since_ms
         self.since_ms[connection] = self.now_ms
         self.size_bytes += size_bytes
 
     def grow(self, size_bytes: int) -> None:
-        """Another part of a request came that is in here."""
+        """Record a further part of a request."""
         self.size_bytes += size_bytes
 
     def end(self, connection: int, size_bytes: int) -> None:
-        """The request is whole, or its connection is gone; so much had been held."""
+        """Release the bytes of a request that is complete or whose connection closed."""
         if self.since_ms.pop(connection, None) is not None:
             self.size_bytes -= size_bytes

@@ -1,7 +1,7 @@
 """The subject of a certificate as text, the way ZooKeeper writes it into ACLs.
 
 ZooKeeper's identity for scheme ``x509`` is what Java's ``X500Principal.getName()`` gives: RFC 2253,
-with Java's taste where the RFC leaves a choice (compared with it in the tests). Python's ``ssl``
+following Java where the RFC leaves a choice (compared with it in the tests). Python's ``ssl``
 shows the subject in another order, without the types that the text depends on, so the few needed
 fields are read from the certificate itself:
 
@@ -9,8 +9,7 @@ fields are read from the certificate itself:
     TBSCertificate  = SEQUENCE { [0] version?, serial, algorithm, issuer, validity, subject, ... }
     Name            = SEQUENCE OF SET OF SEQUENCE { type OBJECT IDENTIFIER, value ANY }
 
-Refuses to know whether the certificate is signed, in date, or whose it is: TLS checked that before
-anybody asks here.
+The TLS handshake has already verified the certificate's signature, validity period and holder.
 
 Invariant: nothing outside an element's own bytes is read; whatever is malformed is refused.
 """
@@ -66,12 +65,12 @@ def _element(data: bytes, at: int, end: int) -> _Element:
         size = int.from_bytes(data[begin : begin + count])
         begin += count
     if begin + size > end:
-        raise RemoteProtocolError("a certificate has an element that is longer than itself")
+        raise RemoteProtocolError("a certificate has an element that overruns its parent")
     return _Element(tag, begin, begin + size)
 
 
 def _elements(data: bytes, outer: _Element, tag: int) -> Iterator[tuple[int, _Element]]:
-    """What ``outer``, which must have this tag, consists of; each with where it begins."""
+    """Yield the offset and element of each child of ``outer``, which must have this tag."""
     if outer.tag != tag:
         raise RemoteProtocolError(f"a certificate has an element {outer.tag:#x}, not {tag:#x}")
     at = outer.begin
@@ -85,7 +84,7 @@ def subject_of(certificate: bytes) -> str:
     """The subject of a DER certificate, such as ``CN=anna,OU=ops,O=Example``.
 
     Raises:
-        RemoteProtocolError: this is no certificate.
+        RemoteProtocolError: the certificate is malformed.
     """
     parts = _elements(certificate, _element(certificate, 0, len(certificate)), _SEQUENCE)
     _, to_be_signed = next(parts, (0, _Element(0, 0, 0)))
@@ -102,13 +101,13 @@ def subject_of(certificate: bytes) -> str:
 
 
 def _attribute(data: bytes, pair: _Element) -> str:
-    """``type=value``; the value in hex if it is no text.
+    """``type=value``, with the value in hex if it is not text.
 
-    Java marks what is no UTF-8 with U+FFFD. Then two names would be one to an ACL.
+    Java replaces invalid UTF-8 with U+FFFD, which would let two names match the same ACL entry.
     """
     found = list(_elements(data, pair, _SEQUENCE))
     if len(found) != 2 or found[0][1].tag != _OBJECT_IDENTIFIER:
-        raise RemoteProtocolError("a certificate's subject has something without type and value")
+        raise RemoteProtocolError("a certificate's subject has a malformed attribute")
     (_, kind), (value_at, value) = found
     number = _object_identifier(data[kind.begin : kind.end])
     keyword = _KEYWORDS.get(number)

@@ -1,4 +1,4 @@
-"""What ZooKeeper's client protocol says on the wire: numbers, layouts and small records.
+"""ZooKeeper's client wire protocol: constants, layouts and small records.
 
 Sources: ``zookeeper.jute``, ``ZooDefs`` and ``KeeperException.Code`` of Apache ZooKeeper 3.8, read
 for facts and measured against a running server. This module gives the numbers names and turns
@@ -52,7 +52,7 @@ class OpCode(IntEnum):
     ADD_WATCH = 106
     WHO_AM_I = 107
     CLOSE_SESSION = -11
-    ONCE = 0x71750001  # ours ("qu", 1): wraps a write, see docs/exactly-once.md
+    ONCE = 0x71750001  # quorate extension ("qu", 1): wraps a write, see docs/exactly-once.md
 
 
 WRITES: Final = frozenset(
@@ -88,7 +88,7 @@ READS: Final = frozenset(
 
 
 class Xid(IntEnum):
-    """Request numbers with a meaning of their own."""
+    """Reserved request ids."""
 
     EVENT = -1
     PING = -2
@@ -97,7 +97,7 @@ class Xid(IntEnum):
 
 
 class ErrorCode(IntEnum):
-    """``KeeperException.Code``: what the error field of a reply says."""
+    """``KeeperException.Code``: the error field of a reply."""
 
     OK = 0
     SYSTEM_ERROR = -1
@@ -128,7 +128,7 @@ class ErrorCode(IntEnum):
     SESSION_CLOSED_REQUIRE_SASL_AUTH = -124
     QUOTA_EXCEEDED = -125
     THROTTLED_OP = -127
-    # Ours, and only ever told to clients that ask for exactly once.
+    # quorate extensions, sent only in reply to exactly-once requests.
     SERIAL_SETTLED = -7001
     SERIAL_REUSED = -7002
     RESULTS_FULL = -7003
@@ -212,13 +212,13 @@ STAT_REPLY: Final = Struct(">iiqiqqqqiiiqiiq")
 """A whole reply whose body is a Stat: reply header and Stat in one go."""
 
 MULTI_HEADER: Final = Struct(">i?i")
-"""Type, done, error: stands before every part of a multi and at its end."""
+"""Type, done, error: precedes every part of a multi and marks its end."""
 
 MULTI_END: Final = MULTI_HEADER.pack(-1, True, -1)
 
 
 class Stat(NamedTuple):
-    """The Stat record, for whoever reads replies instead of writing them."""
+    """A decoded Stat record."""
 
     czxid: int
     mzxid: int

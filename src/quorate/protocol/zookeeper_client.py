@@ -1,4 +1,4 @@
-"""The client's side of the wire: requests as frames, replies as records.
+"""The client side of ZooKeeper's wire protocol: encodes requests and decodes replies.
 
 The mirror of what ``tree/`` parses and builds. Clients, tests and benchmarks use it; no server
 does, because frames are never re-encoded. Paths are bytes; ACLs are given as they go over the wire.
@@ -67,12 +67,10 @@ def create(
 
 
 def delete(path: bytes, version: int = ANY_VERSION) -> Part:
-    """``delete``."""
     return Part(OpCode.DELETE, encode_buffer(path) + INT.pack(version))
 
 
 def set_data(path: bytes, data: bytes | None, version: int = ANY_VERSION) -> Part:
-    """``setData``."""
     return Part(OpCode.SET_DATA, encode_buffer(path) + encode_buffer(data) + INT.pack(version))
 
 
@@ -98,11 +96,11 @@ def multi(parts: Iterable[Part], opcode: int = OpCode.MULTI) -> Part:
 
 
 HEADS_BYTES_MAX: Final = 28
-"""Bytes that a frame has beside the body of a request, at most: those of ``once`` included."""
+"""Maximum header bytes in a request frame, including those of ``once``."""
 
 
 def once(part: Part, serial: int, first_unanswered: int) -> Part:
-    """Ask for a write exactly once (docs/exactly-once.md); send it again as often as need be.
+    """Wrap a write so that it is executed exactly once and is safe to retry (docs/exactly-once.md).
 
     Args:
         part: the write; the same whenever this serial is used.
@@ -120,11 +118,10 @@ def auth(scheme: str, secret: bytes) -> Part:
 
 
 CLOSE_SESSION: Final = Part(OpCode.CLOSE_SESSION, b"")
-"""``closeSession``."""
 
 
 class Reply(NamedTuple):
-    """A reply frame taken apart."""
+    """A decoded reply frame."""
 
     xid: int
     zxid: int
@@ -148,7 +145,7 @@ class Reply(NamedTuple):
         return Reader(self.body).strings()
 
     def results(self) -> list[tuple[int, int, bytes | Stat | None]]:
-        """What became of the parts of a multi: type (-1: error), error, and path or Stat."""
+        """The result of each part of a multi: type (-1: error), error, and path or Stat."""
         reader = Reader(self.body)
         results: list[tuple[int, int, bytes | Stat | None]] = []
         while True:
@@ -168,13 +165,13 @@ class Reply(NamedTuple):
 
 
 def decode_reply(frame: bytes) -> Reply:
-    """Take a whole reply frame apart.
+    """Decode a whole reply frame.
 
     Raises:
-        RemoteProtocolError: it is no reply; whether the request happened is unknown.
+        RemoteProtocolError: the frame is malformed; whether the request happened is unknown.
     """
     reader = Reader(frame)
     size = reader.int32()
     if size != len(frame) - 4:
-        raise RemoteProtocolError(f"a reply says {size} bytes and has {len(frame) - 4}")
+        raise RemoteProtocolError(f"a reply declares {size} bytes but has {len(frame) - 4}")
     return Reply(reader.int32(), reader.int64(), reader.int32(), frame[reader.at :])

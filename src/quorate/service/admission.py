@@ -1,12 +1,10 @@
-"""Admission control: limits on outstanding and unfinished requests.
+"""Admission control: limits on outstanding and partly received requests.
 
-The limits are in ``ServiceSettings``. This module says what exceeds them; ``ClientService`` then
-stops reading from the client, or disconnects it. How many may connect is for who accepts them
-(``node/client_listener.py``), before a connection costs anything.
+This module finds the clients that exceed a limit of ``ServiceSettings``; ``ClientService`` pauses
+or disconnects them. The number of connections is limited earlier, in ``node/client_listener.py``.
 
-What may be outstanding is bounded for each connection and for all together. Counting the latter
-exactly would cost every request something, so each connection has a share that shrinks as there are
-more of them.
+Outstanding bytes are bounded per connection and in total. An exact total would add work to every
+request, so each connection gets a share that shrinks as connections are added.
 """
 
 from __future__ import annotations
@@ -18,21 +16,18 @@ from typing import Final
 from quorate.protocol.connection import ClientConnection
 from quorate.protocol.unfinished import Unfinished
 from quorate.service.client import Client
-from quorate.service.long_paths import creates_long_path
+from quorate.service.path_limit import creates_long_path
 from quorate.service.settings import ServiceSettings
 
 SHARE_BYTES_MIN: Final = 16 << 10
-"""A connection may have this much outstanding, however many there are."""
+"""Smallest share of outstanding bytes, regardless of the number of connections."""
 
 
 class AdmissionControl:
-    """Keeps the limits.
-
-    Args:
-        settings: have them.
+    """Decides which clients to pause, resume or disconnect.
 
     Attributes:
-        unfinished: requests of which only a part has come.
+        unfinished: partly received requests.
     """
 
     def __init__(self, settings: ServiceSettings) -> None:
@@ -41,10 +36,10 @@ class AdmissionControl:
         self._connections = 0
         self._share_bytes = settings.connection_outstanding_bytes_max
         self._is_refused = partial(creates_long_path, path_bytes_max=settings.path_bytes_max)
-        self._unfinished_due_ms = 0  # when to look at them again
+        self._unfinished_due_ms = 0  # time of the next timeout check
 
     def enter(self, connection: int) -> ClientConnection:
-        """Count a new connection; return what splits its bytes."""
+        """Count a new connection; return its frame parser."""
         self._connections += 1
         self._set_share()
         return ClientConnection(
@@ -56,7 +51,7 @@ class AdmissionControl:
         )
 
     def leave(self) -> None:
-        """A connection is gone."""
+        """Stop counting a closed connection."""
         self._connections -= 1
         self._set_share()
 
@@ -67,17 +62,17 @@ class AdmissionControl:
             settings.connection_outstanding_bytes_max, max(share, SHARE_BYTES_MIN)
         )
 
-    # ---- requests that wait --------------------------------------------------------------------
+    # ---- outstanding requests------------------------------------------------------------------
 
-    def asks_too_much(self, client: Client, in_log_bytes: int) -> bool:
-        """Whether to read no more from this client; ``in_log_bytes`` is of all clients."""
+    def should_pause(self, client: Client, in_log_bytes: int) -> bool:
+        """Whether to stop reading from this client; ``in_log_bytes`` covers all clients."""
         return (
             client.outstanding_bytes > self._share_bytes
             or in_log_bytes > self._settings.outstanding_bytes_max
             or len(client.held) > self._settings.connection_requests_max
         )
 
-    def may_go_on(self, client: Client) -> bool:
+    def may_resume(self, client: Client) -> bool:
         """Whether enough was answered to read from this client again."""
         return (
             client.outstanding_bytes <= self._share_bytes // 2
@@ -85,16 +80,16 @@ class AdmissionControl:
             and not client.congested
         )
 
-    # ---- requests that do not end --------------------------------------------------------------
+    # ---- partly received requests --------------------------------------------------------------
 
     def too_many_unfinished(self) -> Iterator[int]:
-        """Connections to close, oldest request first, until the rest takes little enough."""
+        """Yield connections to close, oldest partial request first, until within the limit."""
         unfinished = self.unfinished
         while unfinished.size_bytes > self._settings.outstanding_bytes_max:
             yield next(iter(unfinished.since_ms))
 
     def overdue(self, clients: Mapping[int, Client], now_ms: int) -> list[int]:
-        """Connections whose request has taken as long as their session may be silent."""
+        """Connections whose partial request is at least as old as their session timeout."""
         if now_ms < self._unfinished_due_ms:
             return []
         self._unfinished_due_ms = now_ms + self._settings.notice_interval_ms

@@ -1,19 +1,18 @@
 """Authentication of clients: by address, certificate, ``auth`` and ``sasl`` requests.
 
-An identity is a pair of scheme and id that ACLs can name. A connection has those of its address and
-its certificate from the start and proves others with ``auth`` and ``sasl`` requests. What it has
-proved goes through the log, so that every replica judges its requests alike; how it was proved
-stays here.
+An identity is a (scheme, id) pair that ACLs can name. A connection starts with the identities of
+its address and certificate, and proves others with ``auth`` and ``sasl`` requests. Identities go
+through the log, so that all replicas authorize alike; credentials stay on this node.
 
-    ip       where it is                         x509     the subject of its certificate
-    digest   name and hash of a password         sasl     a name that its password proved
-    super    one of these that the settings name; passes every ACL
+    ip       the client's address                x509     the subject of its certificate
+    digest   user name and password hash         sasl     a user name proved by password
+    super    any of these that the settings list as a superuser; bypasses every ACL
 
-Refuses to know ACLs, sockets and files: a certificate comes as its subject, users as a look-up.
+No ACL checks and no I/O here: the caller supplies the certificate's subject and a user lookup.
 
 Invariants:
-    * a clear password goes no further than this module; logs, snapshots and other nodes see
-      digests, and for ``sasl`` names only
+    * a cleartext password never leaves this module; logs, snapshots and other nodes see digests,
+      and for ``sasl`` names only
     * one connection adds at most ``IDENTITIES_MAX`` identities to its session
     * where authentication is required, nothing is read, written or watched before it
 """
@@ -40,7 +39,7 @@ IDENTITIES_MAX: Final = 64
 _CREDENTIALS_BYTES_MAX: Final = 4096
 _SUBJECT_CHARACTERS_MAX: Final = 4096
 _SUPER: Final = ("super", "")
-_FREE: Final = frozenset(
+_BEFORE_AUTH: Final = frozenset(
     {
         FrameKind.WORD,
         FrameKind.CONNECT,
@@ -50,18 +49,18 @@ _FREE: Final = frozenset(
         FrameKind.BROKEN,
     }
 )
-"""What a client may say before it has said who it is: nothing that touches a znode."""
+"""Frames allowed before authentication; none of them touches a znode."""
 
 
 class Credentials:
-    """What one connection has shown.
+    """Authentication state of one connection.
 
     Attributes:
         subject: of its certificate; empty for none.
-        identities: what it has proved, but for its address; in order.
-        is_admitted: it has proved what this node requires.
+        identities: those it has proved, in order, excluding its address.
+        is_admitted: it has authenticated with a required scheme.
         exchange: the SASL challenge it has to answer.
-        confirmation: what tells a SASL client that we know its password, too.
+        confirmation: SASL ``rspauth``, which proves that this node knows the password too.
     """
 
     __slots__ = ("confirmation", "exchange", "identities", "is_admitted", "subject")
@@ -73,17 +72,16 @@ class Credentials:
         self.exchange: Exchange | None = None
         self.confirmation = b""
 
-    def show(self, subject: str) -> None:
-        """The client has a certificate for ``subject``. One for a novel is no identity."""
+    def set_subject(self, subject: str) -> None:
+        """Record the subject of the client's certificate; ignore one that is too long."""
         if len(subject) <= _SUBJECT_CHARACTERS_MAX:
             self.subject = subject
 
 
 class GuardedConnection:
-    """Stands before a ``ClientConnection``: until its client is admitted, requests are DENIED.
+    """Wraps a ``ClientConnection`` and marks requests DENIED until the client has authenticated.
 
-    Pieces are sorted one by one, when they are asked for: a request right behind the one that
-    proved something is let through.
+    Frames are classified lazily, so a request pipelined behind a successful ``auth`` is allowed.
     """
 
     __slots__ = ("_credentials", "_inner")
@@ -95,7 +93,7 @@ class GuardedConnection:
     def receive(self, chunk: bytes) -> Iterator[tuple[FrameKind, bytes]]:
         """As ``ClientConnection.receive``."""
         for kind, piece in self._inner.receive(chunk):
-            may_pass = self._credentials.is_admitted or kind in _FREE
+            may_pass = self._credentials.is_admitted or kind in _BEFORE_AUTH
             yield (kind if may_pass else FrameKind.DENIED), piece
 
     def drop(self) -> None:
@@ -104,14 +102,14 @@ class GuardedConnection:
 
 
 class Authenticator:
-    """Checks what the clients of one node show.
+    """Verifies the credentials of one node's clients.
 
     Args:
-        settings: who is a superuser, and which schemes are required.
-        random_bytes: unguessable.
+        settings: superusers and required schemes.
+        random_bytes: secure random source.
 
     Attributes:
-        find_user: gives what is kept of a SASL user's password; None: there is no SASL here.
+        find_user: returns a SASL user's password hashes; None disables SASL.
     """
 
     def __init__(self, settings: ServiceSettings, random_bytes: Callable[[int], bytes]) -> None:
@@ -122,18 +120,18 @@ class Authenticator:
     def guard(
         self, connection: ClientConnection, credentials: Credentials
     ) -> ClientConnection | GuardedConnection:
-        """What a new client's bytes go through."""
+        """Wrap the connection if authentication is required."""
         if not self._settings.required_schemes:
             return connection
         return GuardedConnection(connection, credentials)
 
     def introduce(self, credentials: Credentials, address: str) -> tuple[Identity, ...]:
-        """Who a client is when it opens or resumes a session."""
+        """The identities of a client that opens or resumes a session."""
         shown = [("x509", credentials.subject)] if credentials.subject else []
         return (("ip", plain_address(address)), *self._admit(credentials, shown))
 
     def prove(self, credentials: Credentials, address: str, frame: bytes) -> tuple[Identity, ...]:
-        """Who the sender of an ``auth`` or ``sasl`` request is now; empty: ``answer`` it."""
+        """The identities that an ``auth`` or ``sasl`` request proves; if none, call ``answer``."""
         try:
             if _opcode(frame) == OpCode.SASL:
                 return self._admit(credentials, self._check_sasl(credentials, frame))
@@ -149,13 +147,13 @@ class Authenticator:
             return ()
 
     def confirm(self, credentials: Credentials, frame: bytes) -> bytes:
-        """The body of the reply to a request that proved something."""
+        """The reply body for a successful authentication."""
         if _opcode(frame) != OpCode.SASL:
             return b""
         return encode_buffer(credentials.confirmation)
 
     def answer(self, credentials: Credentials, frame: bytes) -> tuple[int, bytes]:
-        """Error and body for a request that proved nothing: a challenge, or the end."""
+        """Error and body for a request that proved no identity: a SASL challenge or a failure."""
         if _opcode(frame) != OpCode.SASL:
             return ErrorCode.AUTH_FAILED, b""
         if self.find_user is not None and _token(frame) == b"":
@@ -178,7 +176,7 @@ class Authenticator:
     def _admit(
         self, credentials: Credentials, identities: Iterable[Identity]
     ) -> tuple[Identity, ...]:
-        """Note what was proved, and what follows from it; empty also when it is too much."""
+        """Record and return the identities, with ``super`` if implied; empty if over the limit."""
         proved = dict.fromkeys(identities)
         if any(identity in self._settings.superusers for identity in proved):
             proved[_SUPER] = None
@@ -192,7 +190,7 @@ class Authenticator:
 
 
 def plain_address(address: str) -> str:
-    """An address as ACLs have it: without a zone, and IPv4 where it is IPv4 in IPv6's clothes."""
+    """Normalize an address for ACLs: drop the zone, and unwrap IPv4-mapped IPv6."""
     if ":" not in address:
         return address
     try:
@@ -206,10 +204,10 @@ def _digest_identities(auth: bytes, settings: ServiceSettings) -> list[Identity]
     """The scheme ``digest`` never fails for a wrong password: it proves another identity.
 
     Raises:
-        UnicodeDecodeError: the name is no text.
+        UnicodeDecodeError: the name is not UTF-8.
     """
     user = auth.partition(b":")[0].decode()
-    # SHA-1 is the protocol's choice: these very digests stand in ACLs.
+    # The protocol prescribes SHA-1: ACLs contain these digests.
     digest = b64encode(sha1(auth, usedforsecurity=False).digest()).decode()
     identity = f"{user}:{digest}"
     expected = settings.super_digest

@@ -1,7 +1,7 @@
-"""The payload of a batch: what one node's clients want from the log, in the order they asked.
+"""Batch encoding: the log payload that carries one node's client writes and session changes.
 
-A batch is a sequence of runs. A run of frames carries the bytes of one connection as its client
-sent them; nothing is encoded again on the way to the leader, the log and apply.
+A batch is a sequence of records, called runs, in request order. A FRAMES run holds the bytes of one
+connection as the client sent them; they are not re-encoded for the leader, the log or apply.
 
     FRAMES    kind u8 | session i64 | connection u64 | length u32 | frames with their prefixes
     OPEN      kind u8 | connection u64 | timeout_ms u32 | password 16 bytes | identities
@@ -10,17 +10,17 @@ sent them; nothing is encoded again on the way to the leader, the log and apply.
     EXPIRE    kind u8 | as_of_ms i64 | epoch u64 | count u32 | count * (session i64 | node u32
               | incarnation u64 | connection u64)
     REAP      kind u8 | count u32 | count * (path: length u32, bytes)
+
     identities    count u8 | count * (scheme: length u16, UTF-8 | id: length u16, UTF-8)
 
-Connections are numbers of the node that sent the batch; apply adds node and incarnation.
+Connection numbers are local to the node that sent the batch; apply adds node and incarnation.
 Credentials are never in a batch: an identity is the digest, not the password.
 
-EXPIRE says what its proposer knew: at which time of the log, leading in which epoch, and by whom
-each session was held. A proposal that travelled on to the next leader, arrives late or crosses a
-new attachment of the session does nothing.
+EXPIRE records its proposer's log time and epoch, and the owner of each session. It has no effect if
+it is forwarded to the next leader, arrives late, or races with a new attachment of the session.
 
-Invariant: ``read_run`` gives either a run whose every field lies within the payload, or an error;
-frames inside a run are checked where they enter (``protocol/connection.py``).
+Invariant: ``read_run`` returns a run whose fields all lie within the payload, or raises; frames
+inside a run are checked on arrival (``protocol/connection.py``).
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _OPEN_HEAD = Struct(">BQI16s")
 _ATTACH_HEAD = Struct(">BqQI16s")
 _IDENTITY_HEAD = Struct(">BqQ")
 _EXPIRE_HEAD = Struct(">BqQI")
-_HELD = Struct(">qIQQ")
+_SILENT_SESSION = Struct(">qIQQ")
 _REAP_HEAD = Struct(">BI")
 _PATH_LENGTH = Struct(">I")
 _COUNT = Struct(">B")
@@ -58,7 +58,7 @@ _EXPIRE_MAX = 100_000
 
 
 class Frames(NamedTuple):
-    """Write requests of one connection, one frame or more, as they came."""
+    """One or more write requests of one connection, as received."""
 
     session_id: int
     connection: int
@@ -66,7 +66,7 @@ class Frames(NamedTuple):
 
 
 class Open(NamedTuple):
-    """A client wants a new session."""
+    """Opens a new session."""
 
     connection: int
     timeout_ms: int
@@ -75,7 +75,7 @@ class Open(NamedTuple):
 
 
 class Attach(NamedTuple):
-    """A client wants its session on this connection."""
+    """Resumes a session on this connection."""
 
     session_id: int
     connection: int
@@ -85,15 +85,15 @@ class Attach(NamedTuple):
 
 
 class AddIdentities(NamedTuple):
-    """A connection has proved who it is."""
+    """Adds the identities that a connection has proved to its session."""
 
     session_id: int
     connection: int
     identities: tuple[Identity, ...]
 
 
-class Held(NamedTuple):
-    """A session and the attachment it had when it was found silent."""
+class SilentSession(NamedTuple):
+    """A session to expire, and its owner when it timed out."""
 
     session_id: int
     node: int
@@ -102,15 +102,15 @@ class Held(NamedTuple):
 
 
 class Expire(NamedTuple):
-    """The leader has not heard from these sessions for longer than their timeout."""
+    """Expires sessions that the leader has not heard from within their timeout."""
 
     as_of_ms: int
-    sessions: tuple[Held, ...]
+    sessions: tuple[SilentSession, ...]
     epoch: int = 0
 
 
 class Reap(NamedTuple):
-    """Containers and znodes with a TTL that seem to have outlived themselves."""
+    """Deletes empty containers and expired TTL znodes; apply checks each one again."""
 
     paths: tuple[bytes, ...]
 
@@ -124,7 +124,6 @@ def encode_frames_head(session_id: int, connection: int, length: int) -> bytes:
 
 
 def encode_run(run: Run) -> bytes:
-    """Encode one run."""
     match run:
         case Frames(session_id, connection, frames):
             return encode_frames_head(session_id, connection, len(frames)) + frames
@@ -142,7 +141,7 @@ def encode_run(run: Run) -> bytes:
         case Expire(as_of_ms, sessions, epoch):
             assert len(sessions) <= _EXPIRE_MAX
             head = _EXPIRE_HEAD.pack(EXPIRE, as_of_ms, epoch, len(sessions))
-            return head + b"".join(_HELD.pack(*held) for held in sessions)
+            return head + b"".join(_SILENT_SESSION.pack(*session) for session in sessions)
         case Reap(paths):
             parts = [_REAP_HEAD.pack(REAP, len(paths))]
             for path in paths:
@@ -151,7 +150,7 @@ def encode_run(run: Run) -> bytes:
 
 
 def read_run(payload: bytes, position: int) -> tuple[Run, int]:
-    """Read the run that begins at ``position``; give it and where the next one begins.
+    """Read the run that begins at ``position``; return it and the next position.
 
     Raises:
         RemoteProtocolError: no run begins there, or it is cut short.
@@ -169,10 +168,10 @@ def read_run(payload: bytes, position: int) -> tuple[Run, int]:
 
 
 def read_runs(payload: bytes) -> Iterator[Run]:
-    """Give the runs of a batch, one by one.
+    """Yield the runs of a batch.
 
     Raises:
-        RemoteProtocolError: the payload is no batch. Runs given before were sound.
+        RemoteProtocolError: the payload is malformed. Runs already yielded are valid.
     """
     position = 0
     while position < len(payload):
@@ -238,8 +237,10 @@ def _read_identity(payload: bytes, position: int) -> tuple[Run, int]:
 def _read_expire(payload: bytes, position: int) -> tuple[Run, int]:
     _kind, as_of_ms, epoch, count = _EXPIRE_HEAD.unpack_from(payload, position)
     start = position + _EXPIRE_HEAD.size
-    end = start + count * _HELD.size
-    sessions = tuple(Held(*fields) for fields in _HELD.iter_unpack(payload[start:end]))
+    end = start + count * _SILENT_SESSION.size
+    sessions = tuple(
+        SilentSession(*fields) for fields in _SILENT_SESSION.iter_unpack(payload[start:end])
+    )
     return Expire(as_of_ms, sessions, epoch), end
 
 

@@ -1,35 +1,33 @@
-"""One client's connection and the order of its requests.
+"""Server-side state of one client connection, and FIFO ordering of its requests.
 
 ZooKeeper promises FIFO per client: replies come in the order of the requests, and a read sees
-exactly the writes sent before it. Most of the time nothing waits and a read is answered where it
-arrives. Otherwise requests stand in two queues:
+exactly the writes sent before it. Usually nothing is waiting and a read is answered on arrival.
+Otherwise requests wait in two queues:
 
-    pending    admitted: its writes are on their way to the log, its syncs wait for their read
-               point, and each read stands behind the write or sync it must follow
+    pending    admitted: writes on their way to the log, syncs that wait for a read point (a read
+               barrier), and reads queued behind them
     held       not admitted yet: writes behind a sync (their reply must not overtake it, nor their
-               effect show in reads before them), and whatever is behind those
+               effect show in earlier reads), and all later requests
 
-Where reads are linearizable (``is_fresh``), each read waits for a read point that was asked for
-after it arrived, and stands in ``pending`` like a sync. Unlike a sync it holds nothing up: a write
-of the same client may follow it into the log. If that write is applied first, the read is answered
-just before it, and that is a read point too: the leader put the write behind everything that was
-committed when the read was asked.
+A linearizable read (``is_fresh``) waits in ``pending`` for a read point requested after it arrived.
+Unlike a sync it does not block the client's later writes. If such a write is applied first, the
+read is answered just before it. That is a valid read point too: the leader ordered the write after
+everything that was committed when the read arrived.
 
-Bound: a write is admitted while fewer than ``READS_AHEAD_MAX`` reads stand in ``pending``. They are
-answered before it is applied, even if the output is full, so this bounds that output.
+A write is admitted only while ``pending`` holds fewer than ``READS_AHEAD_MAX`` reads. They are
+answered before it is applied, even if the output buffer is full, so this limit bounds that buffer.
 
-A reconfiguration waits for a read point like a sync, and then, once more, for the members to have
-changed (``wait_on``). It counts as two syncs, of which the second ends with its answer: so no write
-of the same client is in the log before that. Only pings overtake it (``answer_pings``), or clients
-would take a node for dead that waits for a new member to catch up.
+A reconfiguration waits for a read point, then for the membership change (``wait_on``). It counts as
+two syncs, the second ending with its reply, so no later write of the client enters the log first.
+Only pings overtake it, or clients would time out while a new member catches up.
 
-Knows nothing of trees, batches and barriers: those are behind ``RequestHandler``.
+The tree, batches and read barriers are behind ``RequestHandler``.
 
 Invariants:
     * the head of ``pending`` waits for something, unless ``full`` (output) holds a read there
     * a sync whose read point is outstanding has no write behind it in ``pending``
-    * a read that must be fresh is answered at a read point asked for after it arrived, or just
-      before a write that was submitted after it
+    * a linearizable read is answered at a read point requested after it arrived, or just before a
+      write that was submitted after it
     * ``held`` is empty, or its head was refused admission
 """
 
@@ -52,14 +50,14 @@ class Due(IntEnum):
 
     APPLY = 0  # the log
     SYNC = 1  # a read point
-    ANSWER = 2  # only those before it
+    ANSWER = 2  # only earlier requests
     FRESH = 3  # a read point, or the next write of its client
 
 
 Pending: TypeAlias = tuple[Due, FrameKind, bytes, int]
-"""What it waits for, what it is, its frames, and when it came (APPLY) or its token (others)."""
+"""What it waits for, its kind, its frames, and its arrival time (APPLY) or token (others)."""
 
-# Looking a member up on its enum is slow in Python 3.11; these are looked up for every request.
+# Enum member lookup is slow in Python 3.11, and every request uses these.
 _APPLY: Final = Due.APPLY
 _ANSWER: Final = Due.ANSWER
 _FRESH: Final = Due.FRESH
@@ -70,61 +68,61 @@ _LOGGED: Final = frozenset({FrameKind.WRITES, FrameKind.CLOSE, FrameKind.AUTH})
 
 
 class RequestHandler(Protocol):
-    """What serves a client's requests: the service, seen from a client."""
+    """The part of ``ClientService`` that a ``Client`` calls."""
 
     now_ms: int
-    """The time the driver gave last; monotonic."""
+    """The latest monotonic time from the driver."""
 
     def submit(self, client: Client, kind: FrameKind, frames: bytes) -> bool:
         """Send a request to the log; false when it will be refused without asking the log."""
 
     def ask_read_point(self, client: Client) -> int:
-        """Ask for a read point; gives its token."""
+        """Request a read point for a sync; return its token."""
 
     def join_read_point(self, client: Client) -> int:
-        """Let a read wait for the next read point; gives its token."""
+        """Make a read wait for the next read point; return its token."""
 
     def is_waiting(self, token: int) -> bool:
         """Whether this read point is still outstanding."""
 
     def answer(self, client: Client, kind: FrameKind, frame: bytes) -> None:
-        """Answer a request from what this node knows."""
+        """Answer a request from local state."""
 
 
 class Client:
-    """A client's connection. The attributes are the service's to read and to change.
+    """A client's connection. ``ClientService`` reads and writes its attributes.
 
     Attributes:
         number: of the connection, unique in this process.
-        address: where the client is.
-        port: the port that it connected from; 0 when the driver did not say.
+        address: the client's host.
+        port: its source port; 0 if unknown.
         since_ms: when it connected.
-        traffic: counts what it sent and was answered.
-        bytes_in: splits what it sends.
-        credentials: what it has shown of itself.
-        session: ``None`` until its handshake is through the log.
+        traffic: its packet and latency counters.
+        bytes_in: its frame parser.
+        credentials: its authentication state.
+        session: ``None`` until its handshake is applied.
         timeout_ms: of that session, as negotiated; 0 before the handshake.
-        has_read_only: the form of its handshake, and so of the answer.
+        has_read_only: its handshake had the read-only byte, so the reply has it too.
         is_fresh: its reads are linearizable.
-        asks_read_only: a node without a quorum will do for it.
-        is_read_only: it is served by one, and writes nothing.
+        asks_read_only: it accepts a read-only node.
+        is_read_only: it has a read-only session.
         read_token: the newest read point that one of its reads waits for.
         out: frames to be written at the end of the turn.
         out_bytes: size of the answers to reads among them.
         outstanding_bytes: size of the requests that wait.
         pending: see the module.
         held: see the module.
-        reads: how many reads stand in ``pending``.
+        reads: how many reads are in ``pending``.
         syncs: how many syncs there still wait for their read point.
         full: too much output to answer more reads.
-        congested: the driver says that the client does not read.
+        congested: the transport's output buffer is over its limit.
         paused: the driver was told to read no more from it.
-        ended: closed, by us or by it; nothing more happens here.
+        ended: closed by either side.
     """
 
     __slots__ = (
         "_dirty",
-        "_doomed",
+        "_to_close",
         "address",
         "asks_read_only",
         "bytes_in",
@@ -160,7 +158,7 @@ class Client:
         credentials: Credentials,
         *,
         dirty: list[Client],
-        doomed: list[Client],
+        to_close: list[Client],
         is_fresh: bool = False,
         port: int = 0,
         since_ms: int = 0,
@@ -191,51 +189,51 @@ class Client:
         self.paused = False
         self.ended = False
         self._dirty = dirty
-        self._doomed = doomed
+        self._to_close = to_close
 
     # ---- output --------------------------------------------------------------------------------
 
     def notify(self, frame: bytes) -> None:
-        """Queue a frame, behind everything queued before."""
+        """Append a frame to the output."""
         if not self.out:
             self._dirty.append(self)
         self.out.append(frame)
 
     def refuse_watch(self) -> None:
-        """It asked for more watches than a connection may hold: it will be closed."""
-        self._doomed.append(self)
+        """Schedule the connection for closing: it exceeded a watch limit."""
+        self._to_close.append(self)
 
     # ---- the order of requests -----------------------------------------------------------------
 
     @property
     def is_idle(self) -> bool:
-        """Nothing waits, and need not: a read may be answered where it arrives."""
+        """Whether a read can be answered on arrival."""
         return (
             not (self.pending or self.held or self.full or self.is_fresh)
             and self.session is not None
         )
 
     def take_in(self, kind: FrameKind, frames: bytes, handler: RequestHandler) -> None:
-        """Take a request (or a run of writes) that arrived."""
+        """Admit or hold a new request, or a run of writes."""
         self.outstanding_bytes += len(frames)
         if self.held or not self._admit(kind, frames, handler):
             self.held.append((kind, frames))
 
     @property
     def may_wait(self) -> bool:
-        """A read that must be fresh may join a read point at once."""
+        """Whether a linearizable read can join a read point at once."""
         return self.is_fresh and not self.held and self.session is not None
 
     def wait_for(self, frame: bytes, token: int) -> None:
-        """Let a read wait for a read point: ``take_in``, for the common case."""
+        """Queue a read for a read point; the fast path of ``take_in``."""
         self.outstanding_bytes += len(frame)
         self.pending.append((_FRESH, _READ, frame, token))
         self.reads += 1
 
     def begin_apply(self, handler: RequestHandler) -> Pending | None:
-        """The log reached the next request that waits for it: answer what is due before it.
+        """Dequeue the request that is about to be applied, answering those ahead of it first.
 
-        Gives that request; ``None`` when an answer before it ended the connection.
+        Returns ``None`` if one of those answers closed the connection.
         """
         pending = self.pending
         assert pending
@@ -249,11 +247,11 @@ class Client:
         return head
 
     def advance(self, handler: RequestHandler) -> None:
-        """Something was waited for and has come: answer and admit what can be."""
+        """Answer and admit the requests that are no longer blocked."""
         pending, held = self.pending, self.held
         while pending:
             due, kind, frames, number = pending[0]
-            if due is _FRESH:  # written out: many reads are released at once
+            if due is _FRESH:  # inlined: many reads are released at once
                 if self.full or handler.is_waiting(number):
                     break
                 pending.popleft()
@@ -277,12 +275,12 @@ class Client:
         self.syncs -= 1
 
     def wait_on(self, kind: FrameKind, frames: bytes, token: int) -> None:
-        """The request that is being answered has to wait for something else first."""
+        """Put the request being answered back at the head of the queue, to wait for ``token``."""
         self.outstanding_bytes += len(frames)
         self.pending.appendleft((Due.SYNC, kind, frames, token))
 
     def answer_pings(self, handler: RequestHandler) -> None:
-        """Let pings overtake what waits."""
+        """Answer queued pings out of order."""
         pings = [request[2] for request in self.pending if request[1] is FrameKind.PING]
         if pings:
             self.reads -= len(pings)
@@ -295,7 +293,7 @@ class Client:
             handler.answer(self, FrameKind.PING, frame)
 
     def drop_requests(self) -> None:
-        """Forget everything that waits."""
+        """Discard all queued and partly received requests."""
         self.outstanding_bytes = 0
         self.bytes_in.drop()
         self.pending.clear()

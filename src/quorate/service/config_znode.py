@@ -1,18 +1,15 @@
 """Keeps the znode ``/zookeeper/config`` equal to the membership, in ZooKeeper's format.
 
-The leader writes it, as a client of its own tree: it opens a session as the superuser, sets the
-data and closes the session. So it goes through the log in runs that every release knows, every
-replica comes to the same bytes, and watches fire as for any write. It costs two turns of the log
-instead of one, a few times in a cluster's life.
+The leader writes it like a client: it opens a superuser session, sets the data and closes the
+session. So the log holds only runs that every release knows, all replicas get the same bytes, and
+watches fire as for any write. It costs two commits instead of one, a few times in a cluster's life.
 
-What the configuration does not say, nodes say about themselves on their links (``introduce``), a
-reconfiguration said (``note``), or the present text still says, in this order. What is unknown is
-left out. A node that was never introduced to itself writes nothing: nobody told it of clients.
+Addresses missing from the configuration come from, in this order: the nodes' hellos
+(``introduce``), a ``reconfig`` request (``note``), the current text. Unknown ones are omitted. A
+node on which ``introduce`` was never called writes nothing. ``server.py`` decides when to write.
 
-Refuses to know: who belongs, who leads, and when to write (``service/server.py`` says so).
-
-Invariant: a write names the version of the znode that it was made from. One that was held up by a
-change of leader does nothing once somebody else has written.
+Invariant: each write is conditional on the znode version that it was derived from, so a write
+delayed by a leader change cannot overwrite a newer one.
 """
 
 from __future__ import annotations
@@ -39,13 +36,13 @@ from quorate.tree.tree import Tree
 from quorate.tree.znode import Znode
 
 WRITER_CONNECTION: Final = 0
-"""The attachment of our sessions: clients' connections count from 1."""
+"""Connection number of the writer's sessions; client connections count from 1."""
 
 SUPERUSER: Final = (("super", ""),)
 
 
-class Place(NamedTuple):
-    """What the configuration says about a member; ``address`` may be empty."""
+class Member(NamedTuple):
+    """A member's role and address in the configuration; ``address`` may be empty."""
 
     node_id: int
     is_observer: bool
@@ -53,7 +50,7 @@ class Place(NamedTuple):
 
 
 def members_znode(tree: Tree) -> Znode:
-    """The znode that clients read; it exists for ever."""
+    """``/zookeeper/config``, which always exists."""
     return tree.znodes[CONFIG]
 
 
@@ -61,7 +58,7 @@ class ConfigZnodeWriter:
     """Composes the text and writes it.
 
     Args:
-        random_bytes: gives that many unguessable bytes; for the sessions' passwords.
+        random_bytes: secure random source for session passwords.
         timeout_ms: of these sessions, should this node die before it has closed one.
     """
 
@@ -71,55 +68,55 @@ class ConfigZnodeWriter:
         self._introduced: dict[int, tuple[str, str]] = {}
         self._noted: dict[int, ServerLine] = {}
         self._session_id = 0
-        self._is_under_way = False  # something of ours is on its way through the log
+        self._is_in_flight = False  # a run is submitted and not yet applied
 
     # ---- the text ------------------------------------------------------------------------------
 
     def introduce(self, node_id: int, address: str, client_address: str) -> bool:
-        """A node says where members and clients reach it, ``HOST:PORT``; whether that is news."""
-        told = (address, client_address)
-        is_news = self._introduced.get(node_id) != told
-        self._introduced[node_id] = told
-        return is_news
+        """Record a node's peer and client addresses, ``HOST:PORT``; return whether they changed."""
+        announced = (address, client_address)
+        is_changed = self._introduced.get(node_id) != announced
+        self._introduced[node_id] = announced
+        return is_changed
 
     def note(self, lines: Iterable[ServerLine]) -> None:
-        """Somebody who changes the members says this about some of them; nothing: it is refused."""
+        """Record the member lines of a ``reconfig`` request; pass none if it was refused."""
         self._noted = {line.node_id: line for line in lines}
 
-    def compose(self, places: Iterable[Place], version: int, present: bytes | None) -> bytes:
-        """The text for these members, given the one that is there."""
+    def compose(self, members: Iterable[Member], version: int, present: bytes | None) -> bytes:
+        """The new text for these members; ``present`` is the current one."""
         known = {line.node_id: line for line in decode_members(present)[0]} | self._noted
-        lines = [self._line(place, known.get(place.node_id)) for place in places]
+        lines = [self._line(member, known.get(member.node_id)) for member in members]
         return encode_members([line for line in lines if line is not None], version)
 
-    def _line(self, place: Place, known: ServerLine | None) -> ServerLine | None:
-        told, client = self._introduced.get(place.node_id, ("", ""))
-        line = _read(place.node_id, place.address or told, client)
+    def _line(self, member: Member, known: ServerLine | None) -> ServerLine | None:
+        announced, client = self._introduced.get(member.node_id, ("", ""))
+        line = _read(member.node_id, member.address or announced, client)
         if line is None:
-            return known and known._replace(is_observer=place.is_observer)
+            return known and known._replace(is_observer=member.is_observer)
         if known is not None and known.address == line.address:
             line = line._replace(election_port=known.election_port)
         if known is not None and not line.client:
             line = line._replace(client=known.client)
-        return line._replace(is_observer=place.is_observer)
+        return line._replace(is_observer=member.is_observer)
 
     # ---- writing it ----------------------------------------------------------------------------
 
     @property
     def is_used(self) -> bool:
-        """Whether this node was told anything that clients could want to know."""
+        """Whether ``introduce`` was ever called."""
         return bool(self._introduced)
 
     @property
     def is_busy(self) -> bool:
-        """Whether a session of ours is open or being opened."""
-        return self._is_under_way or self._session_id != 0
+        """Whether the writer's session is open or being opened."""
+        return self._is_in_flight or self._session_id != 0
 
     def next_run(self, tree: Tree, wanted: bytes | None) -> Open | Frames | None:
         """What to send to the log now; ``wanted`` is None when there is nothing to write."""
         if self._session_id and self._session_id not in tree.sessions:
-            self._session_id, self._is_under_way = 0, False  # closed, as asked, or expired
-        if self._is_under_way:
+            self._session_id, self._is_in_flight = 0, False  # closed, as asked, or expired
+        if self._is_in_flight:
             return None
         znode = members_znode(tree)
         is_wrong = wanted is not None and wanted != znode.data
@@ -128,25 +125,25 @@ class ConfigZnodeWriter:
             if is_wrong:
                 body = encode_buffer(CONFIG) + encode_buffer(wanted) + INT.pack(znode.version)
                 frames = encode_request(1, OpCode.SET_DATA, body) + frames
-            self._is_under_way = True
+            self._is_in_flight = True
             return Frames(self._session_id, WRITER_CONNECTION, frames)
         if not is_wrong:
             return None
-        self._is_under_way = True
+        self._is_in_flight = True
         password = self._random_bytes(PASSWORD_BYTES)
         return Open(WRITER_CONNECTION, self._timeout_ms, password, SUPERUSER)
 
     def opened(self, session: Session) -> None:
-        """Our session is open."""
-        self._session_id, self._is_under_way = session.session_id, False
+        """Record that the writer's session is open."""
+        self._session_id, self._is_in_flight = session.session_id, False
 
     def forget(self) -> None:
-        """The tree was replaced: whatever was under way is in it, or comes yet, or never will."""
-        self._session_id, self._is_under_way = 0, False
+        """Reset after a snapshot restore, which leaves the outcome of submitted runs unknown."""
+        self._session_id, self._is_in_flight = 0, False
 
 
 def _read(node_id: int, address: str, client: str) -> ServerLine | None:
-    """A line from addresses that others wrote; what cannot be read was not said."""
+    """Build a member line; omit a malformed ``client``, return None for a malformed ``address``."""
     port = address.rpartition(":")[2]
     if not port.isdecimal():
         return None

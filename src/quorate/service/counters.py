@@ -1,7 +1,7 @@
 """Counters of the client service, for ``mntr`` and the status page.
 
-Cheap on purpose: counted once per run of writes, per read and per turn, never per frame of a run.
-Local to a node; no part of the replicated state.
+To keep them cheap they are updated per run of writes, per read and per turn, never per frame of a
+run. They are local to a node, not replicated.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from quorate.protocol.four_letter import ServiceStatistics
 from quorate.tree.tree import Tree
 
 SAMPLED_ZNODES = 1_000
-"""Znodes whose size is looked at to estimate that of all."""
+"""Number of znodes sampled to estimate the total data size."""
 
 REASONS = (
     *("hung up", "the client closed its session", "four-letter word", "nobody leads"),
@@ -27,13 +27,13 @@ REASONS = (
     "its request does not end",
     "authentication is required",
 )
-"""Why connections end. Counted from 0: a counter that appears late hides its first event."""
+"""Close reasons (metric labels). Each starts at 0: a late series would hide its first increment."""
 
 
 class ClosedConnection(NamedTuple):
     """A connection that ended, for the node's log. ``session_id`` is 0 before a session.
 
-    ``reason`` is one of ``REASONS``; ``details`` may say more, and differ each time.
+    ``reason`` is one of ``REASONS``; ``details`` is free text.
     """
 
     connection: int
@@ -44,10 +44,9 @@ class ClosedConnection(NamedTuple):
 
 
 class Traffic:
-    """What one connection, or many, sent and were answered.
+    """Packet and latency counters of one connection, or a sum of them.
 
-    Kept per connection, because that costs no more than keeping it for all together; ``Counters``
-    adds them up when somebody asks.
+    Counting per connection costs no more than counting globally; ``Counters`` sums on demand.
     """
 
     __slots__ = (
@@ -68,7 +67,7 @@ class Traffic:
         self.latency_min_ms = 0
 
     def count_writes(self, count: int, latency_ms: int) -> None:
-        """So many writes were answered, this long after they came."""
+        """Record ``count`` answered writes with this latency."""
         self.received += count
         if not self.latency_count or latency_ms < self.latency_min_ms:
             self.latency_min_ms = latency_ms
@@ -78,7 +77,6 @@ class Traffic:
         self.latency_sum_ms += latency_ms * count
 
     def add(self, other: Traffic) -> None:
-        """Add what another one counted."""
         self.received += other.received
         self.sent += other.sent
         if other.latency_count:
@@ -90,7 +88,6 @@ class Traffic:
             self.latency_sum_ms += other.latency_sum_ms
 
     def forget_latency(self) -> None:
-        """Begin to measure latency again."""
         self.latency_count = self.latency_sum_ms = self.latency_max_ms = self.latency_min_ms = 0
 
 
@@ -125,11 +122,10 @@ class Counters:
         self.before = (0, 0)
 
     def count_closed(self, reason: str) -> None:
-        """A connection ended for this reason."""
         self.closed[reason] = self.closed.get(reason, 0) + 1
 
     def reset(self) -> None:
-        """Show counters from here on. They go on all the same: metrics must never fall."""
+        """Reset what four-letter words show. The totals keep growing: metrics must never fall."""
         self.before = (self.gone.received, self.gone.sent)
         self.gone.forget_latency()
 
@@ -142,9 +138,9 @@ class Counters:
         runs: int,
         outstanding_bytes: int,
     ) -> ServiceStatistics:
-        """Everything in one picture, with what others know.
+        """Combine these counters with the caller's values.
 
-        Takes a look at every session and every connection: about 3 ms for 10,000 of each.
+        Visits every session and connection: about 3 ms for 10,000 of each.
         """
         traffic = Traffic()
         traffic.add(self.gone)
@@ -179,7 +175,7 @@ class Counters:
 
 
 def _estimate_data_bytes(tree: Tree) -> int:
-    """Size of paths and data: exact for a small tree, else as if all were like the oldest."""
+    """Size of paths and data: exact for a small tree, else extrapolated from the oldest znodes."""
     count = len(tree.znodes)
     sample = islice(tree.znodes.items(), SAMPLED_ZNODES)
     size = sum(len(path) + len(znode.data or b"") for path, znode in sample)

@@ -1,7 +1,7 @@
 """Lists connections, sessions, watches and ephemeral znodes for monitoring.
 
-Reads only. Iterators walk live state, so they must be used up, or dropped, before
-anything else happens to it.
+Read-only. The iterators walk live state, so the caller must exhaust or drop them before that state
+changes.
 """
 
 from __future__ import annotations
@@ -14,17 +14,11 @@ from quorate.tree.tree import Tree
 from quorate.tree.watches import ClientWatches
 
 SORTED_MAX = 10_000
-"""A session's ephemerals are shown in order up to this many; sorting more would take too long."""
+"""Maximum number of ephemerals per session that are sorted; more would take too long."""
 
 
 class ServiceInspector:
-    """Lists clients, sessions and watches.
-
-    Args:
-        clients: this node's, by connection.
-        tree: has the sessions.
-        watches: of this node's clients.
-    """
+    """Implements ``Listings`` over the live state of a ``ClientService``."""
 
     def __init__(self, clients: Mapping[int, Client], tree: Tree, watches: ClientWatches) -> None:
         self._clients = clients
@@ -63,25 +57,24 @@ class ServiceInspector:
                 yield session_id, _in_order(paths)
 
     def watches_by_session(self) -> Iterator[tuple[int, Iterable[bytes]]]:
-        """Sessions of this node's clients that watch something, and what."""
+        """This node's sessions that have watches, with the watched paths."""
         for watcher, paths in self._watches.by_watcher():
             yield watcher.session.session_id, paths
 
     def watches_by_path(self) -> Iterator[tuple[bytes, Iterable[int]]]:
-        """The same by path."""
+        """Watched paths, with the sessions that watch them."""
         for path, watchers in self._watches.by_path():
             yield path, (watcher.session.session_id for watcher in watchers)
 
     def watch_summary(self) -> WatchSummary:
-        """How many there are."""
         watches = self._watches
         return WatchSummary(watches.watchers, watches.paths, len(watches))
 
     def digest(self) -> tuple[int, int] | None:
-        """The last applied zxid, and the digest of the state there; None: it would take long."""
+        """The last applied zxid and the digest at it; None while the digest is being rebuilt."""
         return None if self._tree.is_digest_behind else (self._tree.zxid, self._tree.digest())
 
 
 def _in_order(paths: set[bytes]) -> Iterator[bytes]:
-    """Sorted when somebody wants them, not before."""
+    """Sort lazily, on first iteration."""
     yield from sorted(paths) if len(paths) <= SORTED_MAX else paths

@@ -6,8 +6,8 @@ there is a leader again they are disconnected, and come back as ordinary clients
 
 A read-only session needs no log, and no memory either: its password is derived from its id, with a
 secret of this process. Its id has the node in the top byte, as in ZooKeeper, far above every id
-that the log gives out: no other node knows it, and the cluster says that it is over. A session that
-the cluster gave keeps its id and lives on, if the quorum is back in time.
+that the log gives out: no other node knows it, and the cluster reports it expired. A session that
+the cluster opened keeps its id and lives on, if the quorum is back in time.
 
 Only a node that had a quorum since it started becomes read-only. Before, it knows what is in its
 last snapshot, and cannot tell which entries of its log are committed.
@@ -30,7 +30,7 @@ from quorate.service.client import Client
 from quorate.tree.sessions import Owner, Session
 
 READ_ONLY_AFTER_MS: Final = 2_000
-"""An election takes less; no client should be disconnected for one."""
+"""Longer than an election, so that an election disconnects no client."""
 
 READ_ONLY_MODE: Final = "read-only"
 """What ``srvr`` answers as the mode, as in ZooKeeper."""
@@ -45,7 +45,7 @@ class ReadOnlyMode:
     Args:
         node_id: this node.
         incarnation: of this node; with a connection's number it names an attachment.
-        random_bytes: gives that many unguessable bytes.
+        random_bytes: secure random source.
         is_allowed: whether the settings allow the mode.
 
     Attributes:
@@ -101,7 +101,7 @@ class ReadOnlyMode:
         """Whether this client is served read-only; any other one needs the log."""
         if not self.is_on or not request.is_read_only or request.last_zxid_seen > zxid:
             return False
-        is_newer = zxid < request.session_id < 1 << _NODE_SHIFT  # than what this node has
+        is_newer = zxid < request.session_id < 1 << _NODE_SHIFT  # not yet applied here
         return not is_newer
 
     def open_session(
@@ -112,7 +112,7 @@ class ReadOnlyMode:
         identities: tuple[Identity, ...],
         now_ms: int,
     ) -> Session | None:
-        """Return a session of this connection alone; None if the client names one that is over."""
+        """Return a session local to this connection; None for an unknown id or wrong password."""
         session_id, password = request.session_id, request.password
         known = sessions.get(session_id)
         if session_id == 0:
@@ -127,7 +127,7 @@ class ReadOnlyMode:
         owner = Owner(self._node_id, self._incarnation, client.number)
         session = Session(session_id, password, client.timeout_ms, owner, identities)
         if known is not None:
-            session.ephemerals = known.ephemerals  # to be looked at
+            session.ephemerals = known.ephemerals  # shared, for reading only
         self._heard_ms[client.number] = now_ms
         return session
 
@@ -138,7 +138,7 @@ class ReadOnlyMode:
 
         Args:
             clients: by connection.
-            take_heard: gives the sessions heard since it was last called.
+            take_heard: returns the sessions heard since it was last called.
             now_ms: monotonic time.
         """
         if not self.is_on or now_ms < self._listen_due_ms:

@@ -1,16 +1,14 @@
-"""Changes of the ensemble that clients ask for: ``reconfig`` requests.
+"""Handling of clients' ``reconfig`` requests, which change the cluster's membership.
 
-Consensus decides them, not the tree, and only the leader can begin one. The request first waits for
-a read point, so that its version is compared with what a majority knows; it is checked here, and
-leaves for the leader (``take_requests``). The driver says how it ended (``finish``); when the tree
-here shows the new members, the client gets them. Everything else that this client sent waits, as
-behind a write.
+Consensus decides them, not the tree, and only the leader can start one. A request first waits for a
+read point, so that its version is compared with the committed one. It is then validated and sent to
+the leader (``take_requests``). The driver reports the outcome (``finish``), and the client gets its
+reply once the local tree shows the new members. The client's later requests wait until then.
 
     reconfig -> read point -> begin -> (leader) -> finish -> the tree shows it -> reply
 
-Refused here, in ZooKeeper's order: -123 switched off, -103 another version is in force, -8 bad
-arguments, -102 no permission to write ``/zookeeper/config``. If it is unknown whether the change
-happened, the connection is closed: never a wrong answer.
+Errors, in ZooKeeper's order: -123 disabled, -103 version mismatch, -8 bad arguments, -102 no
+permission to write ``/zookeeper/config``. If the outcome is unknown, the connection is closed.
 
 Invariants:
     * a client has at most one request outstanding, and no write behind it in the log
@@ -33,14 +31,14 @@ OUTSTANDING_MAX: Final = 16
 
 
 class ReconfigRequest(NamedTuple):
-    """A change of members that a client asks for, checked as far as one node can.
+    """A membership change requested by a client and validated locally.
 
     Attributes:
-        token: to hand back when it has ended.
+        token: identifies the request to ``finish``.
         joining: lines of members to be added or changed; see ``protocol/members_text.py``.
         leaving: ids of members to be removed, separated by commas.
         members: lines of all members, instead of the two above.
-        version: the version that must be in force; -1: any.
+        version: the expected configuration version; -1: any.
     """
 
     token: int
@@ -57,7 +55,7 @@ class Reconfigurations:
         is_allowed: whether the settings allow clients to change the members.
 
     Attributes:
-        requests: for the leader; looked at in every turn.
+        requests: for the leader; polled in every turn.
         outstanding: how many have not ended, or wait for the tree to show their change.
     """
 
@@ -101,11 +99,11 @@ class Reconfigurations:
         return requests
 
     def finish(self, token: int, connection: int, code: ErrorCode | None, version: int) -> None:
-        """Note how a request ended.
+        """Record the outcome of a request.
 
         Args:
-            token: which one.
-            connection: who waits for it; 0: the client is gone.
+            token: from ``begin``.
+            connection: of the waiting client; 0 if it has disconnected.
             code: OK, why it did not happen, or None when that is unknown.
             version: of the members when it was done.
         """
@@ -129,11 +127,11 @@ class Reconfigurations:
         return connection in self._outcomes
 
     def take_outcome(self, connection: int) -> ErrorCode | None:
-        """Return how it ended; None: unknown."""
+        """Remove and return the outcome; None if unknown."""
         return self._outcomes.pop(connection)
 
     def forget(self, connection: int) -> None:
-        """The connection is gone."""
+        """Drop the outcome of a closed connection."""
         self._outcomes.pop(connection, None)
 
 

@@ -1,15 +1,14 @@
-"""The coordination server of one node: a Replica and a ClientService, wired together, still pure.
+"""A whole node without I/O: wires a ``Replica`` (the log) to a ``ClientService`` (the clients).
 
-The node process and the simulator drive this one object: bytes of clients and messages of peers
-go in, turns come out. It refuses to know sockets, files, threads and clocks.
+The node process and the simulator drive this object and own all sockets, files, threads and clocks.
+They pass in client bytes and peer messages, then call ``take`` for a *turn*: the I/O to perform.
 
-Each turn: what clients sent becomes one batch for the replica; what the replica committed has been
-applied to the service; what the service wants to tell its clients leaves as one write per
-connection.
+In each turn the clients' writes become one batch for the replica, committed entries are applied to
+the service, and the replies leave as one write per connection.
 
 Invariants:
     * what a turn applied reaches clients in the same turn
-    * the service hears of a change of leadership before it is asked for writes again
+    * the service learns of a leadership change before it is asked for writes again
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ from quorate.replication.log_state import refuse_later_levels
 from quorate.replication.replica import Replica
 from quorate.replication.timekeeper import is_for_timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, Turn
-from quorate.service.config_znode import Place, members_znode
+from quorate.service.config_znode import Member, members_znode
 from quorate.service.counters import ClosedConnection
 from quorate.service.read_only_mode import READ_ONLY_MODE
 from quorate.service.reconfigurations import ReconfigRequest
@@ -49,7 +48,7 @@ from quorate.tree.quotas import Excess
 
 @dataclass(frozen=True, slots=True)
 class ServerSettings:
-    """Everything a coordination server can be told.
+    """Settings of the engine, the replica and the client service.
 
     Attributes:
         engine_name: which consensus engine (``consensus/registry.py``).
@@ -62,7 +61,7 @@ class ServerSettings:
 
 
 class ServerTurn(Turn):
-    """A replica's Turn, and what to do for clients.
+    """A replica's ``Turn``, plus the effects on client connections.
 
     Attributes:
         writes: (connection, bytes), at most one per connection.
@@ -72,7 +71,7 @@ class ServerTurn(Turn):
         closed_connections: connections that ended, and why; for logs.
         reconfig_requests: changes of members that clients ask for, to be sent to the leader and
             answered by ``reconfig_done``.
-        excesses: limits of quotas that were passed; for logs, told by the leader alone.
+        excesses: exceeded quotas, for logs; only the leader reports them.
     """
 
     writes: Sequence[tuple[int, bytes]] = ()
@@ -92,12 +91,12 @@ class CoordinationServer:
         incarnation: which start of this node (from storage).
         configuration: bootstrap membership.
         recovered: what storage held.
-        restore: gives the pieces of the recovered snapshot.
+        restore: returns the chunks of the recovered snapshot.
         draw: source of randomness for election timeouts.
         random_bytes: source of session passwords.
         now_ms: monotonic time.
         wall_ms: time since 1970.
-        make_engine: builds the engine; the simulator wraps it to judge its effects.
+        make_engine: builds the engine; the simulator wraps it to check its effects.
     """
 
     def __init__(
@@ -121,7 +120,7 @@ class CoordinationServer:
         self._notice_due = False
         self._observed_ms: int | None = None
         self._is_disk_full = False
-        self._are_members_due = False  # perhaps /zookeeper/config is to be written
+        self._are_members_due = False  # /zookeeper/config may need an update
         self.service = ClientService(
             node_id=node_id,
             incarnation=incarnation,
@@ -157,44 +156,43 @@ class CoordinationServer:
     # ---- clock ---------------------------------------------------------------------------------
 
     def tick(self, now_ms: int, wall_ms: int) -> None:
-        """Time passed; call every 10 to 20 ms."""
+        """Advance time; call every 10 to 20 ms."""
         self._now_ms = now_ms
         self._notice_due = True
         self.replica.tick(now_ms, wall_ms)
         if self._is_disk_full:
-            self._tell_serving()
+            self._update_serving()
         self.service.tick(now_ms)
         if self._are_members_due:
-            self._keep_members()
+            self._publish_members()
 
     def observe_clock(self, now_ms: int) -> None:
-        """Say what the clock shows right before ``take``, after everything that came in.
+        """Report the time right before ``take``, after all input.
 
-        Only leases need it, and they are not held without: a leader that stood still must not
-        answer by the time of its last tick.
+        Only lease reads need this, and no lease is held without it: a leader that was paused must
+        not check its lease against the time of its last tick.
         """
         self._observed_ms = now_ms
 
     # ---- clients -------------------------------------------------------------------------------
 
     def client_opened(self, connection: int, address: str, port: int = 0) -> None:
-        """Take note of a connection; its number is unique within this process."""
+        """Register a connection; its number is unique within this process."""
         self.service.client_opened(connection, address, self._now_ms, port)
 
     def client_refused(self) -> None:
-        """Count a connection that was not accepted, as too many stand."""
+        """Count a connection rejected by a connection limit."""
         self.service.client_refused()
 
     def client_certified(self, connection: int, subject: str) -> None:
-        """Take note of whom the client's certificate names, before its first bytes."""
+        """Record the subject of the client's certificate, before its first bytes."""
         self.service.client_certified(connection, subject)
 
     def client_received(self, connection: int, data: bytes) -> None:
-        """Take in any chunk of bytes of this connection."""
+        """Process a chunk of bytes, which need not end at a frame boundary."""
         self.service.client_received(connection, data, self._now_ms)
 
     def client_closed(self, connection: int) -> None:
-        """Note that the connection is gone."""
         self.service.client_closed(connection)
 
     def client_congested(self, connection: int, congested: bool) -> None:
@@ -204,7 +202,7 @@ class CoordinationServer:
     # ---- peers and disk ------------------------------------------------------------------------
 
     def peer_opened(self, peer: int) -> None:
-        """The link to this peer stands (again)."""
+        """The link to this peer is up."""
         self.replica.peer_opened(peer)
 
     def peer_closed(self, peer: int) -> None:
@@ -212,7 +210,7 @@ class CoordinationServer:
         self.replica.peer_closed(peer)
 
     def peer_received(self, peer: int, channel: int, payload: bytes) -> None:
-        """Take in a message of a peer.
+        """Process a message from a peer.
 
         Raises:
             RemoteProtocolError: malformed; close that peer's connection.
@@ -231,11 +229,11 @@ class CoordinationServer:
         self.replica.hard_state_persisted(sequence)
 
     def disk_space(self, *, is_full: bool) -> None:
-        """The disk is full, or is not any more. Full: clients' writes are refused here."""
+        """Report whether the disk is full; while it is, this node refuses client writes."""
         self._is_disk_full = is_full
         self.replica.disk_space(is_full=is_full)
         self.service.set_full(is_full)
-        self._tell_serving()
+        self._update_serving()
 
     def snapshot_failed(self) -> None:
         """The snapshot of ``Turn.save_snapshot`` does not fit on the disk."""
@@ -258,19 +256,19 @@ class CoordinationServer:
         self.replica.install(meta, chunks)
 
     def announce(self) -> None:
-        """Tell the others what is committed; ``Turn.announce_soon`` asked for it."""
+        """Send the commit index to the peers, as ``Turn.announce_soon`` requested."""
         self.replica.announce()
 
     def end_commit_delay(self, wait: int) -> None:
-        """Let what has gathered go; ``Turn.propose_soon`` asked for it."""
+        """End the group commit delay that ``Turn.propose_soon`` requested."""
         self.replica.end_commit_delay(wait)
 
     def transfer_leadership(self, to: int = 0) -> None:
-        """Hand leadership to node ``to``, or to the best other voter; when leading."""
+        """If leading, transfer leadership to node ``to``, or to the best other voter."""
         self.replica.transfer_leadership(to)
 
     def change_membership(self, token: Hashable, change: Change) -> None:
-        """Ask for other members; ``Turn.membership`` answers under ``token``, leading or not."""
+        """Request a change; ``Turn.membership`` answers under ``token``, leading or not."""
         self.replica.change_membership(token, change)
 
     def incarnation_of(self, node: int) -> int:
@@ -281,26 +279,26 @@ class CoordinationServer:
         """Write into the log that this incarnation of another node was in use, when leading."""
         self.replica.note_incarnation(node, incarnation)
 
-    # ---- what clients may know of the members ----------------------------------------------------
+    # ---- /zookeeper/config and reconfig ----- ----------------------------------------------------
 
     def introduce(self, node_id: int, address: str, client_address: str) -> None:
-        """A node, perhaps this one, says where nodes and clients reach it: ``HOST:PORT``, or empty.
+        """Record the peer and client addresses of this or another node: ``HOST:PORT``, or empty.
 
-        A node that was never introduced itself keeps no ``/zookeeper/config``.
+        Until the first call, this node does not write ``/zookeeper/config``.
         """
         if self.service.members.introduce(node_id, address, client_address):
             self._are_members_due = True
 
     def note_members(self, lines: Iterable[ServerLine]) -> None:
-        """Whoever is about to change the members says this about some; nothing: it is refused."""
+        """Record the member lines of a ``reconfig`` request; pass none if it was refused."""
         self.service.members.note(lines)
 
     def reconfig_done(self, token: int, code: ErrorCode | None, version: int = 0) -> None:
         """One of ``ServerTurn.reconfig_requests`` has ended; see ``Reconfigurations.finish``."""
         self.service.reconfig_done(token, code, version)
 
-    def _keep_members(self) -> None:
-        """See that clients can read who belongs, once that is decided; asked again until it is."""
+    def _publish_members(self) -> None:
+        """Publish the membership once it is committed; retried on every tick until done."""
         service, engine = self.service, self.replica.engine
         wanted = None
         if self.replica.leadership.established and service.members.is_used:
@@ -308,17 +306,17 @@ class CoordinationServer:
             if configuration.is_changing or not membership.is_committed or self._is_disk_full:
                 return
             present = members_znode(service.tree).data
-            places = [
-                Place(node, not configuration.is_voter(node), configuration.address(node) or "")
+            members = [
+                Member(node, not configuration.is_voter(node), configuration.address(node) or "")
                 for node in configuration.members
             ]
-            wanted = service.members.compose(places, membership.index, present)
+            wanted = service.members.compose(members, membership.index, present)
         self._are_members_due = service.update_config_znode(wanted)
 
-    # ---- the way out ---------------------------------------------------------------------------
+    # ---- output ---- ---------------------------------------------------------------------------
 
     def take(self) -> ServerTurn:
-        """Decide, and hand out everything to be done since the last call."""
+        """Process pending input; return all effects since the last call."""
         service, replica = self.service, self.replica
         while (batch := service.take_batch()) is not None:
             replica.submit(batch)
@@ -327,7 +325,7 @@ class CoordinationServer:
         if self._observed_ms is not None:
             if self.settings.engine.lease_reads:
                 replica.observe_clock(self._observed_ms)
-            self._observed_ms = None  # of no use for what comes in later
+            self._observed_ms = None  # stale for later input
         turn = replica.take()
         assert isinstance(turn, ServerTurn)
         for released in turn.released:
@@ -337,7 +335,7 @@ class CoordinationServer:
             self._on_leadership(turn.leadership)
         elif turn.configuration is not None:
             self._are_members_due = True
-            self._tell_serving()
+            self._update_serving()
         if self._notice_due:
             self._notify_leader(turn)
             if self._excesses:
@@ -351,11 +349,11 @@ class CoordinationServer:
             turn.closed_connections = service.take_closed_connections()
         if self._reconfigurations.requests:
             turn.reconfig_requests = self._reconfigurations.take_requests()
-        turn.again |= service.wants_turn  # asked last: giving answers admits held requests
+        turn.again |= service.wants_turn  # last, because replies admit held requests
         return turn
 
     def is_quiet(self) -> bool:
-        """Whether ``take`` would hand out nothing, so that it may be skipped."""
+        """Whether ``take`` would return no effects, so that it may be skipped."""
         return not self.service.wants_turn and self.replica.is_quiet()
 
     def is_idle(self) -> bool:
@@ -374,21 +372,21 @@ class CoordinationServer:
     def _on_leadership(self, leadership: Leadership) -> None:
         self._are_members_due = True
         self.service.set_leading(leadership.established, self._now_ms, leadership.epoch)
-        self._tell_serving()
+        self._update_serving()
 
-    def _tell_serving(self) -> None:
-        """Whether clients are served, or could read here although nobody leads."""
+    def _update_serving(self) -> None:
+        """Tell the service whether it can serve, or could serve reads without a leader."""
         has_data = self.configuration().role(self.node_id) in ("voter", "learner")
         may_read = has_data and self.replica.leadership.leader == NO_LEADER
         self.service.set_serving(self.is_serving(), self._now_ms, may_read=may_read)
 
-    # ---- looking in ----------------------------------------------------------------------------
+    # ---- status --- ----------------------------------------------------------------------------
 
     def is_serving(self) -> bool:
-        """Whether clients are served here: this node belongs, keeps data, and writes get through.
+        """Whether this node serves clients: it is a member with data, and writes can commit.
 
-        They do when a leader is known (on the leader: established). A node that was removed, or
-        is not a member yet, hears nothing of what is decided.
+        That needs a known leader (on the leader: established leadership). A node that was removed,
+        or is not yet a member, receives no commits.
         """
         role = self.configuration().role(self.node_id)
         if role in ("none", "witness"):
@@ -396,16 +394,16 @@ class CoordinationServer:
         leadership = self.replica.leadership
         if leadership.leader == self.node_id:
             return leadership.established
-        return leadership.leader != NO_LEADER and not self._is_outrun()
+        return leadership.leader != NO_LEADER and not self._lags_on_full_disk()
 
-    def _is_outrun(self) -> bool:
-        """Whether our disk is full, and the others go on without us: clients are better there."""
+    def _lags_on_full_disk(self) -> bool:
+        """Whether the disk is full and the cluster commits without this node."""
         if not self._is_disk_full:
             return False
         return self.replica.engine.statistics().commit_heard > self.replica.applied_index
 
     def why_not_serving(self) -> str:
-        """What clients wait for here, in words; empty when they are served."""
+        """Why this node does not serve clients; empty if it does."""
         if self.is_serving():
             return ""
         leadership = self.replica.leadership
@@ -418,25 +416,25 @@ class CoordinationServer:
         if role == "witness":
             return "this node is a witness: it votes, and has no data to serve"
         if role == "none":
-            return "this node is no member of its cluster, as far as it knows"
+            return "this node is not a member of its cluster, as far as it knows"
         engine = self.replica.engine.statistics()
         if engine.role == "repairing":
-            return "the disk lost something: this node serves when the others have brought it back"
-        if leadership.leader != NO_LEADER and self._is_outrun():
+            return "the disk lost data: this node serves again once it has recovered it from peers"
+        if leadership.leader != NO_LEADER and self._lags_on_full_disk():
             behind = engine.commit_heard - self.replica.applied_index
             return f"the disk is full, and the others are {behind} entries ahead"
         return f"no leader is known in epoch {engine.epoch}; this node is a {engine.role}"
 
     def why_not_level(self, level_max: int, who: str) -> str:
-        """Why a node that can apply this feature level at most cannot take part; empty: it can."""
+        """Why a node limited to this feature level cannot take part; empty if it can."""
         return self.replica.log_state.why_not(level_max, who)
 
     def configuration(self) -> Configuration:
-        """Who belongs now, with addresses; ``Turn.configuration`` tells of every change."""
+        """The current members, with addresses; ``Turn.configuration`` reports every change."""
         return self.replica.engine.configuration()
 
     def mode(self) -> str:
-        """ZooKeeper's word: leader, follower, observer (a learner), standalone or read-only."""
+        """ZooKeeper's mode: leader, follower, observer (a learner), standalone or read-only."""
         if self.service.read_only.is_on:
             return READ_ONLY_MODE
         configuration = self.replica.engine.configuration()
@@ -447,7 +445,7 @@ class CoordinationServer:
         return "leader" if self.replica.leadership.leader == self.node_id else "follower"
 
     def _clocks(self) -> dict[str, Any]:
-        """How far nodes' clocks are ahead of the date, as far as this node knows, and the level."""
+        """Known errors of the nodes' clocks against the log's date, and the feature level."""
         state, keeper = self.replica.log_state, self.replica.timekeeper
         errors = keeper.errors_ms(state)
         return {
@@ -460,7 +458,7 @@ class CoordinationServer:
 
     @staticmethod
     def _membership(engine: EngineStatistics, configuration: Configuration) -> dict[str, Any]:
-        """Who belongs, and how far a change has come."""
+        """The members, and the progress of a membership change."""
         membership = engine.membership
         voting = {*configuration.voters, *configuration.outgoing}
         return {
@@ -479,7 +477,7 @@ class CoordinationServer:
         }
 
     def health(self) -> dict[str, Any]:
-        """Leadership, members and what may still fail; cheap, and part of ``status``."""
+        """Leadership, members and failure tolerance; cheap, and part of ``status``."""
         engine = self.replica.engine.statistics()
         configuration = self.replica.engine.configuration()
         active = [peer.node_id for peer in engine.peers if peer.is_active]
@@ -502,7 +500,9 @@ class CoordinationServer:
             "voters": list(voters),
             **self._clocks(),
             **self._membership(engine, configuration),
-            "failures_tolerated": min(_spare(half, alive) for half in halves) if leads else None,
+            "failures_tolerated": min(_failures_tolerated(half, alive) for half in halves)
+            if leads
+            else None,
             "failures_tolerated_when_whole": min(
                 ((len(half) - 1) // 2 for half in halves), default=0
             ),
@@ -519,7 +519,7 @@ class CoordinationServer:
         }
 
     def progress(self) -> dict[str, Any]:
-        """``status`` without what takes a look at every client and session."""
+        """``status`` without the fields that visit every client and session."""
         replica = self.replica.statistics()
         engine = replica.engine
         return {
@@ -561,7 +561,7 @@ class CoordinationServer:
         }
 
 
-def _spare(half: tuple[int, ...], alive: set[int]) -> int:
-    """How many of the living voters of one half may still fail."""
+def _failures_tolerated(half: tuple[int, ...], alive: set[int]) -> int:
+    """How many more voters may fail in one half of a (possibly joint) configuration."""
     living = sum(1 for node in half if node in alive)
     return max(0, living - (len(half) // 2 + 1))

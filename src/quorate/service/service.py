@@ -1,24 +1,24 @@
-"""The client service: serves the ZooKeeper clients of one node, and applies what comes of the log.
+"""The client service: handles one node's ZooKeeper requests and applies committed batches.
 
-One pure object, so that the node process and the simulator drive the same code. Chunks of bytes
-come in from clients; requests for the log leave as one payload a turn, reads are answered from the
-tree. When a payload comes back committed it is applied, and every client gets one write.
+It is pure, so the node process and the simulator drive the same code. Reads are answered from the
+tree. Writes leave for the log as one payload per turn (one iteration of the driver's loop). When a
+payload is committed it is applied, and each client gets its replies in one write.
 
     client_received -> ClientConnection -> Client (order) -> take_batch -> (log) -> apply
                                            Client (output) -> take_writes
 
-Its collaborators decide and return; this class alone closes connections and appends to the log.
-Sockets, clocks, disks and peers are the driver's. A chunk of 16 writes costs one slice, one 21-byte
-head and one queue entry on the way in: no object, callback or look-up per request.
+Its collaborators decide and return; this class alone closes connections and appends to the log. The
+driver owns sockets, clocks, disks and peers. A chunk of 16 writes costs one slice, one 21-byte
+header and one queue entry on the way in: no object, callback or lookup per request.
 
 Invariants:
-    * state that replicas share is in ``tree`` and changes in ``apply`` and ``restore`` only, from
-      nothing but payload and context; everything else here is this node's own
+    * replicated state is in ``tree`` and changes only in ``apply`` and ``restore``, as a function
+      of payload and context; everything else is local to this node
     * runs of one connection are submitted in the order in which ``Client`` expects them back
     * the requests of a client are answered in order; a read sees exactly the writes sent before it,
       because the reads behind a run are answered before the next run is applied
     * a session has one attachment; when it moves or ends, this node closes its connection
-    * a closed connection is in no table; what of it is in the log is applied without replies
+    * a closed connection is in no table; its submitted writes are applied without replies
     * output is written before its connection is closed
 """
 
@@ -82,12 +82,14 @@ from quorate.tree.znode import encode_stat
 __all__ = ["ClientService", "ServerInfo", "ServiceSettings", "ServiceStatistics"]
 
 READ_POINTS_MAX: Final = 2
-"""Read points outstanding at once. More would only make more rounds for the same reads."""
+"""Maximum outstanding read points (read barriers); more would only add rounds for the same
+reads.
+"""
 
 _FRAMES_HEAD_BYTES: Final = FRAMES_HEAD.size
 _BEFORE_SESSION: Final = frozenset({FrameKind.CONNECT, FrameKind.WORD, FrameKind.BROKEN})
 _NEEDS_QUORUM: Final = frozenset({FrameKind.WRITES, FrameKind.SYNC, FrameKind.RECONFIG})
-# Looking a member up on its enum is slow in Python 3.11; these are looked up for every request.
+# Enum member lookup is slow in Python 3.11, and every request uses these.
 _READ: Final = FrameKind.READ
 _PING: Final = FrameKind.PING
 _AUTH: Final = FrameKind.AUTH
@@ -103,7 +105,7 @@ class ClientService:
         node_id: this node.
         incarnation: which start of it; with a connection's number it names an attachment.
         settings: bounds and timeouts.
-        random_bytes: gives that many unguessable bytes; for session passwords.
+        random_bytes: secure random source for session passwords.
     """
 
     def __init__(
@@ -121,25 +123,25 @@ class ClientService:
         self.now_ms = 0
         self._random_bytes = random_bytes
         self._clients: dict[int, Client] = {}
-        self._handshake_due_ms: dict[int, int] = {}  # in the order of opening, so of deadlines
+        self._handshake_due_ms: dict[int, int] = {}  # in connection order, so sorted by deadline
         self._unserved_since_ms: int | None = None
         self._is_disk_full = False
         self._refuses_writes = False  # of some clients at least
-        self._is_catching_up = False  # the tree, after it was loaded
+        self._is_catching_up = False  # the digest is being rebuilt after a restore
         # Towards the log.
         self._parts: list[tuple[bytes, bytes]] = []  # head and frames of each run
-        self._queue = FairQueue(settings.crowd_bytes)  # runs for which the log has no room yet
-        self._in_log_bytes = 0  # with those
+        self._queue = FairQueue(settings.crowd_bytes)  # runs that wait for capacity in the log
+        self._in_log_bytes = 0  # including queued runs
         self._in_log_runs = 0
         self._token = 0  # of the newest read point
-        self._token_open = False  # whether it is still to be asked for
-        self._barriers: dict[int, list[Client]] = {}  # whose syncs and reconfigurations wait
-        self._readers: dict[int, list[Client]] = {}  # whose reads wait, each client once
+        self._token_open = False  # that read point is not requested yet
+        self._barriers: dict[int, list[Client]] = {}  # by token: clients with a sync or reconfig
+        self._readers: dict[int, list[Client]] = {}  # by token: clients with reads, each once
         # Towards the driver.
         self._dirty: list[Client] = []  # have output
-        self._doomed: list[Client] = []  # to be closed at the end of the turn
+        self._to_close: list[Client] = []  # to be closed at the end of the turn
         self._full: list[Client] = []  # filled their output this turn
-        self._full_before: list[Client] = []  # an earlier turn, which has been written since
+        self._full_before: list[Client] = []  # filled it last turn; flushed since
         self._closings: list[int] = []
         self._closed_connections: list[ClosedConnection] = []
         self._pauses: list[int] = []
@@ -161,7 +163,7 @@ class ClientService:
             inspector, self.statistics, self._clients, self._counters, settings
         )
 
-    # ---- the driver tells: clients -------------------------------------------------------------
+    # ---- driver input: clients --- -------------------------------------------------------------
 
     def client_opened(self, connection: int, address: str, now_ms: int, port: int = 0) -> None:
         """A client connected from this host; the number is never used again in this process."""
@@ -174,7 +176,7 @@ class ClientService:
             self.authenticator.guard(self._admission.enter(connection), credentials),
             credentials,
             dirty=self._dirty,
-            doomed=self._doomed,
+            to_close=self._to_close,
             is_fresh=self.settings.fresh_reads,
             port=port,
             since_ms=now_ms,
@@ -182,17 +184,17 @@ class ClientService:
         self._handshake_due_ms[connection] = now_ms + self.settings.handshake_timeout_ms
 
     def client_refused(self) -> None:
-        """A client was not accepted: too many are connected."""
+        """Count a connection rejected by a connection limit."""
         self._counters.refused += 1
 
     def client_certified(self, connection: int, subject: str) -> None:
-        """A client showed a certificate for ``subject``; said before its first bytes."""
+        """Record the subject of the client's certificate, before its first bytes."""
         client = self._clients.get(connection)
         if client is not None:
-            client.credentials.show(subject)
+            client.credentials.set_subject(subject)
 
     def client_received(self, connection: int, data: bytes, now_ms: int) -> None:
-        """A client sent these bytes; they may be anything."""
+        """Process a chunk of untrusted bytes from a client."""
         client = self._clients.get(connection)
         if client is None:
             return
@@ -212,9 +214,9 @@ class ClientService:
             else:
                 client.take_in(kind, piece, self)
         if (
-            client.outstanding_bytes  # nothing, when all were reads that are answered
+            client.outstanding_bytes  # 0 if all requests were answered at once
             and not client.paused
-            and self._admission.asks_too_much(client, self._in_log_bytes)
+            and self._admission.should_pause(client, self._in_log_bytes)
         ):
             self._pause(client)
 
@@ -226,7 +228,7 @@ class ClientService:
             client.out.clear()
 
     def client_congested(self, connection: int, congested: bool) -> None:
-        """The driver holds too much output for this client, or does no more."""
+        """Apply or lift backpressure: the transport's buffer is over or under its limit."""
         client = self._clients.get(connection)
         if client is None:
             return
@@ -236,9 +238,9 @@ class ClientService:
             if not client.paused:
                 self._pause(client)
         else:
-            self._make_room(client)
+            self._resume_output(client)
 
-    # ---- the driver tells: time, leadership, disk ----------------------------------------------
+    # ---- driver input: time, leadership, disk --- ----------------------------------------------
 
     def tick(self, now_ms: int) -> None:
         """Close overdue handshakes and requests; propose to expire silent sessions."""
@@ -255,7 +257,7 @@ class ClientService:
         if self._admission.unfinished.since_ms:
             self._close_unfinished()
         self._session_tracker.listen(now_ms, self.tree.time_ms)
-        if not self._is_disk_full:  # else they would only pile up
+        if not self._is_disk_full:  # on a full disk, proposals would only pile up
             for run in self._session_tracker.proposals(self.tree, now_ms):
                 self._submit_run(run)
         if self._unserved_since_ms is not None:
@@ -264,7 +266,7 @@ class ClientService:
             self._answer_reconfigurations()
 
     def set_leading(self, leading: bool, now_ms: int, epoch: int = 0) -> None:
-        """This node leads (established) or does not; a new leader knows of no silence yet."""
+        """Report whether this node is the established leader; a new one resets session timers."""
         self.now_ms = now_ms
         if leading:
             if not self._session_tracker.is_leading or self._session_tracker.epoch != epoch:
@@ -300,15 +302,15 @@ class ClientService:
 
     @property
     def has_notice(self) -> bool:
-        """Whether there is something to tell the leader now."""
+        """Whether a notice (the list of recently active sessions) is due for the leader."""
         return self._session_tracker.has_notice(self.now_ms)
 
     def take_notice(self, now_ms: int) -> bytes | None:
-        """What to tell the leader about our clients' sessions, when it is time."""
+        """The notice for the leader, if one is due."""
         return self._session_tracker.take_notice(now_ms)
 
     def receive_notice(self, node: int, data: bytes, now_ms: int) -> None:  # noqa: ARG002
-        """A follower's notice.
+        """Process a follower's notice of active sessions.
 
         Raises:
             RemoteProtocolError: malformed; close that peer's link. Nothing happened.
@@ -318,9 +320,9 @@ class ClientService:
     # ---- towards the log -----------------------------------------------------------------------
 
     def take_batch(self) -> bytes | None:
-        """What clients asked of the log, as one payload; call again until there is nothing."""
+        """The next payload for the log; call until it returns None."""
         parts = self._parts
-        if self._queue.is_crowded or (parts and self._in_log_bytes > self.settings.crowd_bytes):
+        if self._queue.is_overloaded or (parts and self._in_log_bytes > self.settings.crowd_bytes):
             return self._queue.next_batch(parts, self._in_log_bytes)
         if not parts:
             return None
@@ -358,7 +360,7 @@ class ClientService:
         """Update ``/zookeeper/config``; return whether work remains.
 
         Args:
-            wanted: what should stand there; None: another node writes it.
+            wanted: the desired data; None if another node writes it.
         """
         run = self.members.next_run(self.tree, wanted)
         if isinstance(run, Open):
@@ -375,7 +377,7 @@ class ClientService:
         self._answer_reconfigurations()
 
     def _answer_reconfigurations(self) -> None:
-        """Answer those whose outcome stands in the tree, and the pings behind the others."""
+        """Answer reconfigurations that the tree shows as done, and pings behind the others."""
         for token in self.reconfigurations.take_finished(members_znode(self.tree)):
             self.barrier_released(token)
         for token, clients in list(self._barriers.items()):
@@ -398,7 +400,7 @@ class ClientService:
         """Apply a committed batch: state on every node, replies where its clients are.
 
         Raises:
-            RemoteProtocolError: the payload is no batch, which only a bug can commit.
+            RemoteProtocolError: the payload is malformed, which only a bug can commit.
         """
         self.tree.begin_batch(context.time_ms)
         position, end = 0, len(payload)
@@ -415,14 +417,14 @@ class ClientService:
         self.tree.fold_changes()
 
     def snapshot(self) -> Iterator[bytes]:
-        """Begin a snapshot of the tree. Watches and connections are no part of it."""
+        """Begin a snapshot of the tree; it excludes watches and connections."""
         return self.tree.snapshot()
 
     def restore(self, chunks: Iterable[bytes]) -> None:
         """Replace the tree. Clients are disconnected: they missed events and perhaps replies.
 
         Raises:
-            CorruptData: the bytes are no whole snapshot; the tree is undefined.
+            CorruptData: the bytes are not a complete snapshot; the tree is undefined.
         """
         for client in list(self._clients.values()):
             self._close(client, "this node loaded a snapshot")
@@ -434,7 +436,6 @@ class ClientService:
             self._session_tracker.lead(self.tree, self.now_ms, self._session_tracker.epoch)
 
     def digest(self) -> int:
-        """The tree's digest."""
         return self.tree.digest()
 
     def _apply_frames(
@@ -480,7 +481,7 @@ class ClientService:
                 for path in paths:
                     self.tree.reap(path, context.time_ms)
             case _:
-                raise InvariantBroken(f"no way to apply {type(run).__name__}")
+                raise InvariantBroken(f"cannot apply {type(run).__name__}")
 
     def _apply_open(self, run: Open, context: ApplyContext) -> None:
         owner = Owner(context.node, context.incarnation, run.connection)
@@ -490,7 +491,7 @@ class ClientService:
             self.members.opened(session)
         client = self._clients.get(run.connection) if context.local else None
         if client is not None:
-            self._welcome(client, session)
+            self._finish_handshake(client, session)
 
     def _apply_attach(self, run: Attach, context: ApplyContext) -> None:
         owner = Owner(context.node, context.incarnation, run.connection)
@@ -508,7 +509,7 @@ class ClientService:
             self._close_attachment(former)
         self._session_tracker.attached(session.session_id, run.timeout_ms)
         if client is not None:
-            self._welcome(client, session)
+            self._finish_handshake(client, session)
 
     def _apply_identities(self, run: AddIdentities, context: ApplyContext) -> None:
         owner = Owner(context.node, context.incarnation, run.connection)
@@ -528,13 +529,13 @@ class ClientService:
 
     def _apply_expire(self, run: Expire, context: ApplyContext) -> None:
         if run.epoch != context.epoch:
-            return  # found by an earlier leader: the present one may have heard them since
+            return  # proposed by an earlier leader; the current one may have heard them since
         for session_id, *holder in run.sessions:
             session = self.tree.sessions.get(session_id)
             if session is None or session.owner != tuple(holder):
-                continue  # over, or a new attachment was the sign of life that was missed
+                continue  # already ended, or the client has reconnected
             if context.time_ms > run.as_of_ms + session.timeout_ms // 2:
-                continue  # late: what its proposer knew is no longer known to be so
+                continue  # the proposal is stale
             owner = session.owner
             self.tree.expire_session(session_id)
             self._counters.expired += 1
@@ -542,7 +543,7 @@ class ClientService:
             self._close_attachment(owner)
 
     def _close_attachment(self, owner: Owner) -> None:
-        """Its session has ended or moved: close the connection, if it is one of this node."""
+        """Close the connection of a session that ended or moved, if it is on this node."""
         node, incarnation, connection = owner
         if (node, incarnation) == (self.node_id, self.incarnation):
             client = self._clients.get(connection)
@@ -556,14 +557,14 @@ class ClientService:
             try:
                 self._connect(client, parse_connect(piece))
             except RemoteProtocolError as error:
-                self._break(client, str(error))
+                self._close_malformed(client, str(error))
         elif kind is FrameKind.WORD:
             client.traffic.received += 1
             client.notify(self.words.answer(piece))
             self._close(client, "four-letter word")
         else:
             assert kind is FrameKind.BROKEN
-            self._break(client, piece.decode())
+            self._close_malformed(client, piece.decode())
 
     def _connect(self, client: Client, request: ConnectRequest) -> None:
         client.has_read_only = request.has_read_only
@@ -576,14 +577,14 @@ class ClientService:
         elif request.last_zxid_seen > self.tree.zxid:
             self._close(client, "it has seen what this node has not yet")
         elif self._is_unserved_too_long(client.timeout_ms):
-            self._close(client, "nobody leads")  # in the queue for the log it would only pile up
+            self._close(client, "nobody leads")  # handshakes would only pile up
         elif self._is_disk_full:  # opening or moving a session is a write
             self._close(client, "the disk is full")
         elif session_id == 0 and len(self.tree.sessions) >= self.settings.sessions_max:
             self._close(client, "too many sessions")
         elif session_id == 0 or session_id > self.tree.zxid or session_id in self.tree.sessions:
             self._submit_handshake(client, request)
-        else:  # its id is the zxid that opened it, which we have applied: it is over
+        else:  # its id is the zxid that opened it, which is applied here: the session has ended
             self._refuse_session(client)
 
     def _submit_handshake(self, client: Client, request: ConnectRequest) -> None:
@@ -605,10 +606,10 @@ class ClientService:
             return
         client.is_read_only = True
         client.is_fresh = False
-        self._welcome(client, session)
+        self._finish_handshake(client, session)
 
-    def _welcome(self, client: Client, session: Session) -> None:
-        """Answer its handshake, and the requests that came behind it."""
+    def _finish_handshake(self, client: Client, session: Session) -> None:
+        """Answer the handshake and the requests pipelined behind it."""
         assert client.session is None
         client.session = session
         client.notify(
@@ -642,7 +643,7 @@ class ClientService:
                 return False
             self._submit_run(AddIdentities(session.session_id, client.number, identities))
             return True
-        size = len(frames)  # _submit_frames, written out: this is the hottest path there is
+        size = len(frames)  # _submit_frames, inlined on the hot path
         self._parts.append((encode_frames_head(session.session_id, client.number, size), frames))
         self._in_log_bytes += size
         self._in_log_runs += 1
@@ -655,7 +656,7 @@ class ClientService:
         return token
 
     def join_read_point(self, client: Client) -> int:
-        """The same for a read. Many reads of one client cost one place."""
+        """Like ``ask_read_point``, for a read; a client is listed once for all its reads."""
         token = self._open_token()
         if client.read_token != token:
             client.read_token = token
@@ -674,7 +675,7 @@ class ClientService:
         return token in self._barriers
 
     def answer(self, client: Client, kind: FrameKind, frame: bytes) -> None:
-        """Answer a request from what this node knows."""
+        """Answer a request from local state."""
         if client.ended:
             return
         client.traffic.received += 1
@@ -688,7 +689,7 @@ class ClientService:
                 self.tree.read(session, frame, client, out)
                 client.out_bytes += len(out[-1])
                 if client.out_bytes > self.settings.output_bytes_max:
-                    self._fill(client, frame)
+                    self._limit_output(client, frame)
             elif kind is _PING:
                 self._reply(client, REQUEST_HEADER.unpack_from(frame)[1], _OK)
             elif client.is_read_only and kind in _NEEDS_QUORUM:
@@ -696,10 +697,10 @@ class ClientService:
             else:
                 self._answer_other(client, kind, frame, session)
         except RemoteProtocolError as error:
-            self._break(client, str(error))
+            self._close_malformed(client, str(error))
 
-    def _fill(self, client: Client, frame: bytes) -> None:
-        """Much output: refuse an answer that is too long, and answer no more for now."""
+    def _limit_output(self, client: Client, frame: bytes) -> None:
+        """Replace an oversized reply with an error; defer reads while the output is full."""
         size = len(client.out[-1])
         if size > self.settings.reply_bytes_max:
             _length, xid, _opcode = REQUEST_HEADER.unpack_from(frame)
@@ -715,7 +716,7 @@ class ClientService:
         """Answer a request that is neither a read nor a ping."""
         xid = REQUEST_HEADER.unpack_from(frame)[1]
         if kind is FrameKind.SYNC:
-            self._reply(client, xid, _OK, frame[REQUEST_HEADER.size :])  # the path, as it came
+            self._reply(client, xid, _OK, frame[REQUEST_HEADER.size :])  # echo the path
         elif kind is _WRITES:
             count = self._refuse_writes(client, frame, ErrorCode.THROTTLED_OP)
             self._counters.writes_refused += count
@@ -748,10 +749,10 @@ class ClientService:
         return count
 
     def _answer_auth(self, client: Client, frame: bytes, session: Session) -> None:
-        """Answer what proved nothing; for a read-only client also what did, as there is no log."""
+        """Answer an ``auth`` that bypasses the log: it proved nothing, or is read-only."""
         if client.is_read_only:
             identities = self.authenticator.prove(client.credentials, client.address, frame)
-            if identities:  # they count on this connection alone
+            if identities:  # valid on this connection only
                 known = session.identities
                 session.identities = (*known, *(new for new in identities if new not in known))
                 self._confirm_identities(client, frame)
@@ -766,7 +767,7 @@ class ClientService:
         self._reply(client, REQUEST_HEADER.unpack_from(frame)[1], _OK, confirmation)
 
     def _answer_reconfig(self, client: Client, frame: bytes, session: Session) -> None:
-        """Send it to the leader, or answer with its outcome."""
+        """Forward a ``reconfig`` to the leader, or answer it with its outcome."""
         xid = REQUEST_HEADER.unpack_from(frame)[1]
         znode = members_znode(self.tree)
         if not self.reconfigurations.has_outcome(client.number):
@@ -790,20 +791,20 @@ class ClientService:
     def _reply(self, client: Client, xid: int, error: int, body: bytes = b"") -> None:
         client.notify(REPLY_HEADER.pack(REPLY_SIZE + len(body), xid, self.tree.zxid, error) + body)
 
-    # ---- the driver asks -----------------------------------------------------------------------
+    # ---- driver output - -----------------------------------------------------------------------
 
     def take_writes(self) -> list[tuple[int, bytes]]:
-        """Output of this turn: one piece of bytes per connection."""
+        """The output of this turn: one buffer per connection."""
         for client in self._full_before:
             if not client.congested and not client.ended:
-                self._make_room(client)
-        for client in self._doomed:
+                self._resume_output(client)
+        for client in self._to_close:
             self._close(client, "too many watches")
-        self._doomed.clear()
+        self._to_close.clear()
         writes = []
         for client in self._dirty:
             out = client.out
-            if out:  # empty: it hung up meanwhile
+            if out:  # empty if the client has disconnected
                 data = out[0] if len(out) == 1 else b"".join(out)
                 self._counters.bytes_out += len(data)
                 client.traffic.sent += len(out)
@@ -823,12 +824,12 @@ class ClientService:
     def wants_turn(self) -> bool:
         """Whether another turn is due at once, without waiting for bytes or time.
 
-        Answers admit requests that were inspector; they must not wait for the next tick.
+        Answers admit requests that were held; they must not wait for the next tick.
         """
         if (
             self._parts
             or self._wants_read_point
-            or (self._queue.is_crowded and self._queue.has_capacity(self._in_log_bytes))
+            or (self._queue.is_overloaded and self._queue.has_capacity(self._in_log_bytes))
         ):
             return True
         return bool(self._full_before) and any(not c.congested for c in self._full_before)
@@ -843,7 +844,7 @@ class ClientService:
             or self._pauses
             or self._full
             or self._full_before
-            or self._doomed
+            or self._to_close
             or self._closed_connections
         )
 
@@ -861,7 +862,7 @@ class ClientService:
         """Connections to be read from again. Taken after ``take_pauses``."""
         if not self._paused or self._in_log_bytes > self.settings.outstanding_bytes_max // 2:
             return []
-        resumed = [client for client in self._paused.values() if self._admission.may_go_on(client)]
+        resumed = [client for client in self._paused.values() if self._admission.may_resume(client)]
         for client in resumed:
             client.paused = False
             del self._paused[client.number]
@@ -882,7 +883,7 @@ class ClientService:
             outstanding_bytes=self._in_log_bytes,
         )
 
-    # ---- ends and bounds -----------------------------------------------------------------------
+    # ---- closing and limits--------------------------------------------------------------------
 
     def _close(self, client: Client, reason: str, details: str = "") -> None:
         """Close a connection once its output is written."""
@@ -890,7 +891,7 @@ class ClientService:
             self._end(client, reason, details)
             self._closings.append(client.number)
 
-    def _break(self, client: Client, details: str) -> None:
+    def _close_malformed(self, client: Client, details: str) -> None:
         """Close the connection of a client that does not speak the protocol."""
         self._counters.broken += 1
         self._close(client, "does not speak the protocol", details)
@@ -901,7 +902,7 @@ class ClientService:
         client.ended = True
         self._counters.count_closed(reason)
         self._counters.gone.add(client.traffic)
-        client.traffic = self._counters.gone  # what is still to be written counts there
+        client.traffic = self._counters.gone  # remaining output counts there
         session_id = client.session.session_id if client.session is not None else 0
         self._closed_connections.append(
             ClosedConnection(client.number, client.address, session_id, reason, details)
@@ -915,7 +916,7 @@ class ClientService:
         self.watches.drop(client)
 
     def _on_unserved(self, unserved_ms: int) -> None:
-        """Without a leader: begin read-only mode when due; disconnect who waited too long."""
+        """Without a leader: enter read-only mode when due; close clients that waited too long."""
         if self.read_only.begin_if_due(unserved_ms):
             self._refuses_writes = True
             for client in list(self._clients.values()):
@@ -927,7 +928,7 @@ class ClientService:
         for client in silent:
             self._close(client, "silent for longer than its session lasts")
         for client in list(self._clients.values()):
-            # Others may still ask four-letter words, or read without a leader.
+            # Keep connections without a handshake (four-letter words) and read-only clients.
             is_waiting = client.timeout_ms > 0 and not client.is_read_only
             if is_waiting and self._is_unserved_too_long(client.timeout_ms):
                 self._close(client, "nobody leads")
@@ -950,7 +951,7 @@ class ClientService:
         self._paused[client.number] = client
         self._pauses.append(client.number)
 
-    def _make_room(self, client: Client) -> None:
-        """Its output has left: go on answering."""
+    def _resume_output(self, client: Client) -> None:
+        """Resume answering after the client's output has drained."""
         client.full = False
         client.advance(self)

@@ -1,15 +1,14 @@
-"""Which sessions live: what followers tell the leader, and what the leader proposes.
+"""Session liveness: followers report active sessions, and the leader proposes to expire the rest.
 
-A follower notes which sessions its clients spoke for and tells the leader now and then. The leader
-watches all of them with a ``SessionClock`` and proposes the end of those that are silent. Soft
-state of one node; what is proposed becomes true only when it is applied.
+A follower periodically sends the leader a *notice*: the ids of the sessions it has heard from. The
+leader times all sessions with a ``SessionClock``, and also proposes to delete empty containers and
+expired TTL znodes. This is soft state; a proposal takes effect only when it is applied.
 
-Silence is measured in time that this node listened, not in time that passed: a process that stood
-still (SIGSTOP, a suspended machine) could not have heard anybody, and has not when it goes on.
+Timeouts count *listening time*, which excludes pauses of the process (SIGSTOP, a suspended
+machine): a paused node cannot hear its clients.
 
-A proposal carries the epoch of this leadership and the log's time at which it was made, as well as
-this node can tell: the time of the last entry it applied and how long it has listened since. See
-``service/batch.py`` for what they are good for.
+An expiry carries the leader's epoch and its estimate of the log's time: that of the last applied
+entry plus the listening time since. ``batch.py`` explains why.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from struct import Struct
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
-from quorate.service.batch import Expire, Held, Reap, Run
+from quorate.service.batch import Expire, Reap, Run, SilentSession
 from quorate.service.session_clock import SessionClock
 from quorate.service.settings import ServiceSettings
 from quorate.tree.tree import Tree
@@ -28,16 +27,12 @@ from quorate.tree.tree import Tree
 NOTICE_SESSIONS_MAX: Final = 100_000
 _PROPOSED_MAX: Final = 10_000
 _ID: Final = Struct(">q")
-_MOMENT_MS: Final = 10
-"""About one tick."""
+_PAUSE_COUNTS_MS: Final = 10
+"""Listening time that a pause counts for: about one tick."""
 
 
 class SessionTracker:
-    """Hears sessions, as follower or as leader.
-
-    Args:
-        settings: timeouts and intervals.
-    """
+    """Tracks session activity, as follower or as leader."""
 
     def __init__(self, settings: ServiceSettings) -> None:
         self._settings = settings
@@ -46,16 +41,15 @@ class SessionTracker:
         self._epoch = 0  # of the newest leadership
         self._ticked_ms = 0
         self._stall_ms = settings.stall_ms
-        self._listened_ms = 0  # time that passed, without what this process missed of it
+        self._listened_ms = 0  # elapsed time, excluding pauses
         self._heard: dict[int, None] = {}  # since the last notice
         self._notice_due_ms = 0
         self._reap_due_ms = self._ttl_due_ms = 0
         self._log_time_ms = 0  # of the last entry applied
-        self._log_time_at_ms = 0  # when that was, in time listened
+        self._log_time_at_ms = 0  # when it was applied, in listening time
 
     @property
     def is_leading(self) -> bool:
-        """Whether this node leads."""
         return self._is_leading
 
     @property
@@ -64,7 +58,7 @@ class SessionTracker:
         return self._epoch
 
     def lead(self, tree: Tree, now_ms: int, epoch: int) -> None:
-        """This node leads from now on: every session gets a full fresh timeout."""
+        """Start leading: every session gets a full timeout."""
         self._is_leading = True
         self._epoch = epoch
         self._heard.clear()
@@ -75,31 +69,30 @@ class SessionTracker:
         self._ttl_due_ms = now_ms + self._settings.ttl_interval_ms
 
     def follow(self) -> None:
-        """This node does not lead any more."""
+        """Stop leading."""
         self._is_leading = False
         self._clock.clear()
 
-    # ---- hearing -------------------------------------------------------------------------------
+    # ---- activity------------------------------------------------------------------------------
 
     def listen(self, now_ms: int, log_time_ms: int) -> None:
-        """Time passed; a gap longer than a stall was no time to listen in.
+        """Advance the listening time; a gap longer than ``stall_ms`` counts as one tick.
 
-        The last entry applied has the time ``log_time_ms``. When exactly that was does not matter:
-        it is taken for a little later, and what is proposed for a little older, than it is.
+        If it counted as ``stall_ms``, repeated pauses would expire live sessions; if it counted as
+        zero, a process that is always late would never expire dead ones.
 
-        It counts as one short moment, not as a stall's worth: a process that stands still again
-        and again would collect silence that it never listened to. Not as nothing: one that is
-        always late must let go of its dead sessions some day.
+        ``log_time_ms`` is the time of the last applied entry. Noticing it up to a tick late is
+        harmless: proposals only appear slightly older.
         """
         passed_ms = now_ms - self._ticked_ms
         self._ticked_ms = now_ms
-        self._listened_ms += passed_ms if passed_ms <= self._stall_ms else _MOMENT_MS
+        self._listened_ms += passed_ms if passed_ms <= self._stall_ms else _PAUSE_COUNTS_MS
         if log_time_ms != self._log_time_ms:
             self._log_time_ms = log_time_ms
             self._log_time_at_ms = self._listened_ms
 
     def hear(self, session_id: int) -> None:
-        """A client of this node spoke."""
+        """Record activity of a client of this node."""
         if self._is_leading:
             self._clock.touch(session_id, self._listened_ms)
         else:
@@ -121,18 +114,17 @@ class SessionTracker:
             self._clock.watch(session_id, timeout_ms, self._listened_ms)
 
     def ended(self, session_id: int) -> None:
-        """A session is over."""
         self._clock.forget(session_id)
         self._heard.pop(session_id, None)
 
-    # ---- telling -------------------------------------------------------------------------------
+    # ---- notices -------------------------------------------------------------------------------
 
     def has_notice(self, now_ms: int) -> bool:
-        """Whether it is time to tell the leader something."""
+        """Whether a notice is due for the leader."""
         return bool(self._heard) and not self._is_leading and now_ms >= self._notice_due_ms
 
     def take_notice(self, now_ms: int) -> bytes | None:
-        """What to tell the leader, when it is time and there is something."""
+        """The notice for the leader, if one is due."""
         if not self.has_notice(now_ms):
             return None
         self._notice_due_ms = now_ms + self._settings.notice_every_ms
@@ -142,13 +134,13 @@ class SessionTracker:
         return b"".join(map(_ID.pack, told))
 
     def receive_notice(self, data: bytes) -> None:
-        """Take a follower's notice; of no interest unless this node leads.
+        """Process a follower's notice; ignored unless this node leads.
 
         Raises:
-            RemoteProtocolError: these bytes are no notice. Nothing happened.
+            RemoteProtocolError: the notice is malformed. Nothing happened.
         """
         if len(data) % _ID.size or len(data) > NOTICE_SESSIONS_MAX * _ID.size:
-            raise RemoteProtocolError(f"a notice of {len(data)} bytes is no list of sessions")
+            raise RemoteProtocolError(f"a notice of {len(data)} bytes is not a list of sessions")
         if self._is_leading:
             for (session_id,) in _ID.iter_unpack(data):
                 self._clock.touch(session_id, self._listened_ms)
@@ -156,7 +148,7 @@ class SessionTracker:
     # ---- proposing -----------------------------------------------------------------------------
 
     def proposals(self, tree: Tree, now_ms: int) -> Iterable[Run]:
-        """What the leader proposes now: the end of silent sessions, and of znodes out of time."""
+        """On the leader, yield the session expiries and znode deletions that are due."""
         if not self._is_leading:
             return
         silent = []
@@ -165,7 +157,7 @@ class SessionTracker:
             if session is None:
                 self._clock.forget(session_id)
             else:
-                silent.append(Held(session_id, *session.owner))
+                silent.append(SilentSession(session_id, *session.owner))
         for begin in range(0, len(silent), _PROPOSED_MAX):
             found = tuple(silent[begin : begin + _PROPOSED_MAX])
             yield Expire(self._log_now_ms(), found, self._epoch)
@@ -173,13 +165,14 @@ class SessionTracker:
             yield from self._reap(tree, now_ms)
 
     def _reap(self, tree: Tree, now_ms: int) -> Iterable[Run]:
-        """Znodes out of time; less often also empty containers, to which clients may come back.
+        """Propose to delete expired TTL znodes and, less often, empty containers.
 
-        The log's time goes on with its entries, and a restart of all nodes forgets what passed
-        since the last one: while there are TTLs, there is an entry now and then.
+        Containers wait longer because clients may reuse them. The log's time advances only with
+        entries, and a restart of all nodes loses the time since the last one, so while TTLs exist
+        the leader appends an entry periodically.
         """
         settings = self._settings
-        count = tree.containers  # looking at one takes half a microsecond or so
+        count = tree.containers  # checking one takes about 0.5 us
         self._ttl_due_ms = now_ms + max(
             settings.ttl_interval_ms, min(count, settings.reap_interval_ms)
         )
@@ -193,5 +186,5 @@ class SessionTracker:
             yield Reap(tuple(paths[:_PROPOSED_MAX]))
 
     def _log_now_ms(self) -> int:
-        """What time the log would say now; less, if this process stood still since."""
+        """Estimate the log's current time; too low if this process was paused."""
         return self._log_time_ms + self._listened_ms - self._log_time_at_ms

@@ -1,7 +1,7 @@
-"""What the client service can be told.
+"""Settings of the client service: timeouts, limits and access control.
 
-Invariant: every bound on what one client, or all of them, may cost a node is a field here, so
-that a reader can add them up.
+Invariant: every limit on what clients may cost a node, singly or together, is a field here, so that
+a reader can add them up.
 """
 
 from __future__ import annotations
@@ -31,23 +31,22 @@ class ServiceSettings:
         frame_bytes_max: longest request (``jute.maxbuffer``).
         path_bytes_max: longest path at which a client may create something.
         reply_bytes_max: longest reply to a read; above ``output_bytes_max``.
-        sessions_max: with so many in the cluster, no new one is opened here.
-        connection_outstanding_bytes_max: requests of one connection that wait, before it is
-            not read any more.
-        connection_requests_max: requests of one connection that wait for earlier ones, likewise.
-        outstanding_bytes_max: bytes for all connections together.
-        crowd_bytes: with more writes than this unanswered, connections take turns, and the log
-            is given up to eight times as much at once (``fair_queue.py``).
+        sessions_max: number of sessions in the cluster at which this node refuses new ones.
+        connection_outstanding_bytes_max: unanswered bytes above which a connection is paused.
+        connection_requests_max: held requests above which a connection is paused.
+        outstanding_bytes_max: limit on unanswered bytes of all connections together.
+        crowd_bytes: unanswered write bytes above which fair queueing starts; the log's pipeline
+            then holds up to eight times as much (``fair_queue.py``).
         output_bytes_max: answers to reads queued on one connection before others wait.
         watches_per_connection_max: a connection that asks for more is closed.
         watches_max: the same for all together.
         fresh_reads: every read waits for a read point, so that it is linearizable (docs/reads.md).
         words: four-letter words that are answered.
-        list_max: most lines of a list in an answer to one, or on the admin address.
-        read_only: without a quorum, serve reads to clients that asked for it (``limited_desk.py``).
+        list_max: maximum lines per list in four-letter words and on the admin address.
+        read_only: without a quorum, serve reads to clients that accept a read-only node.
         reconfigurable: clients may change the members, if they have the permission.
         super_digest: ``user:base64(sha1(user:password))`` of the superuser; empty for none.
-        superusers: further identities that pass every ACL.
+        superusers: further identities that bypass every ACL.
         required_schemes: clients must prove an identity of one of them before anything else.
     """
 
@@ -81,7 +80,7 @@ class ServiceSettings:
         if not 0 < self.session_timeout_min_ms <= self.session_timeout_max_ms:
             raise SettingsError(
                 "session timeouts must be positive and the minimum not above the maximum: "
-                f"{self.session_timeout_min_ms} and {self.session_timeout_max_ms} ms are given"
+                f"got {self.session_timeout_min_ms} and {self.session_timeout_max_ms} ms"
             )
         if self.frame_bytes_max > self.connection_outstanding_bytes_max:
             raise SettingsError(
@@ -94,21 +93,17 @@ class ServiceSettings:
             raise SettingsError("super_digest must have the form user:base64(sha1(user:password))")
 
     def negotiate_timeout_ms(self, wanted_ms: int) -> int:
-        """The session timeout granted to a client that would like this one."""
+        """Clamp a requested session timeout to the allowed range."""
         return min(max(wanted_ms, self.session_timeout_min_ms), self.session_timeout_max_ms)
 
     @property
     def notice_every_ms(self) -> int:
-        """Interval of notices; an eighth of the shortest timeout leaves room for their journey."""
+        """Notice interval: at most an eighth of the shortest timeout, to allow for delay."""
         return max(1, min(self.notice_interval_ms, self.session_timeout_min_ms // 8))
 
     @property
     def stall_ms(self) -> int:
-        """A tick that comes later than this after the one before: the process stood still.
-
-        An eighth of the shortest timeout leaves room for a long hiccup; the rest of such a gap is
-        no time in which a session could have been heard.
-        """
+        """A longer gap between ticks is a process pause and does not count towards timeouts."""
         return max(1, self.session_timeout_min_ms // 8)
 
     @property

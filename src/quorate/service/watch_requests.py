@@ -1,10 +1,8 @@
-"""Requests about watches: setWatches, addWatch, checkWatches, removeWatches.
+"""Handlers for watch requests: setWatches, addWatch, checkWatches, removeWatches.
 
-They change nothing that is replicated, so the node that holds the connection answers them alone.
-setWatches comes from a client that reconnected: what it missed is told at once, the rest is armed.
-The tree says what was missed; this module says it to the client.
-
-An event about what was missed belongs to no transaction, so its zxid is -1, as in ZooKeeper.
+Watches are not replicated, so the client's node answers these locally. A client sends setWatches
+after reconnecting: watches that missed an event fire at once, and the others are armed. A missed
+event belongs to no transaction, so its zxid is -1, as in ZooKeeper.
 """
 
 from __future__ import annotations
@@ -38,7 +36,7 @@ _MODES: Final = {
 
 
 def answer_watch_request(client: Client, frame: bytes, tree: Tree, watches: ClientWatches) -> bytes:
-    """Carry out one request about watches; give the reply. Missed events are queued before it.
+    """Execute a watch request and return the reply. Missed events are queued before it.
 
     Raises:
         RemoteProtocolError: the frame is malformed; close the connection.
@@ -75,7 +73,7 @@ def _set_watches(
 ) -> None:
     request = decode_set_watches(frame, REQUEST_HEADER.size, extended=extended)
     since = request.relative_zxid
-    deleted: set[bytes] = set()  # told once, however many watches the client had there
+    deleted: set[bytes] = set()  # one event per path, however many watches it had
     for path in request.data:
         event = tree.needs_data_event(path, since)
         _tell_or_arm(client, path, Kind.DATA, event, tree, watches, deleted)
@@ -111,7 +109,7 @@ def _tell_or_arm(
 
 
 def _may_read(client: Client, path: bytes, tree: Tree) -> bool:
-    """Who may not read a znode is not told of it; the watch stays, as if nothing were known."""
+    """Whether the client has READ permission; if not, it gets no event and the watch is armed."""
     acl = tree.acl_of(path)
     assert client.session is not None
     return acl is None or acl.permits(Permission.READ, client.session.identities)

@@ -16,7 +16,7 @@ from quorate.protocol.four_letter import (
 from quorate.protocol.holdings import (
     PATH_CHARACTERS_MAX,
     ConnectionRow,
-    NothingHeld,
+    EmptyListings,
     WatchSummary,
     path_text,
 )
@@ -43,7 +43,7 @@ STATISTICS = ServiceStatistics(
 )
 
 
-class Some(NothingHeld):
+class Some(EmptyListings):
     """Two clients, one of them without a session yet, and what they have."""
 
     def connections(self):

@@ -10,9 +10,9 @@ from quorate.service.batch import (
     Attach,
     Expire,
     Frames,
-    Held,
     Open,
     Reap,
+    SilentSession,
     encode_run,
     read_runs,
 )
@@ -30,7 +30,7 @@ RUNS = st.lists(
     | st.builds(
         Expire,
         SESSION,
-        st.lists(st.builds(Held, SESSION, U32, U64, U64), max_size=4).map(tuple),
+        st.lists(st.builds(SilentSession, SESSION, U32, U64, U64), max_size=4).map(tuple),
         U64,
     )
     | st.builds(Reap, st.lists(st.binary(max_size=9), max_size=4).map(tuple)),

@@ -6,7 +6,7 @@ import pytest
 
 from quorate.protocol.members_text import decode_members
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.service.config_znode import Place
+from quorate.service.config_znode import Member
 from quorate.service.settings import ServiceSettings
 
 from .conftest import text
@@ -14,7 +14,7 @@ from .conftest import text
 CONFIG = b"/zookeeper/config"
 SUPER = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
 JOINING = b"server.9=h:1:2:observer;h:3"
-THREE = [Place(node, False, f"n{node}:2281") for node in (1, 2, 3)]
+THREE = [Member(node, False, f"n{node}:2281") for node in (1, 2, 3)]
 
 
 def reconfig(frames, xid, joining=None, leaving=None, members=None, version=-1):
@@ -102,10 +102,10 @@ def test_what_nobody_knows_is_left_out(cluster):
     """A member without clients' address has none in its line; one without any address no line."""
     service = cluster.service()
     service.members.introduce(1, "", "")
-    data = service.members.compose([Place(1, False, "a:1"), Place(2, True, "")], 5, None)
+    data = service.members.compose([Member(1, False, "a:1"), Member(2, True, "")], 5, None)
     assert data == b"server.1=a:1:2:participant\nversion=5"
     service.members.introduce(2, "b:2", "not an address\nserver.3=c:1:2")
-    data = service.members.compose([Place(2, True, "")], 5, None)
+    data = service.members.compose([Member(2, True, "")], 5, None)
     assert data == b"server.2=b:2:3:observer\nversion=5"
 
 
@@ -113,7 +113,7 @@ def test_what_only_the_present_text_knows_is_kept(cluster):
     """A new leader that never heard from a node repeats what is said about it."""
     service = cluster.service()
     present = b"server.2=b:2:3:participant;b:4\nversion=1"
-    data = service.members.compose([Place(2, False, "b:2")], 6, present)
+    data = service.members.compose([Member(2, False, "b:2")], 6, present)
     assert data == b"server.2=b:2:3:participant;b:4\nversion=6"
 
 
@@ -128,7 +128,7 @@ def test_a_reconfiguration_is_answered_when_it_is_done_and_readable_here(three, 
     assert (request.joining.encode(), request.leaving, request.version) == (JOINING, "", -1)
     assert client.replies() == []
     three.service(1).members.note([])
-    written = write_members(three, 7, [*THREE, Place(9, True, "h:1")])
+    written = write_members(three, 7, [*THREE, Member(9, True, "h:1")])
     three.pass_ms(100)
     (reply,) = client.replies()
     assert (reply.xid, reply.error, reply.data) == (1, 0, written)

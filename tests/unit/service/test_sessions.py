@@ -5,7 +5,7 @@ from struct import unpack_from
 import pytest
 
 from quorate.errors import RemoteProtocolError
-from quorate.service.batch import Expire, Held, encode_run
+from quorate.service.batch import Expire, SilentSession, encode_run
 
 
 @pytest.mark.parametrize(("read_only", "size"), [(True, 41), (False, 40)])
@@ -166,7 +166,7 @@ def test_a_new_leader_gives_every_session_a_fresh_timeout(make_cluster):
 def propose_expiry(cluster, client, connection=None, as_of_ms=None):
     connection = client.number if connection is None else connection
     as_of_ms = cluster.wall_ms if as_of_ms is None else as_of_ms
-    run = Expire(as_of_ms, (Held(client.session_id, client.node, 1, connection),))
+    run = Expire(as_of_ms, (SilentSession(client.session_id, client.node, 1, connection),))
     cluster.log.append((1, encode_run(run)))
     cluster.run()
 

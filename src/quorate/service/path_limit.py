@@ -1,11 +1,11 @@
-"""Whether a request would create a znode whose path is too long, seen at the door.
+"""Path length limit: detects requests that would create a znode with too long a path.
 
-A path may be as long as a request, which is a megabyte; then every list of children and every watch
-there costs as much. Replicas cannot refuse it: they would have to agree on the limit. So the node
-that the client is connected to does, before the request enters the log.
+A path could be as long as a request, a megabyte, and every child list and watch that contains it
+would cost as much. To refuse it at apply, replicas would have to agree on the limit, so the
+client's node refuses it before it enters the log.
 
-Only requests longer than the limit are looked at, so the usual ones cost nothing. Depth needs no
-limit of its own: every level takes two bytes of the path.
+Only requests longer than the limit are parsed, so ordinary ones cost nothing. Depth needs no limit
+of its own: every level takes at least two bytes of the path.
 """
 
 from __future__ import annotations
@@ -25,12 +25,7 @@ _ONCE_HEAD: Final = Struct(">qqi")
 
 
 def creates_long_path(frame: bytes, path_bytes_max: int) -> bool:
-    """Whether this request creates something at a longer path; false for what is malformed.
-
-    Args:
-        frame: a whole request with its length.
-        path_bytes_max: the limit.
-    """
+    """Whether this length-prefixed request creates a path over the limit; False if malformed."""
     try:
         (opcode,) = INT.unpack_from(frame, _OPCODE_AT)
         body_at = _BODY_AT
@@ -44,5 +39,5 @@ def creates_long_path(frame: bytes, path_bytes_max: int) -> bool:
             return False
         parts = read_multi(Reader(frame, body_at))
     except (struct_error, RemoteProtocolError):
-        return False  # it is answered where it would be applied
+        return False  # apply reports the error
     return any(isinstance(part, Create) and len(part.path) > path_bytes_max for part in parts)
