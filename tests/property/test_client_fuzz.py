@@ -74,11 +74,11 @@ class Chaos(Story):
             self.handshake = None
             self.core.opened(self.now_ms)
             self.turn()
-        elif phase is Phase.SHAKING:
+        elif phase is Phase.HANDSHAKING:
             session_id = self.rng.choice([7, 7, 7, 7, 7, 0, self.rng.randrange(8, 99)])
             timeout_ms = 9_000 if session_id else 0
             self.say(encode_connected(timeout_ms, session_id, PASSWORD, has_read_only=True))
-        elif self.asked and phase in (Phase.PROVING, Phase.READY):
+        elif self.asked and phase in (Phase.AUTHENTICATING, Phase.READY):
             self.zxid += self.rng.randrange(3)
             code = self.rng.choice([0, 0, 0, 0, *ErrorCode]) if self.rng.random() < 0.4 else 0
             body = self.rng.choice([stat(self.zxid), b"\0\0\0\1x" + stat(self.zxid), b""])

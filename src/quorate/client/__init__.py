@@ -1,4 +1,4 @@
-"""quorate's own client, for asyncio: what applications import.
+"""The asyncio client for quorate.
 
     import quorate
 
@@ -10,7 +10,7 @@
 It speaks ZooKeeper's protocol, so it works with a ZooKeeper, too. ``quorate.client.sync`` is the
 same without ``await``. docs/client.md has a tutorial and a reference.
 
-``core`` decides and is pure; ``engine.py`` carries out; ``client.py`` is what people see.
+``client.py`` is the public API, ``core`` the pure session logic, and ``engine.py`` does the I/O.
 """
 
 from quorate.client.client import Client, connect

@@ -1,4 +1,4 @@
-"""Where the service is and how paths are written: what callers say, checked before it is used."""
+"""Parsing and validation of host lists, znode paths and credentials."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ def parse_hosts(hosts: str | Iterable[str]) -> tuple[tuple[Endpoint, ...], str]:
         The nodes, and the chroot: "" or a path.
 
     Raises:
-        UsageError: it names no node, or an impossible port or chroot. One with a comma is none: it
-            is nearly always a chroot that was written at every host.
+        UsageError: no host, or an invalid port or chroot. A chroot with a comma is rejected: it
+            nearly always means that the chroot was repeated after every host.
     """
     text = hosts if isinstance(hosts, str) else ",".join(hosts)
     nodes, slash, chroot = text.partition("/")
     if "," in chroot:
         raise UsageError(
-            f"{text!r}: the chroot is written once, behind the last node: "
-            "host:port,host:port/chroot; there can be no comma in it"
+            f"{text!r}: the chroot is written once, after the last node: "
+            "host:port,host:port/chroot; it cannot contain a comma"
         )
     endpoints = tuple(_parse_endpoint(node.strip()) for node in nodes.split(",") if node.strip())
     if not endpoints:
@@ -47,7 +47,7 @@ def _parse_endpoint(text: str) -> Endpoint:
     if not colon or text.endswith("]") or is_bare_ipv6:
         host, port = text, ""
     if port and not (port.isascii() and port.isdecimal() and 0 < int(port) < 65536):
-        raise UsageError(f"{text!r}: {port!r} is no port")
+        raise UsageError(f"{text!r}: {port!r} is not a port from 1 to 65535")
     host = host.removeprefix("[").removesuffix("]")
     if not host:
         raise UsageError(f"{text!r} names no host; write host:port")
@@ -55,15 +55,15 @@ def _parse_endpoint(text: str) -> Endpoint:
 
 
 def encode_path(path: str, root: str = "", *, sequential: bool = False) -> bytes:
-    """A path as the service calls it.
+    """Validate a path and encode it for the wire, prefixed with the chroot.
 
     Args:
-        path: absolute, without a slash at its end (``sequential`` may have one).
+        path: absolute, without a trailing slash (``sequential`` may have one).
         root: the chroot; "" for none.
-        sequential: the service will add a number.
+        sequential: the service will append a sequence number.
 
     Raises:
-        UsageError: no znode can have this path; nothing happened.
+        UsageError: the path is invalid.
     """
     if not isinstance(path, str):
         raise UsageError(f"a path is a str, not {type(path).__name__}: {path!r}")
@@ -71,20 +71,20 @@ def encode_path(path: str, root: str = "", *, sequential: bool = False) -> bytes
         raise UsageError(f"the path {path!r} must begin with a slash")
     if _UNUSUAL.search(path) and not (sequential and not _UNUSUAL.search(path[:-1])):
         raise UsageError(
-            f"no znode can have the path {path!r}: names are not empty, '.' or '..', and have no "
-            "control characters; there is no slash at the end"
+            f"invalid path {path!r}: names must not be empty, '.' or '..', or contain "
+            "control characters; a trailing slash is not allowed"
         )
     try:
         return (root + path if path != "/" else root or path).encode()
     except UnicodeEncodeError:
-        raise UsageError(f"the path {path!r} is no text that can be written as UTF-8") from None
+        raise UsageError(f"the path {path!r} cannot be encoded as UTF-8") from None
 
 
 def encode_user(auth: object) -> bytes:
-    """User and password as the scheme ``digest`` wants them.
+    """Encode user and password for the ``digest`` scheme.
 
     Raises:
-        UsageError: it is no pair; one text with a colon is none.
+        UsageError: ``auth`` is not a pair; a ``"user:password"`` string is rejected too.
     """
     if isinstance(auth, (tuple, list)) and len(auth) == 2:
         return f"{auth[0]}:{auth[1]}".encode()

@@ -1,8 +1,8 @@
-"""The asyncio shell around ``core``: sockets, names, one timer and the futures of callers.
+"""The asyncio I/O layer around ``core``: sockets, DNS, one timer and the callers' futures.
 
-It decides nothing. What happens is told to the core, and what the core says is carried out: once
-per round of the event loop, so that requests made together leave together. A request costs one
-future and no task; a connection attempt is the only task there is.
+It passes events to the core and performs the core's effects once per iteration of the event loop,
+so requests made together are sent together. A request costs one future; only a connection attempt
+needs a task.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from quorate.errors import QuorateError, UsageError
 T = TypeVar("T")
 
 STATES_MAX: Final = 1_000
-"""Changes of state kept for an iterator that nobody asks; the oldest go first."""
+"""Maximum number of unread state changes per iterator; the oldest are dropped first."""
 
 
 class Engine:
@@ -40,7 +40,7 @@ class Engine:
 
     Args:
         settings: of the session.
-        tls: how to speak TLS; None: not at all.
+        tls: the TLS context; None for plaintext.
     """
 
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
@@ -61,7 +61,7 @@ class Engine:
         """Connect, and wait for the session.
 
         Raises:
-            Unreachable: no node gave one in time.
+            Unreachable: no node granted one in time.
             AuthFailed: the credentials were not accepted.
         """
         if self._loop is not None:
@@ -70,15 +70,15 @@ class Engine:
         self.core = SessionCore(self.settings, random.SystemRandom(), self._now_ms())
         states = self.listen()
         self._tick()
-        patience_ms = self.settings.request_timeout_ms
+        timeout_ms = self.settings.request_timeout_ms
         try:
-            async with asyncio.timeout(patience_ms / 1000):
+            async with asyncio.timeout(timeout_ms / 1000):
                 while self.core.state is not State.CONNECTED:
                     if await self.next(states) is None:
                         break
         except TimeoutError:
             await self.stop()
-            reason = f"no node gave a session within {patience_ms} ms; {self.core.trouble}"
+            reason = f"no node granted a session within {timeout_ms} ms; {self.core.last_failure}"
             raise Unreachable(reason) from None
         except BaseException:
             await self.stop()
@@ -99,7 +99,7 @@ class Engine:
             pass
 
     async def call(self, request: Request[T]) -> T:
-        """Ask, and wait for the answer."""
+        """Send a request and wait for its result."""
         future = self._begin(request)
         try:
             return await future
@@ -108,7 +108,7 @@ class Engine:
             raise
 
     async def call_all(self, requests: Iterable[Request[T]]) -> list[T | QuorateError]:
-        """Ask many things in one go; each answer, or the error instead of it, in their order."""
+        """Pipeline requests; return the result or error of each, in order."""
         begun: deque[tuple[Request[T], asyncio.Future[T]]] = deque()
         answers: list[T | QuorateError] = []
         waiting = iter(requests)
@@ -130,19 +130,19 @@ class Engine:
             raise
 
     def submit(self, request: Request[Any]) -> None:
-        """Ask. The answer goes to ``request.future``, any kind of future."""
+        """Queue a request. The result goes to ``request.future``, which may be of any kind."""
         self.core.submit(request, self._now_ms())
         if not self._is_turn_due:
             self._is_turn_due = True
             self._running_loop().call_soon(self._turn)
 
     async def next(self, inbox: Inbox[T]) -> T | None:
-        """The next item; None when there will be none any more."""
+        """Wait for the next item; None once the inbox is closed and empty."""
         while not inbox.items:
             if inbox.is_over:
                 return None
             if inbox.waiter is not None:
-                raise UsageError("somebody else waits for the next item; make another iterator")
+                raise UsageError("another caller is waiting on this iterator; create a second one")
             inbox.waiter = self._running_loop().create_future()
             try:
                 await inbox.waiter
@@ -151,7 +151,7 @@ class Engine:
         return inbox.items.popleft()
 
     def listen(self) -> Inbox[State]:
-        """The present state, and changes of it from now on."""
+        """Subscribe to the current state and all later changes."""
         inbox: Inbox[State] = Inbox(STATES_MAX)
         inbox.items.append(self.core.state)
         inbox.is_over = self.core.state is State.CLOSED
@@ -159,8 +159,8 @@ class Engine:
         return inbox
 
     async def watch(self, inbox: WatchInbox, path: str) -> None:
-        """Begin to watch; returns when no change can be missed any more."""
-        inbox.is_over = False  # it may have been tried before
+        """Register a watch; return once the service has confirmed it."""
+        inbox.is_over = False  # an earlier attempt may have failed
         recursive = self.core.watching.add(inbox)
         try:
             await self.call(add_watch(inbox.wire_path, path, recursive=recursive))
@@ -170,9 +170,9 @@ class Engine:
         inbox.is_armed = True
 
     def forget(self, inbox: Inbox[Any]) -> None:
-        """Nobody reads this inbox any more. May be called from any thread."""
+        """Unsubscribe an inbox. Thread-safe."""
         if self._loop is not None:
-            with suppress(RuntimeError):  # the loop is closed, and everything forgotten
+            with suppress(RuntimeError):  # the loop is closed: nothing to clean up
                 self._loop.call_soon_threadsafe(self._forget, inbox)
 
     def _forget(self, inbox: Inbox[Any]) -> None:
@@ -197,7 +197,7 @@ class Engine:
             raise UsageError("this client is not open; use `async with`, or await its open()")
         return self._loop
 
-    # ---- carrying out what the core says -------------------------------------------------------
+    # ---- effects -------------------------------------------------------------------------------
 
     def _now_ms(self) -> int:
         return int(self._running_loop().time() * 1000)
@@ -208,7 +208,7 @@ class Engine:
         self._turn()
 
     def _turn(self) -> None:
-        """Do what is due."""
+        """Perform the core's pending effects."""
         self._is_turn_due = False
         hang_up, endpoint, out, states, woken, finished = self.core.take()
         if hang_up:
@@ -239,7 +239,7 @@ class Engine:
         due_ms = self.core.deadline_ms
         if self._timer is not None:
             if due_ms is not None and due_ms >= self._timer_ms:
-                return  # it will look again then
+                return  # the earlier timer will reschedule
             self._timer.cancel()
             self._timer = None
         if due_ms is not None:
@@ -271,12 +271,12 @@ class Engine:
                         server_hostname=endpoint.host if self._tls else None,
                     )
                 except OSError as error:  # TLS errors are OSErrors, too
-                    reason = _words(error)
+                    reason = _error_text(error)
                 else:
                     return
         except OSError as error:
-            reason = f"its name cannot be resolved: {_words(error)}"
-        except UnicodeError as error:  # no host can have this name
+            reason = f"its name cannot be resolved: {_error_text(error)}"
+        except UnicodeError as error:  # invalid host name
             reason = f"its name cannot be resolved: {error}"
         self.on_closed(link, reason)
 
@@ -293,7 +293,7 @@ class Engine:
         return addresses
 
     def on_opened(self, link: _Link) -> None:
-        """A connection is there."""
+        """Handle an established connection."""
         if link is not self._link:
             link.abort()
             return
@@ -302,27 +302,27 @@ class Engine:
         self._turn()
 
     def on_data(self, link: _Link, data: bytes) -> None:
-        """Bytes came."""
+        """Pass received bytes to the core."""
         if link is self._link:
             self.core.received(data, self._now_ms())
             self._turn()
 
     def on_closed(self, link: _Link, reason: str) -> None:
-        """A connection ended, or could not be made."""
+        """Handle a closed connection or a failed attempt."""
         if link is self._link:
             self._link = self._dialling = None
             self.core.closed(reason, self._now_ms())
             self._turn()
 
     def on_congested(self, link: _Link, *, congested: bool) -> None:
-        """The connection takes no more bytes for now, or does again."""
+        """Pause or resume sending as the transport's buffer fills or drains."""
         if link is self._link:
             self.core.traffic.is_congested = congested
             self._turn()
 
 
 class _Link(asyncio.Protocol):
-    """One connection. What comes from an old one is ignored."""
+    """One connection. The engine ignores events from a replaced one."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -337,7 +337,7 @@ class _Link(asyncio.Protocol):
             self._transport.abort()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast("asyncio.Transport", transport)  # uvloop's is none by name
+        self._transport = cast("asyncio.Transport", transport)  # uvloop's is not a subclass
         self._engine.on_opened(self)
 
     def data_received(self, data: bytes) -> None:
@@ -353,8 +353,8 @@ class _Link(asyncio.Protocol):
         self._engine.on_congested(self, congested=False)
 
 
-def _words(error: OSError) -> str:
-    """What the system calls it; asyncio puts other words in its place."""
+def _error_text(error: OSError) -> str:
+    """The operating system's message for an error, which asyncio replaces with its own."""
     if isinstance(error, ConnectionError) and error.errno:
         return os.strerror(error.errno)
     return error.strerror or str(error)

@@ -1,28 +1,28 @@
-"""What can go wrong for a client, sorted by the question it really has: *did it happen?*
+"""Client exceptions, grouped by whether the operation took effect.
 
 The branches are those of ``quorate.errors``; catch the branch, or the single error:
 
     QuorateError
-    ├── UsageError                     you called it wrongly; nothing happened; fix the call
+    ├── UsageError                     invalid arguments; nothing happened; fix the call
     │   └── InvalidAcl                 the access control list is empty or names an unknown scheme
     ├── DidNotHappen                   nothing was changed
-    │   ├── Refused                    the service's final answer; repeating gives the same
+    │   ├── Refused                    the service's final answer; a retry gives the same
     │   │   ├── NoNode                 there is no such znode, or no parent for a new one
-    │   │   ├── NodeExists             there is one already
-    │   │   ├── BadVersion             somebody changed it since you read it
+    │   │   ├── NodeExists             the znode already exists
+    │   │   ├── BadVersion             it changed since you read it
     │   │   ├── NotEmpty               it has children
-    │   │   ├── NoAuth                 its access control list does not let you
+    │   │   ├── NoAuth                 its access control list denies the operation
     │   │   ├── EphemeralParent        ephemeral znodes have no children
-    │   │   ├── QuotaExceeded          a quota stands against it
-    │   │   └── Unsupported            this service does not know the request
+    │   │   ├── QuotaExceeded          a quota would be exceeded
+    │   │   └── Unsupported            this service does not support the request
     │   ├── AuthFailed                 the service did not accept your credentials
-    │   ├── Unreachable                nobody answered in time; it was never under way
+    │   ├── Unreachable                no node answered in time; no write was sent
     │   ├── Overloaded                 (of quorate.errors) refused for now; try again later
     │   ├── ClientClosed               this client is closed
     │   └── ExpiredBefore              a SessionExpired: the session ended first
     └── OutcomeUnknown                 it may or may not have happened
         ├── ConnectionLost             the connection broke before the answer came
-        └── ExpiredMeanwhile           a SessionExpired: so did the session
+        └── ExpiredMeanwhile           a SessionExpired: the session ended before the answer
 
 ``SessionExpired`` catches both of its kinds: ephemeral znodes of the session are gone.
 """
@@ -65,11 +65,11 @@ class InvalidAcl(UsageError):
 
 
 class Refused(DidNotHappen):
-    """The service's final answer: no. Nothing was changed, and repeating gives the same.
+    """The service refused the operation. Nothing was changed, and a retry gives the same result.
 
     Args:
-        reason: for people.
-        path: the znode that is to blame; "" when none is.
+        reason: the error message.
+        path: the znode that caused the error; "" if none.
         part: which part of a transaction was refused, from 0; None outside of one.
     """
 
@@ -80,7 +80,7 @@ class Refused(DidNotHappen):
 
 
 class NoNode(Refused):
-    """There is no such znode; for ``create``: no parent."""
+    """The znode does not exist; for ``create``, its parent does not."""
 
 
 class NodeExists(Refused):
@@ -88,7 +88,7 @@ class NodeExists(Refused):
 
 
 class BadVersion(Refused):
-    """The znode has another version: somebody changed it since you read it."""
+    """The znode's version differs from the expected one: it changed since you read it."""
 
 
 class NotEmpty(Refused):
@@ -96,7 +96,7 @@ class NotEmpty(Refused):
 
 
 class NoAuth(Refused):
-    """The znode's access control list does not permit this to you."""
+    """The znode's access control list denies this operation."""
 
 
 class EphemeralParent(Refused):
@@ -104,19 +104,19 @@ class EphemeralParent(Refused):
 
 
 class QuotaExceeded(Refused):
-    """A quota on the znode, or on one above it, stands against this."""
+    """The write would exceed a quota on the znode or on an ancestor."""
 
 
 class Unsupported(Refused):
-    """The service does not know this request; it is older, or another product."""
+    """The service does not support this request; it is older, or another product."""
 
 
 class AuthFailed(DidNotHappen):
-    """The service did not accept the credentials and hung up."""
+    """The service rejected the credentials and closed the connection."""
 
 
 class Unreachable(DidNotHappen):
-    """Nobody answered in time. The operation was never under way, or only asked something."""
+    """No node answered in time. The request was never sent, or was a read."""
 
 
 class ClientClosed(DidNotHappen):
@@ -124,14 +124,14 @@ class ClientClosed(DidNotHappen):
 
 
 class ConnectionLost(OutcomeUnknown):
-    """The connection broke before the answer came. Read before you repeat.
+    """The connection broke before the reply arrived. Read before you retry.
 
-    A client on quorate finds out by itself and does not raise this unless nobody can be reached.
+    Against quorate the client retries safely, and raises this only if it cannot reach any node.
     """
 
 
 class SessionExpired(QuorateError):
-    """The session is over: its ephemeral znodes, and the locks made of them, are gone."""
+    """The session has expired: its ephemeral znodes, and the locks built on them, are gone."""
 
 
 class ExpiredBefore(SessionExpired, DidNotHappen):
@@ -139,22 +139,22 @@ class ExpiredBefore(SessionExpired, DidNotHappen):
 
 
 class ExpiredMeanwhile(SessionExpired, OutcomeUnknown):
-    """The session ended while this was under way. It may or may not have happened."""
+    """The session ended while this was in flight. It may or may not have happened."""
 
 
 _REFUSALS: Final[dict[int, tuple[type[Refused], str]]] = {
     ErrorCode.NO_NODE: (NoNode, "there is no such znode"),
-    ErrorCode.NODE_EXISTS: (NodeExists, "there is a znode already"),
-    ErrorCode.BAD_VERSION: (BadVersion, "it has another version; somebody changed it"),
+    ErrorCode.NODE_EXISTS: (NodeExists, "the znode already exists"),
+    ErrorCode.BAD_VERSION: (BadVersion, "it has another version; read it again"),
     ErrorCode.NOT_EMPTY: (NotEmpty, "it has children"),
     ErrorCode.NO_AUTH: (NoAuth, "its access control list does not permit this"),
     ErrorCode.NO_CHILDREN_FOR_EPHEMERALS: (EphemeralParent, "its parent is ephemeral"),
-    ErrorCode.QUOTA_EXCEEDED: (QuotaExceeded, "a quota stands against it"),
-    ErrorCode.UNIMPLEMENTED: (Unsupported, "the service does not know this request"),
+    ErrorCode.QUOTA_EXCEEDED: (QuotaExceeded, "a quota would be exceeded"),
+    ErrorCode.UNIMPLEMENTED: (Unsupported, "the service does not support this request"),
 }
 _MISTAKES: Final[dict[int, tuple[type[UsageError], str]]] = {
     ErrorCode.INVALID_ACL: (InvalidAcl, "the service cannot use this access control list"),
-    ErrorCode.BAD_ARGUMENTS: (UsageError, "the service calls these arguments impossible"),
+    ErrorCode.BAD_ARGUMENTS: (UsageError, "the service rejected the arguments as invalid"),
     ErrorCode.MARSHALLING_ERROR: (
         UsageError,
         "the service could not read the request, or its answer would be too long",
@@ -167,26 +167,26 @@ def error_of(code: int, name: str, path: str, part: int | None = None) -> Quorat
     """The exception for an error code in a reply.
 
     Args:
-        code: an ``ErrorCode``, or a number that we do not know.
-        name: what was asked, for the words.
-        path: of the znode, for the words.
+        code: an ``ErrorCode``, or an unknown number.
+        name: the operation, for the message.
+        path: of the znode, for the message.
         part: which part of a transaction, from 0.
     """
     where = f"{name} {path}".rstrip() if part is None else f"part {part}, {name} {path}"
     if code in _REFUSALS:
         refusal, reason = _REFUSALS[code]
         if refusal is NoNode and name == "create":
-            reason = "the znode above it does not exist"
+            reason = "its parent does not exist"
         return refusal(f"{where}: {reason}", path, part)
     if code in _MISTAKES:
         mistake, reason = _MISTAKES[code]
         return mistake(f"{where}: {reason}")
     if code in _LATER:
-        return Overloaded(f"{where}: the service takes no writes for now; nothing happened")
+        return Overloaded(f"{where}: the service is refusing writes for now; nothing happened")
     if code == ErrorCode.AUTH_FAILED:
         return AuthFailed(f"{where}: the service does not accept these credentials")
     if code in (ErrorCode.SESSION_EXPIRED, ErrorCode.SESSION_MOVED):
-        return ExpiredBefore(f"{where}: the session is over")
+        return ExpiredBefore(f"{where}: the session has expired")
     known = code in ErrorCode.__members__.values()
     word = ErrorCode(code).name if known else "unknown to this client"
     return OutcomeUnknown(f"{where}: the service answers with error {code} ({word})")

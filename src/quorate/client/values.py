@@ -1,7 +1,6 @@
-"""What a client gives and takes: znodes, Stats, events, states, access control lists.
+"""Value types of the client API: znodes, Stats, events, states, access control lists.
 
-Plain values without behaviour that could surprise: tuples and enums, comparable and printable.
-Times are milliseconds since 1970, as the service keeps them; properties give ``datetime``.
+Times are milliseconds since 1970, as the service stores them; properties return ``datetime``.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from quorate.protocol.zookeeper import Stat as WireStat
 
 
 class Stat(WireStat):
-    """What is known of a znode beside its data.
+    """A znode's metadata.
 
     Attributes:
         czxid: transaction that created it; also its ``fence``.
@@ -26,9 +25,9 @@ class Stat(WireStat):
         ctime: when it was created, in ms since 1970.
         mtime: when its data was changed last, in ms since 1970.
         version: how often its data was changed.
-        cversion: how often children came and went.
+        cversion: how often a child was created or deleted.
         aversion: how often its access control list was changed.
-        ephemeral_owner: session that it will go with; 0: none.
+        ephemeral_owner: id of the owning session; 0: not ephemeral.
         data_length: size of its data in bytes.
         num_children: how many children it has.
     """
@@ -42,7 +41,7 @@ class Stat(WireStat):
 
     @property
     def is_ephemeral(self) -> bool:
-        """Whether it goes when its session ends."""
+        """Whether it is deleted when its session ends."""
         return self.ephemeral_owner != 0
 
     @property
@@ -64,12 +63,12 @@ class Znode(NamedTuple):
 
     @property
     def version(self) -> int:
-        """What ``set`` and ``delete`` take to act on this state only."""
+        """The data version; pass it to ``set`` or ``delete`` for a conditional write."""
         return self.stat.version
 
 
 class Created(str):
-    """The path of a new znode, with everything that a ``str`` can, and its Stat.
+    """The path of a new znode: a ``str`` that also carries its Stat.
 
     Attributes:
         stat: of the znode as it was created.
@@ -98,12 +97,12 @@ class Created(str):
 
 
 class AclEntry(NamedTuple):
-    """Who may do what with a znode: one line of its access control list.
+    """One entry of a znode's access control list.
 
     Attributes:
         permissions: of ``Permission``, joined with ``|``.
         scheme: "world", "auth", "digest" or "ip".
-        id: what the scheme calls a person.
+        id: the identity within that scheme.
     """
 
     permissions: Permission
@@ -112,8 +111,8 @@ class AclEntry(NamedTuple):
 
     @classmethod
     def digest(cls, user: str, password: str, permissions: Permission = Permission.ALL) -> AclEntry:
-        """For whoever authenticates with this user and password."""
-        # SHA-1 is the protocol's choice.
+        """An entry for clients that authenticate with this user and password."""
+        # The protocol requires SHA-1.
         digest = sha1(f"{user}:{password}".encode(), usedforsecurity=False).digest()
         return cls(permissions, "digest", f"{user}:{b64encode(digest).decode()}")
 
@@ -126,35 +125,35 @@ class Acl(NamedTuple):
 
 
 OPEN_ACL: Final = (AclEntry(Permission.ALL, "world", "anyone"),)
-"""Everybody may do everything: what ``create`` uses."""
+"""All permissions for every client; the default of ``create``."""
 
 READ_ACL: Final = (AclEntry(Permission.READ, "world", "anyone"),)
-"""Everybody may read, nobody may do more."""
+"""Read-only for every client."""
 
 CREATOR_ACL: Final = (AclEntry(Permission.ALL, "auth", ""),)
-"""Only who is authenticated as you are now may do anything."""
+"""All permissions for the caller's authenticated identities, none for others."""
 
 
-# ---- news ----------------------------------------------------------------------------------------
+# ---- events --------------------------------------------------------------------------------------
 
 
 class EventKind(Enum):
-    """What a watch tells."""
+    """The type of a watch event."""
 
     CREATED = "created"
     DELETED = "deleted"
     CHANGED = "changed"  # its data
-    CHILDREN = "children"  # one came or went; only for watches that are not recursive
-    MISSED = "missed"  # something may have happened that nobody could tell: read again
+    CHILDREN = "children"  # a child was created or deleted; non-recursive watches only
+    MISSED = "missed"  # events may have been lost: read again
 
 
 class Event(NamedTuple):
-    """One thing that happened to a znode.
+    """A watch event.
 
     Attributes:
         kind: what happened.
         path: where; for ``MISSED`` the path that is watched.
-        zxid: the transaction; 0 when the service does not say.
+        zxid: the transaction; 0 when the service does not report it.
     """
 
     kind: EventKind
@@ -163,18 +162,18 @@ class Event(NamedTuple):
 
 
 class State(Enum):
-    """How a client stands to the service."""
+    """The state of the client's connection and session."""
 
     CONNECTED = "connected"
-    SUSPENDED = "suspended"  # no connection; the session may live or not: stop what needs a lock
-    LOST = "lost"  # the session is over, ephemeral znodes are gone; a new one follows
+    SUSPENDED = "suspended"  # disconnected; the session may expire: stop work that needs a lock
+    LOST = "lost"  # the session expired and its ephemeral znodes are gone; a new one follows
     CLOSED = "closed"
 
 
 class Sasl(NamedTuple):
-    """User and password, to be proved by SASL DIGEST-MD5: for ``connect(auth=...)``.
+    """User and password for SASL DIGEST-MD5, to pass as ``connect(auth=...)``.
 
-    The password itself does not travel. A plain ``("user", "password")`` is sent as it is.
+    SASL never sends the password; a plain ``("user", "password")`` pair does.
     """
 
     user: str
@@ -182,11 +181,11 @@ class Sasl(NamedTuple):
 
 
 class Session(NamedTuple):
-    """The client's identity, as long as it lives.
+    """A session's id and timeout.
 
     Attributes:
-        id: what ``Stat.ephemeral_owner`` of its ephemeral znodes says; 0 before the first.
-        timeout_ms: how long it outlives its last sign of life.
+        id: the ``Stat.ephemeral_owner`` of its ephemeral znodes; 0 while there is no session.
+        timeout_ms: how long it survives without a heartbeat.
     """
 
     id: int

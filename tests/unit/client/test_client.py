@@ -95,7 +95,7 @@ def test_what_keeps_a_znode_from_being_made_is_what_is_raised():
 def test_who_creates_below_nothing_hears_what_is_missing():
     """Not that the new znode does not exist."""
     error = error_of(ErrorCode.NO_NODE, "create", "/a/b")
-    assert str(error) == "create /a/b: the znode above it does not exist"
+    assert str(error) == "create /a/b: its parent does not exist"
 
 
 def test_what_is_no_tls_context_is_not_taken_for_no_tls():
@@ -158,9 +158,9 @@ def test_a_host_that_cannot_be_a_name_is_named_in_the_trouble():
     async def story():
         engine = Engine(SessionSettings((Endpoint("a..b", 1),), request_timeout_ms=60_000))
         starting = asyncio.ensure_future(engine.start())
-        while "a..b:1" not in engine.core.trouble:
+        while "a..b:1" not in engine.core.last_failure:
             await asyncio.sleep(0)
-        assert "cannot be resolved" in engine.core.trouble
+        assert "cannot be resolved" in engine.core.last_failure
         assert engine.core.state is State.SUSPENDED
         starting.cancel()
         with pytest.raises(asyncio.CancelledError):

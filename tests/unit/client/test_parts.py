@@ -77,7 +77,7 @@ def test_hosts_that_name_nothing_are_refused(text):
 @pytest.mark.parametrize("hosts", ["a:1/x,b:1/x", "a/x,b/x", "a:1/x,b:1", ["a:1/x", "b:1/x"]])
 def test_a_chroot_at_every_host_is_refused(hosts):
     """It would be one odd chroot, at the first node alone, in which nothing is found."""
-    with pytest.raises(UsageError, match=r"once, behind the last node: host:port,host:port/chroot"):
+    with pytest.raises(UsageError, match=r"once, after the last node: host:port,host:port/chroot"):
         parse_hosts(hosts)
 
 
@@ -108,25 +108,25 @@ def test_clients_spread_over_the_nodes_and_wait_longer_every_round():
     endpoints = [Endpoint(name, 1) for name in "abc"]
     first = {HostSelector(endpoints, random.Random(seed)).choose().host for seed in range(20)}
     assert first == {"a", "b", "c"}
-    roaming = HostSelector(endpoints, random.Random(1))
-    assert {roaming.choose() for _ in range(3)} == set(endpoints)
-    waits = [roaming.wait_ms() for _ in range(60)]
+    selector = HostSelector(endpoints, random.Random(1))
+    assert {selector.choose() for _ in range(3)} == set(endpoints)
+    waits = [selector.wait_ms() for _ in range(60)]
     assert waits[:2] == [0, 0]
     assert min(waits[2:]) > 0
     assert max(waits) <= 5_000
     assert min(waits[-9:]) >= 2_500
     assert len(set(waits[-9:])) > 5
-    roaming.succeeded()
-    assert roaming.wait_ms() == 0
+    selector.succeeded()
+    assert selector.wait_ms() == 0
 
 
 def test_patience_grows_with_every_round():
     """All nodes are tried within a third of the timeout; slow ones get more time later."""
-    roaming = HostSelector([Endpoint(name, 1) for name in "abc"], random.Random(1))
-    assert roaming.patience_ms(9_000) == 1_000
+    selector = HostSelector([Endpoint(name, 1) for name in "abc"], random.Random(1))
+    assert selector.attempt_timeout_ms(9_000) == 1_000
     for _ in range(30):
-        roaming.wait_ms()
-    assert roaming.patience_ms(9_000) == 9_000
+        selector.wait_ms()
+    assert selector.attempt_timeout_ms(9_000) == 9_000
 
 
 def inboxes(*wishes):

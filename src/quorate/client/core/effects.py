@@ -1,7 +1,7 @@
-"""What goes into a session at its bootstrap, and what comes out of it at each turn.
+"""The settings, connection phases and effects of a ``SessionCore``.
 
-Plain values: the contract between the machine that decides and the shell that carries out. The
-order of ``Effects`` is the order in which they are done; news come before the answers that show it.
+These values are the interface between the pure core and the engine that does its I/O. The engine
+performs ``Effects`` in field order, so a watch event precedes any reply that shows the change.
 """
 
 from __future__ import annotations
@@ -18,28 +18,28 @@ from quorate.protocol.zookeeper import FRAME_SIZE_MAX
 
 
 class Phase(IntEnum):
-    """What the connection is doing."""
+    """State of the connection."""
 
-    RESTING = 0  # there is none; the next attempt begins at ``deadline_ms``
+    BACKOFF = 0  # no connection; the next attempt starts at ``deadline_ms``
     DIALLING = 1
-    SHAKING = 2  # the handshake is under way
-    PROVING = 3  # a password is being proved; nothing else may be said
+    HANDSHAKING = 2
+    AUTHENTICATING = 3  # SASL exchange; no other request may be sent
     READY = 4
     OVER = 5
 
 
 class SessionSettings(NamedTuple):
-    """What a session is to be like.
+    """Settings of a session.
 
     Attributes:
         endpoints: the nodes.
-        timeout_ms: how long the session outlives its last sign of life; the service may change it.
-        request_timeout_ms: how long a request may take in all, connecting included.
-        credentials: (scheme, secret) to claim on every connection.
-        sasl: user and password to prove before anything else.
-        exactly_once: whether the service knows numbered writes; None: find out.
-        outstanding_max: most requests under way.
-        request_bytes_max: longest request that the service takes.
+        timeout_ms: requested session timeout; the service may grant another value.
+        request_timeout_ms: total time a request may take, including connecting.
+        credentials: (scheme, secret) pairs to send on every connection.
+        sasl: user and password for SASL, which precedes all other requests.
+        exactly_once: whether the service supports numbered writes; None: detect it.
+        outstanding_max: maximum number of requests in flight.
+        request_bytes_max: largest request that the service accepts.
     """
 
     endpoints: tuple[Endpoint, ...]
@@ -53,14 +53,14 @@ class SessionSettings(NamedTuple):
 
 
 class Effects(NamedTuple):
-    """What the shell has to do, in this order.
+    """What the engine must do, in this order.
 
     Attributes:
-        hang_up: close the present connection, or stop connecting.
+        hang_up: close the current connection, or stop connecting.
         dial: then connect to this node.
         out: bytes for the connection.
-        states: what the client went through.
-        woken: inboxes with news.
+        states: state changes to report.
+        woken: inboxes with new items.
         finished: (request, value, error): one of the last two is None.
     """
 

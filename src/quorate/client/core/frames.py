@@ -1,9 +1,8 @@
-"""Bytes from the service, cut into frames.
+"""Framing: splits the byte stream from the service into length-prefixed frames.
 
-A frame is given whole, with its length prefix. What is incomplete waits here; a long answer that
-arrives in thousands of chunks is put together once, not with every chunk.
+Frames are returned with their prefix. A reply that spans many chunks is assembled only once.
 
-Invariant: the length is checked before anything is kept, and at most one frame and one chunk are.
+Invariant: a length is checked before buffering, and at most one frame plus one chunk is buffered.
 """
 
 from __future__ import annotations
@@ -14,11 +13,11 @@ from quorate.errors import RemoteProtocolError
 from quorate.protocol.jute import INT
 
 FRAME_BYTES_MAX: Final = 256 << 20
-"""Longest answer taken. The list of a huge znode's children has no other bound."""
+"""Largest reply accepted. A znode's list of children has no other bound."""
 
 
 class Frames:
-    """What has come on one connection."""
+    """The receive buffer of one connection."""
 
     __slots__ = ("_held", "_needed_bytes")
 
@@ -27,10 +26,10 @@ class Frames:
         self._needed_bytes = 4
 
     def receive(self, chunk: bytes) -> list[bytes]:
-        """Take bytes; give the frames that they complete.
+        """Return the frames that this chunk completes.
 
         Raises:
-            RemoteProtocolError: a length is impossible; close the connection.
+            RemoteProtocolError: a length is out of range; close the connection.
         """
         if self._held:
             self._held += chunk

@@ -1,11 +1,8 @@
-"""Where a client goes next, and when.
+"""Host selection and reconnect backoff.
 
-The list of nodes is shuffled once, so that clients spread; then they are tried in turn. A first
-round goes without waiting: one node is down, the next answers. Each further round waits longer, by
-a random part of a doubling bound, so that a thousand clients do not come back at the same moment.
-
-Rng come from outside; names and addresses are nobody's business here: the shell resolves a name
-at every attempt.
+The nodes are shuffled once, to spread clients, and then tried round-robin. The first round has no
+delay. Later rounds use exponential backoff with jitter, so that clients do not all reconnect at
+once. The caller supplies the random number generator; the engine resolves names at every attempt.
 """
 
 from __future__ import annotations
@@ -15,8 +12,8 @@ from typing import Final, NamedTuple, Protocol
 
 WAIT_MS_MIN: Final = 50
 WAIT_MS_MAX: Final = 5_000
-PATIENCE_MS_MIN: Final = 500
-"""Least time for a connection and its handshake."""
+ATTEMPT_TIMEOUT_MS_MIN: Final = 500
+"""Minimum time allowed for connecting and the handshake."""
 
 
 class Endpoint(NamedTuple):
@@ -30,10 +27,10 @@ class Endpoint(NamedTuple):
 
 
 class Rng(Protocol):
-    """Randomness from outside: ``random.Random`` has it."""
+    """A random number generator, such as ``random.Random``."""
 
     def randrange(self, stop: int, /) -> int:
-        """A number from 0, below ``stop``."""
+        """A number in ``range(stop)``."""
 
 
 class HostSelector:
@@ -62,15 +59,15 @@ class HostSelector:
         return endpoint
 
     def stay(self) -> None:
-        """Let the next choice be the last one again."""
+        """Make ``choose`` return the same node again."""
         self._next = (self._next - 1) % len(self.endpoints)
 
     def succeeded(self) -> None:
-        """A connection was good for a while: begin to count failures again."""
+        """Reset the backoff after a stable connection."""
         self._failures = 0
 
     def wait_ms(self) -> int:
-        """How long to wait after a failure."""
+        """Count a failure; return the delay before the next attempt."""
         self._failures += 1
         rounds = (self._failures - 1) // len(self.endpoints)
         if rounds == 0 and self._failures < len(self.endpoints):
@@ -78,11 +75,11 @@ class HostSelector:
         bound_ms = min(WAIT_MS_MIN << min(rounds, 16), WAIT_MS_MAX)
         return bound_ms // 2 + self._rng.randrange(bound_ms // 2 + 1)
 
-    def patience_ms(self, timeout_ms: int) -> int:
-        """How long one node may take to answer, so that others are reached before the session ends.
+    def attempt_timeout_ms(self, timeout_ms: int) -> int:
+        """Timeout of one attempt, short enough to try other nodes before the session expires.
 
-        More with every round: when all are slow, hurrying would make it worse.
+        It doubles with every round: when all nodes are slow, quick retries add to their load.
         """
         count = len(self.endpoints)
         share_ms = timeout_ms // (3 * count) << min(self._failures // count, 8)
-        return min(max(share_ms, PATIENCE_MS_MIN), max(timeout_ms, PATIENCE_MS_MIN))
+        return min(max(share_ms, ATTEMPT_TIMEOUT_MS_MIN), max(timeout_ms, ATTEMPT_TIMEOUT_MS_MIN))

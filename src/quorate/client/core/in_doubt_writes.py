@@ -1,13 +1,12 @@
-"""Did it happen? For writes that were sent, not answered, and to a service that keeps no answers.
+"""Resolution of in-doubt writes: sent, unanswered, on a service without exactly-once support.
 
-ZooKeeper cannot say what became of a write whose connection broke. But a znode shows when it was
-touched last: if that is not after the moment the write was sent, then the write has not happened.
-Nor will it: the session has moved to a new connection, and the service refuses what comes late on
-the old one. Then it may be sent again, and nothing can happen twice. In every other case the caller
-is told that the outcome is unknown; guessing from equal data would let two writers both believe
-that they had won.
+ZooKeeper cannot report the outcome of a write whose connection broke. But if the znode's Stat shows
+no change since the write was sent, the write was not applied. Nor will it be: the session has moved
+to a new connection, and the service refuses late requests on the old one. So resending is safe. In
+every other case the outcome is reported as unknown; comparing data instead could let two writers
+both believe that they had won.
 
-Everything else of the client waits until the doubts are over, so order is kept.
+All other requests wait until these writes are resolved, which preserves their order.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ from quorate.errors import QuorateError
 
 
 class InDoubtWrites:
-    """The looks that are under way on the present connection."""
+    """Tracks the ``exists`` probes in flight on the current connection."""
 
     def __init__(self) -> None:
         self._open = 0
@@ -32,13 +31,13 @@ class InDoubtWrites:
         return self._open > 0
 
     def clear(self) -> None:
-        """The connection is gone, and the looks with it."""
+        """Forget the probes of a lost connection."""
         self._open = 0
 
-    def looks(
+    def probes(
         self, waiting: Iterable[Request[Any]], give_up: Callable[[Request[Any]], None]
     ) -> Iterator[Request[Any]]:
-        """What to ask, behind a sync, so that the answers are at least as new as the writes.
+        """Yield a sync, so that no reply is stale, then one probe per in-doubt write.
 
         ``give_up`` is called for each write whose outcome stays unknown.
         """
@@ -49,10 +48,10 @@ class InDoubtWrites:
             yield barrier
         for request in doubtful:
             assert request.clue is not None
-            look = exists(request.clue[1], request.path)
-            look.then = partial(self._end, request, give_up)
+            probe = exists(request.clue[1], request.path)
+            probe.then = partial(self._end, request, give_up)
             self._open += 1
-            yield look
+            yield probe
 
     def _end(
         self,
@@ -75,11 +74,11 @@ def has_not_happened(request: Request[Any], stat: Stat) -> bool:
     """Whether this Stat of the znode in the request's clue proves that it did not happen."""
     assert request.clue is not None
     clue = request.clue[0]
-    if clue is Clue.UNTOUCHED:
+    if clue is Clue.SAME_DATA:
         touched = max(stat.mzxid, stat.czxid)
-    elif clue is Clue.UNMOVED:
+    elif clue is Clue.SAME_ZNODE:
         touched = stat.czxid
     else:
-        assert clue is Clue.CHILDLESS
+        assert clue is Clue.SAME_CHILDREN
         touched = max(stat.pzxid, stat.czxid)
     return touched <= request.sent_zxid

@@ -1,10 +1,10 @@
-"""Requests: what is asked, how it goes over the wire, and how its answer becomes a value.
+"""Request builders and reply decoders.
 
-A request is one object from the call to its result; the session fills in its number when it sends
-it. Builders take paths as bytes, complete with any chroot; errors name the path that the caller
-used. This module refuses to know connections, sessions and time.
+One ``Request`` lives from the call to its result; the session assigns its xid when sending it.
+Builders take wire paths (bytes, including the chroot); errors name the path that the caller used.
+This module is independent of connections, sessions and time.
 
-Invariant: a request's body never changes, so that it can be sent again byte for byte.
+Invariant: a request's body never changes, so it can be resent byte for byte.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from quorate.protocol.zookeeper import Stat as WireStat
 T = TypeVar("T")
 
 ANSWER_BYTES: Final = 128
-"""Most bytes of a write's answer, without paths."""
+"""Maximum size of a write's reply, excluding paths."""
 
 VERSION_MAX: Final = 2**31 - 1
 
@@ -45,43 +45,43 @@ _TTL: Final = 5
 
 
 class Kind(IntEnum):
-    """What becomes of a request whose connection broke before the answer came."""
+    """How a request is handled when its connection breaks before the reply."""
 
-    READ = 0  # sent again: asking twice changes nothing
+    READ = 0  # idempotent, so it is resent
     WRITE = 1  # may have happened
     AUTH = 2  # belongs to the connection; sent again on each
 
 
 class Clue(IntEnum):
-    """What a look at a znode must show to prove that a write has not happened."""
+    """What a znode's Stat must show to prove that a write was not applied."""
 
-    UNTOUCHED = 0  # its data is as old as the request (set)
-    UNMOVED = 1  # it is the same znode as before (delete)
-    CHILDLESS = 2  # no child came or went since (create, seen from the parent)
+    SAME_DATA = 0  # its data has not changed since the request was sent (set)
+    SAME_ZNODE = 1  # it is the same znode as before (delete)
+    SAME_CHILDREN = 2  # no child was created or deleted since (create; checked on the parent)
 
 
 class Request(Generic[T]):
     """One request.
 
     Args:
-        name: for people, in errors.
-        path: for people, too; as the caller wrote it.
+        name: the operation, for error messages.
+        path: as the caller wrote it, for error messages.
         part: opcode and body.
-        decode: makes the value of a reply frame and the place where its body begins.
-        kind: what becomes of it when the connection breaks.
-        clue: for writes: where to look, and what would prove that it did not happen.
+        decode: builds the result from a reply frame and the offset of its body.
+        kind: how it is handled when the connection breaks.
+        clue: for writes: what would prove that it was not applied, and which znode to probe.
 
     Attributes:
-        answer_bytes: about the most that its answer takes.
-        future: whoever waits for it; the shell's, unknown here.
-        then: called with (zxid, value, error) for requests that the session makes itself.
-        deadline_ms: when nobody wants to wait for it any more.
-        xid: its number on the present connection; 0: never sent.
-        serial: its number among writes that are done exactly once; 0: it has none.
-        sent_zxid: the newest state that the client had seen when it was sent first.
-        sendings: how often it was sent.
-        in_doubt: sent before, and not known to have happened or not.
-        is_settled: answered, failed or given up.
+        answer_bytes: estimated maximum size of its reply.
+        future: the caller's future; owned by the engine, opaque to the core.
+        then: called with (zxid, value, error) for the session's internal requests.
+        deadline_ms: when it times out.
+        xid: its number on the current connection; 0: never sent.
+        serial: its exactly-once serial number; 0: none.
+        sent_zxid: the highest zxid that the client had seen when first sending it.
+        sendings: how many times it was sent.
+        in_doubt: sent on an earlier connection, with unknown outcome.
+        is_settled: answered, failed or cancelled.
     """
 
     __slots__ = (
@@ -115,7 +115,7 @@ class Request(Generic[T]):
         return f"<{self.name} {self.path}>"
 
     def read(self, code: int, frame: bytes) -> tuple[T | None, QuorateError | None]:
-        """What an answer means: a value or an error.
+        """Decode a reply into a value or an error.
 
         Raises:
             RemoteProtocolError, ValueError, LookupError, struct.error: the answer is malformed.
@@ -125,7 +125,7 @@ class Request(Generic[T]):
         return self.decode(frame, REPLY_HEADER.size), None
 
 
-# ---- how answers become values -------------------------------------------------------------------
+# ---- reply decoders ------------------------------------------------------------------------------
 
 
 def _nothing(_frame: bytes, _at: int) -> None:
@@ -222,35 +222,35 @@ def whoami() -> Request[list[tuple[str, str]]]:
 
 
 def sync(wire_path: bytes, path: str) -> Request[None]:
-    """Later reads see everything that was answered to anybody before."""
+    """Make later reads see every write acknowledged to any client before this request."""
     return Request("sync", path, wire.Part(OpCode.SYNC, encode_buffer(wire_path)), _nothing)
 
 
 def add_watch(wire_path: bytes, path: str, *, recursive: bool) -> Request[None]:
-    """A persistent watch. Setting it twice is setting it once."""
+    """Add a persistent watch; idempotent."""
     mode = AddWatchMode.PERSISTENT_RECURSIVE if recursive else AddWatchMode.PERSISTENT
     part = wire.Part(OpCode.ADD_WATCH, encode_buffer(wire_path) + INT.pack(mode))
     return Request("watch", path, part, _nothing)
 
 
 def remove_watch(wire_path: bytes, path: str) -> Request[None]:
-    """Remove whatever watches there are on a path."""
+    """Remove all watches on a path."""
     body = encode_buffer(wire_path) + INT.pack(WatchType.ANY)
     return Request("unwatch", path, wire.Part(OpCode.REMOVE_WATCHES, body), _nothing)
 
 
 def set_watches(body: bytes) -> Request[None]:
-    """Set watches again that an earlier connection had; see ``Watching.restoring``."""
+    """Restore the watches of an earlier connection; see ``Watching.restoring``."""
     return Request("watch", "", wire.Part(OpCode.SET_WATCHES2, body), _nothing)
 
 
 def authenticate(scheme: str, secret: bytes) -> Request[None]:
-    """Claim an identity for the connection."""
+    """Add an identity to the connection."""
     return Request("authenticate", scheme, wire.auth(scheme, secret), _nothing, Kind.AUTH)
 
 
-def claim_again(body: bytes) -> Request[None]:
-    """Repeat what an ``authenticate`` said on an earlier connection."""
+def reauthenticate(body: bytes) -> Request[None]:
+    """Repeat an ``authenticate`` request from an earlier connection."""
     return Request("authenticate", "", wire.Part(OpCode.AUTH, body), _nothing, Kind.AUTH)
 
 
@@ -261,7 +261,7 @@ def sasl(token: bytes) -> Request[bytes | None]:
 
 
 def close_session() -> Request[None]:
-    """End the session and everything that is ephemeral in it."""
+    """End the session and delete its ephemeral znodes."""
     return Request("close", "", wire.CLOSE_SESSION, _nothing)
 
 
@@ -278,13 +278,13 @@ def create_part(
     container: bool = False,
     ttl_ms: int | None = None,
 ) -> wire.Part:
-    """Whichever create request makes such a znode.
+    """Encode the create request for this type of znode.
 
     Raises:
-        UsageError: no znode can be like that.
+        UsageError: the options are invalid or conflict.
     """
     if sum((ephemeral, container, ttl_ms is not None)) > 1:
-        raise UsageError("a znode is ephemeral, a container or has a TTL: one of them")
+        raise UsageError("ephemeral, container and ttl_ms are mutually exclusive; pass one of them")
     if container and sequential:
         raise UsageError("containers cannot be sequential")
     if ttl_ms is not None and not 0 < ttl_ms <= TTL_MS_MAX:
@@ -302,38 +302,38 @@ def create_part(
 def create(part: wire.Part, wire_path: bytes, path: str) -> Request[tuple[str, Stat]]:
     """Create a znode: its path on the wire, and its Stat."""
     parent = wire_path[: wire_path.rfind(b"/")] or b"/"
-    return Request("create", path, part, _created, Kind.WRITE, (Clue.CHILDLESS, parent))
+    return Request("create", path, part, _created, Kind.WRITE, (Clue.SAME_CHILDREN, parent))
 
 
 def set_data(wire_path: bytes, path: str, data: bytes, version: int | None) -> Request[Stat]:
     """Replace data."""
     part = wire.set_data(wire_path, _checked_data(data), expected_version(version))
-    return Request("set", path, part, _stat, Kind.WRITE, (Clue.UNTOUCHED, wire_path))
+    return Request("set", path, part, _stat, Kind.WRITE, (Clue.SAME_DATA, wire_path))
 
 
 def delete(wire_path: bytes, path: str, version: int | None) -> Request[None]:
     """Delete a znode without children."""
     if wire_path == b"/":
-        raise UsageError("/ cannot be deleted: it is the top of the tree")
+        raise UsageError("/ cannot be deleted: it is the root of the tree")
     part = wire.delete(wire_path, expected_version(version))
-    return Request("delete", path, part, _nothing, Kind.WRITE, (Clue.UNMOVED, wire_path))
+    return Request("delete", path, part, _nothing, Kind.WRITE, (Clue.SAME_ZNODE, wire_path))
 
 
 def set_acl(
     wire_path: bytes, path: str, acl: Sequence[AclEntry], version: int | None
 ) -> Request[Stat]:
-    """Replace the access control list. Nothing shows afterwards whether it happened."""
+    """Replace the access control list. No probe can determine the outcome afterwards."""
     part = wire.set_acl(wire_path, _encode_acl(acl), expected_version(version))
     return Request("set_acl", path, part, _stat, Kind.WRITE)
 
 
 def expected_version(version: object) -> int:
-    """What the service is told; None, and ZooKeeper's -1, stand for any version."""
+    """Encode an expected version; None and ZooKeeper's -1 mean any version."""
     if version is None:
         return ANY_VERSION
     if isinstance(version, int) and ANY_VERSION <= version <= VERSION_MAX:
         return version
-    raise UsageError(f"a version is a number, as a Stat has it, not {version!r}")
+    raise UsageError(f"a version is a number such as Stat.version, not {version!r}")
 
 
 def _checked_data(data: bytes) -> bytes:
@@ -355,7 +355,7 @@ def _encode_acl(acl: Sequence[AclEntry]) -> bytes:
 
 
 def check(wire_path: bytes, path: str, version: int | None) -> Request[None]:
-    """Only as a part: the rest happens if this znode exists, and has this version."""
+    """A transaction's precondition: the znode exists and has this version."""
     part = wire.check(wire_path, expected_version(version))
     return Request("check", path, part, _nothing)
 
@@ -375,7 +375,7 @@ class Multi(Request[list[str | Stat | None]]):
     def read(
         self, code: int, frame: bytes
     ) -> tuple[list[str | Stat | None] | None, QuorateError | None]:
-        """What the answer means. A part's error stands in the results; the header may not tell."""
+        """Decode the reply. A part's error is in the results; the header may not show it."""
         for position, (opcode, error, _) in enumerate(_parts_of(frame, REPLY_HEADER.size)):
             if opcode == -1 and error not in (ErrorCode.OK, ErrorCode.RUNTIME_INCONSISTENCY):
                 part = self.parts[position]
@@ -384,12 +384,12 @@ class Multi(Request[list[str | Stat | None]]):
 
 
 def _parts_of(frame: bytes, at: int) -> list[tuple[int, int, bytes | WireStat | None]]:
-    """What became of each part: type (-1: error), error, and path or Stat; empty without a body."""
+    """Each part's result: type (-1: error), error, and path or Stat; empty without a body."""
     return wire.Reply(0, 0, 0, frame[at:]).results() if len(frame) > at else []
 
 
 def _results(frame: bytes, at: int) -> list[str | Stat | None]:
-    """The results of parts that all happened."""
+    """Decode the results of a successful transaction."""
     values: list[str | Stat | None] = []
     for _, _, value in _parts_of(frame, at):
         if isinstance(value, WireStat):

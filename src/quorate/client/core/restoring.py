@@ -1,10 +1,9 @@
-"""What a new connection is told first: who the client is, and what it watches.
+"""Restores credentials and watches after a reconnect; both are per-connection state.
 
-Both belong to a connection and are gone with the old one. Watches are set again in one request;
-then each watched znode is looked at, because the service does not say what persistent watches
-missed. If nothing can have happened since the last answer on the old connection, nobody hears of
-it; otherwise the inbox is told that something was ``MISSED``. For a subtree only the service's last
-transaction can prove that.
+The service does not replay events that persistent watches missed, so the client probes each watched
+znode after setting the watches again. The inbox gets a ``MISSED`` event unless the probe proves
+that nothing changed since the last reply on the old connection. For a recursive watch, only an
+unchanged zxid of the whole service proves that.
 """
 
 from __future__ import annotations
@@ -13,25 +12,25 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any
 
-from quorate.client.core.requests import Request, claim_again, exists, set_watches
+from quorate.client.core.requests import Request, exists, reauthenticate, set_watches
 from quorate.client.core.watching import WatchInbox, Watching
 from quorate.client.values import Stat
 from quorate.errors import QuorateError
 
 
 def claims(bodies: Iterable[bytes], then: Callable[..., None]) -> Iterator[Request[Any]]:
-    """Claim identities again; ``then`` hears of each answer."""
+    """Yield auth requests for saved credentials; ``then`` is called with each reply."""
     for body in bodies:
-        claim = claim_again(body)
+        claim = reauthenticate(body)
         claim.then = then
         yield claim
 
 
 def watches(watching: Watching, since_zxid: int) -> Iterator[Request[Any]]:
-    """Set all watches again, and find out whose news may have been missed.
+    """Yield requests that restore all watches and probe for missed events.
 
     Args:
-        watching: who watches what.
+        watching: the client's watches.
         since_zxid: of the last answer on the connection that had the watches.
     """
     for body in watching.restoring(since_zxid):
@@ -40,9 +39,9 @@ def watches(watching: Watching, since_zxid: int) -> Iterator[Request[Any]]:
         yield again
     for inbox in list(watching):
         if inbox.is_armed:
-            look = exists(inbox.wire_path, "")
-            look.then = partial(_compare, watching, inbox, since_zxid)
-            yield look
+            probe = exists(inbox.wire_path, "")
+            probe.then = partial(_compare, watching, inbox, since_zxid)
+            yield probe
 
 
 def _compare(
@@ -53,7 +52,7 @@ def _compare(
     stat: Stat | None,
     _error: QuorateError | None,
 ) -> None:
-    """Say ``MISSED`` unless nothing can have happened."""
+    """Report ``MISSED`` unless the probe rules out a change."""
     if zxid == since_zxid or inbox.is_over:
         return
     if inbox.recursive or stat is None or max(stat.czxid, stat.mzxid, stat.pzxid) > since_zxid:
@@ -61,4 +60,4 @@ def _compare(
 
 
 def ignore(_zxid: int, _value: Any, _error: QuorateError | None) -> None:
-    """What ``Request.then`` is when it is enough that the request is answered."""
+    """A ``Request.then`` callback that discards the result."""

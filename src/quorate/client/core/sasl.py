@@ -1,10 +1,10 @@
-"""The client's half of SASL DIGEST-MD5 (RFC 2831), as ZooKeeper's servers want it.
+"""Client side of SASL DIGEST-MD5 (RFC 2831), as ZooKeeper uses it.
 
     client -> nothing      server -> a challenge
-    client -> a response   server -> what only somebody who knows the password can say
+    client -> a response   server -> proof that it knows the password too
 
-The password stays here. The method proves who somebody is and protects nothing else: use TLS.
-Knows no connection; randomness comes from outside.
+The password is never sent. The mechanism authenticates but does not protect the connection: use
+TLS. The caller does the I/O and supplies the nonce.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Response(NamedTuple):
 
     Attributes:
         token: what to send.
-        confirmation: what a server that knows the password says to it.
+        confirmation: the reply expected from a server that knows the password.
     """
 
     token: bytes
@@ -44,18 +44,18 @@ def respond(
 
     Args:
         challenge: the server's.
-        user: who we are.
-        password: proves it.
-        nonce: ours, never used before.
-        service: what the server calls itself.
+        user: the user name.
+        password: the user's password.
+        nonce: the client's, never used before.
+        service: the server's digest URI.
 
     Raises:
-        RemoteProtocolError: it is no challenge of this method.
+        RemoteProtocolError: it is not a DIGEST-MD5 challenge.
     """
-    said = dict(_DIRECTIVE.findall(challenge))
-    if b"nonce" not in said:
-        raise RemoteProtocolError("the service wants another SASL method than DIGEST-MD5")
-    realm, theirs = said.get(b"realm", b""), said[b"nonce"]
+    directives = dict(_DIRECTIVE.findall(challenge))
+    if b"nonce" not in directives:
+        raise RemoteProtocolError("the service requires a SASL mechanism other than DIGEST-MD5")
+    realm, theirs = directives.get(b"realm", b""), directives[b"nonce"]
     secret = md5(b":".join((user.encode(), realm, password.encode())), usedforsecurity=False)
     key = _hex(secret.digest(), theirs, nonce)
 
@@ -76,13 +76,13 @@ def prove(
     send: Callable[[Request[Any]], None],
     done: Callable[[QuorateError | None], None],
 ) -> None:
-    """Go through the whole exchange on a connection.
+    """Run the whole SASL exchange on a connection.
 
     Args:
         credentials: user and password.
         nonce: never used before.
-        send: sends a request, whose ``then`` hears of its answer.
-        done: hears how it ended; with ``None`` both sides know each other.
+        send: sends a request, whose ``then`` is called with the reply.
+        done: called with the error, or with ``None`` once both sides are authenticated.
     """
 
     def on_challenge(_zxid: int, challenge: bytes | None, error: QuorateError | None) -> None:

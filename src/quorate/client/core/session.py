@@ -1,18 +1,15 @@
-"""A client's session as a pure machine: bytes and time in, bytes and results out.
+"""The client session as a pure state machine: bytes and time in, bytes and results out.
 
-It keeps one session alive on whatever nodes there are: it decides when to connect and where, when
-to give a sign of life, and when to give a node up. It has no clock, socket, randomness or asyncio:
-the shell tells it what happened and what time it is, and carries out what ``take`` says. So the
-simulator can run it.
+It decides when and where to connect, when to ping, and when to abandon a node. It has no clock,
+socket, randomness or asyncio, so the simulator can run it: the engine reports events and the time,
+and performs the effects that ``take`` returns. ``traffic.py`` tracks individual requests.
 
-    submit, opened, received, closed, tick  ->  SessionCore  ->  take: dial, bytes, results, news
-
-What becomes of single requests is decided in ``traffic.py``.
+    submit, opened, received, closed, tick  ->  SessionCore  ->  take: dial, bytes, results, events
 
 Invariants:
-    * there is at most one connection, or attempt at one
-    * nothing overtakes what restores a connection: credentials, watches, doubts
-    * an idle client is heard after a third of its timeout, and looks elsewhere after two
+    * there is at most one connection or connection attempt
+    * on a new connection, credentials, watches and in-doubt probes precede all other requests
+    * an idle client pings after a third of its timeout, and leaves a silent node after two thirds
 """
 
 from __future__ import annotations
@@ -27,7 +24,7 @@ from quorate.client.core.host_selector import Endpoint, HostSelector, Rng
 from quorate.client.core.requests import Request, close_session
 from quorate.client.core.restoring import claims, watches
 from quorate.client.core.sasl import prove
-from quorate.client.core.traffic import MALFORMED, LeaveNode, Traffic
+from quorate.client.core.traffic import MALFORMED, Reconnect, Traffic
 from quorate.client.core.watching import Watching
 from quorate.client.errors import ClientClosed
 from quorate.client.values import Session, State
@@ -36,9 +33,9 @@ from quorate.protocol.handshake import NO_PASSWORD, encode_connect, parse_connec
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import EVENT_STATE, OpCode, Xid, encode_request
 
-CLOSE_PATIENCE_MS: Final = 2_000
+CLOSE_TIMEOUT_MS: Final = 2_000
 STEADY_MS: Final = 1_000
-"""A connection that stood for so long was a good one: a new one may be made at once."""
+"""A connection that lasted this long resets the reconnect backoff."""
 
 _PING: Final = encode_request(Xid.PING, OpCode.PING)
 _EVENT: Final = struct.Struct(">iiqiii")
@@ -51,17 +48,17 @@ class SessionCore:
     """One client's session.
 
     Args:
-        settings: see there.
-        rng: chooses nodes and waits.
-        now_ms: any clock that never goes back.
+        settings: hosts, timeouts and credentials.
+        rng: for host order, backoff jitter and SASL nonces.
+        now_ms: the time on a monotonic clock.
 
     Attributes:
-        state: how the client stands to the service.
-        session: its identity.
-        endpoint: where it is, or tries to be.
-        trouble: why the last connection failed, for people.
-        failure: why the client gave up for good.
-        watching: who watches what.
+        state: the connection state that callers see.
+        session: its id and timeout.
+        endpoint: the node it is connected or connecting to.
+        last_failure: why the last connection failed, for error messages.
+        failure: the fatal error that closed the client.
+        watching: the watches.
         traffic: the requests.
     """
 
@@ -70,7 +67,7 @@ class SessionCore:
         self.state = State.SUSPENDED
         self.session = Session(0, settings.timeout_ms)
         self.endpoint: Endpoint | None = None
-        self.trouble = "no node was tried yet"
+        self.last_failure = "no node was tried yet"
         self.failure: QuorateError | None = None
         self.watching = Watching()
         self.traffic = Traffic(settings)
@@ -78,22 +75,22 @@ class SessionCore:
         self._rng = rng
         self._hosts = HostSelector(settings.endpoints, rng)
         self._now_ms = now_ms
-        self._phase = Phase.RESTING
-        self._phase_due_ms = now_ms  # while there is no session on a connection
+        self._phase = Phase.BACKOFF
+        self._phase_due_ms = now_ms  # end of the backoff or of the connection attempt
         self._heard_ms = self._sent_ms = self._ready_ms = now_ms
-        self._seen_zxid = 0  # the newest state that earlier connections have shown
-        self._snubs = 0  # handshakes in a row that had no answer
-        self._claims = 0  # identities that are not accepted yet
+        self._seen_zxid = 0  # highest zxid seen on earlier connections
+        self._failed_handshakes = 0  # consecutive
+        self._pending_auths = 0  # auth requests not yet accepted
         self._frames = Frames()
         self._closing_due_ms: int | None = None
         self._hang_up = False
         self._dial: Endpoint | None = None
         self._states: list[State] = []
 
-    # ---- the shell tells -----------------------------------------------------------------------
+    # ---- engine interface ----------------------------------------------------------------------
 
     def submit(self, request: Request[Any], now_ms: int) -> None:
-        """Ask for something. It is sent with the next ``take`` if there is a connection."""
+        """Queue a request. The next ``take`` sends it if there is a connection."""
         self._now_ms = now_ms
         if self._phase is Phase.OVER or self._closing_due_ms is not None:
             error = self.failure or ClientClosed("this client is closed")
@@ -102,14 +99,14 @@ class SessionCore:
             self.traffic.submit(request, now_ms)
 
     def give_up(self, request: Request[Any]) -> None:
-        """Nobody waits for this any more. What has left may still happen."""
+        """Cancel a request. If it was already sent, it may still take effect."""
         request.is_settled = True
 
     def opened(self, now_ms: int) -> None:
-        """The connection that was asked for is there."""
+        """Start the handshake on a newly established connection."""
         assert self._phase is Phase.DIALLING
         self._now_ms = now_ms
-        self._phase = Phase.SHAKING
+        self._phase = Phase.HANDSHAKING
         traffic, timeout_ms = self.traffic, self.settings.timeout_ms
         if self._is_unknown_everywhere:
             traffic.last_zxid = 0
@@ -119,29 +116,29 @@ class SessionCore:
         )
 
     def closed(self, reason: str, now_ms: int) -> None:
-        """The connection ended, or could not be made."""
+        """Handle a closed connection or a failed attempt."""
         self._now_ms = now_ms
-        if self._phase not in (Phase.RESTING, Phase.OVER):
+        if self._phase not in (Phase.BACKOFF, Phase.OVER):
             self._lose(reason)
 
     def received(self, chunk: bytes, now_ms: int) -> None:
-        """Bytes came."""
+        """Process received bytes."""
         self._now_ms = self._heard_ms = now_ms
         try:
             for frame in self._frames.receive(chunk):
-                if self._phase is Phase.SHAKING:
-                    self._shake(frame)
-                elif self._phase in (Phase.READY, Phase.PROVING):
+                if self._phase is Phase.HANDSHAKING:
+                    self._on_handshake(frame)
+                elif self._phase in (Phase.READY, Phase.AUTHENTICATING):
                     self._take_frame(frame)
-        except LeaveNode as leave:
-            self._drop(str(leave), is_to_return=leave.is_to_return)
+        except Reconnect as leave:
+            self._drop(str(leave), retry_same_node=leave.retry_same_node)
         except MALFORMED as error:
             self._drop(f"it does not speak the protocol: {error}")
 
     def tick(self, now_ms: int) -> None:
-        """Time has passed. Due at ``deadline_ms``; earlier does no harm."""
+        """Handle timeouts and pings. Due at ``deadline_ms``; an earlier call is harmless."""
         self._now_ms = now_ms
-        self.traffic.expire(now_ms, self.trouble)
+        self.traffic.expire(now_ms, self.last_failure)
         if self._closing_due_ms is not None and now_ms >= self._closing_due_ms:
             self._end()
         elif self._phase is Phase.READY:
@@ -151,23 +148,23 @@ class SessionCore:
             elif now_ms - self._sent_ms >= timeout_ms // 3:
                 self.traffic.out.append(_PING)
         elif self._phase is not Phase.OVER and now_ms >= self._phase_due_ms:
-            if self._phase is Phase.RESTING:
+            if self._phase is Phase.BACKOFF:
                 self._begin()
             else:
                 self._drop("no answer in time")
 
     def close(self, now_ms: int) -> None:
-        """End the session, behind everything that was submitted."""
+        """End the session after all submitted requests."""
         self._now_ms = now_ms
         if self._phase is Phase.OVER or self._closing_due_ms is not None:
             return
         if self._phase is not Phase.READY:
             self._end()
             return
-        self._closing_due_ms = now_ms + CLOSE_PATIENCE_MS
-        goodbye = close_session()
-        goodbye.then = self._on_goodbye
-        self.traffic.submit(goodbye, now_ms)
+        self._closing_due_ms = now_ms + CLOSE_TIMEOUT_MS
+        close_request = close_session()
+        close_request.then = self._on_session_closed
+        self.traffic.submit(close_request, now_ms)
 
     @property
     def deadline_ms(self) -> int | None:
@@ -180,12 +177,12 @@ class SessionCore:
             due_ms = min(self._sent_ms + third_ms, self._heard_ms + 2 * third_ms + 1)
         if self._closing_due_ms is not None:
             due_ms = min(due_ms, self._closing_due_ms)
-        for request in self.traffic.living():
+        for request in self.traffic.pending():
             return min(due_ms, request.deadline_ms)
         return due_ms
 
     def take(self) -> Effects:
-        """What is to be done now."""
+        """Return the pending effects and clear them."""
         traffic, watching = self.traffic, self.watching
         if self._phase is Phase.READY and traffic:
             traffic.pump()
@@ -208,42 +205,42 @@ class SessionCore:
     def _begin(self) -> None:
         self.endpoint = self._dial = self._hosts.choose()
         self._phase = Phase.DIALLING
-        self._phase_due_ms = self._now_ms + self._hosts.patience_ms(self.session.timeout_ms)
+        self._phase_due_ms = self._now_ms + self._hosts.attempt_timeout_ms(self.session.timeout_ms)
 
-    def _drop(self, reason: str, *, is_to_return: bool = False) -> None:
-        """Leave this node; for another, or for a new connection to it."""
+    def _drop(self, reason: str, *, retry_same_node: bool = False) -> None:
+        """Close the connection, then reconnect to the next node or to the same one."""
         self._hang_up = True
         self._lose(reason)
-        if is_to_return:
+        if retry_same_node:
             self._hosts.stay()
             self._phase_due_ms = self._now_ms
 
     def _lose(self, reason: str) -> None:
-        """There is no connection any more."""
-        if self._phase is Phase.SHAKING:
-            self._snubs += 1
+        """Clean up after a lost connection and schedule the next attempt."""
+        if self._phase is Phase.HANDSHAKING:
+            self._failed_handshakes += 1
         elif self._phase is Phase.READY and self._now_ms - self._ready_ms >= STEADY_MS:
             self._hosts.succeeded()
-        self.trouble = f"{self.endpoint}: {reason}"
-        self._phase = Phase.RESTING
+        self.last_failure = f"{self.endpoint}: {reason}"
+        self._phase = Phase.BACKOFF
         self._phase_due_ms = self._now_ms + self._hosts.wait_ms()
         self._frames = Frames()
         self._dial = None
-        self.traffic.break_off(self.trouble)
+        self.traffic.requeue(self.last_failure)
         if self._closing_due_ms is not None:
             self._end()
         elif self.state is State.CONNECTED:
-            self._turn(State.SUSPENDED)
+            self._set_state(State.SUSPENDED)
 
-    def _turn(self, state: State) -> None:
+    def _set_state(self, state: State) -> None:
         self.state = state
         self._states.append(state)
 
-    def _on_goodbye(self, _zxid: int, _value: None, _error: QuorateError | None) -> None:
+    def _on_session_closed(self, _zxid: int, _value: None, _error: QuorateError | None) -> None:
         self._end()
 
     def _end(self) -> None:
-        """This client does nothing more."""
+        """Close the client permanently."""
         if self._phase is Phase.OVER:
             return
         self._phase = Phase.OVER
@@ -251,7 +248,7 @@ class SessionCore:
         self._dial = None
         self.traffic.end(self.failure)
         self.watching.end()
-        self._turn(State.CLOSED)
+        self._set_state(State.CLOSED)
 
     def _take_frame(self, frame: bytes) -> None:
         if frame[4:8] == b"\xff\xff\xff\xff":  # xid -1: an event
@@ -264,38 +261,38 @@ class SessionCore:
 
     @property
     def _is_unknown_everywhere(self) -> bool:
-        """Whether all nodes have hung up on our handshake for longer than the session can live.
+        """Whether all nodes have rejected the handshake for longer than the session can live.
 
-        They do so as long as they have not seen what we have. After this time they never will: the
-        service was restored from a backup. Insisting would lock this client out for good.
+        A node rejects a client that has seen a higher zxid than its own. If that lasts this long,
+        the service was restored from a backup, and keeping the zxid would lock the client out.
         """
         is_late = self._now_ms - self._heard_ms >= 2 * self.settings.timeout_ms
-        return is_late and self._snubs >= 2 * len(self.settings.endpoints)
+        return is_late and self._failed_handshakes >= 2 * len(self.settings.endpoints)
 
-    def _shake(self, frame: bytes) -> None:
-        """The handshake is answered."""
+    def _on_handshake(self, frame: bytes) -> None:
+        """Process the handshake reply."""
         timeout_ms, session_id, password = parse_connected(frame)
-        self._snubs = 0
+        self._failed_handshakes = 0
         known = self.session.id
-        if known and session_id != known:  # refused; or, by some, replaced without a word
+        if known and session_id != known:  # expired; some services silently start a new one
             self.session = Session(0, self.settings.timeout_ms)
             self._password = NO_PASSWORD
-            self._turn(State.LOST)
+            self._set_state(State.LOST)
             self.traffic.end_session()
         if not session_id:
-            reason = "the session is over" if known else "it gives no new session"
-            self._drop(reason, is_to_return=known != 0)
+            reason = "the session has expired" if known else "it refused a new session"
+            self._drop(reason, retry_same_node=known != 0)
             return
         self.session, self._password = Session(session_id, timeout_ms), password
         if self.settings.sasl is None:
             self._restore()
         else:
-            self._phase = Phase.PROVING
+            self._phase = Phase.AUTHENTICATING
             nonce = b"%032x" % self._rng.randrange(1 << 128)
-            prove(self.settings.sasl, nonce, self.traffic.send, self._on_proof)
+            prove(self.settings.sasl, nonce, self.traffic.send, self._on_auth_result)
 
-    def _on_proof(self, error: QuorateError | None) -> None:
-        """The password is accepted, or no node will have us with it."""
+    def _on_auth_result(self, error: QuorateError | None) -> None:
+        """Continue after authentication; a failure is fatal, as every node would refuse."""
         if error is None:
             self._restore()
         else:
@@ -303,23 +300,24 @@ class SessionCore:
             self._end()
 
     def _restore(self) -> None:
-        """Say on the new connection what must be said before anything else."""
+        """Send what must precede other requests: credentials, watches and in-doubt probes."""
         self._phase = Phase.READY
         self._ready_ms = self._now_ms
         traffic = self.traffic
         if not traffic.credentials:
-            self._turn(State.CONNECTED)
-        self._claims = len(traffic.credentials)
+            self._set_state(State.CONNECTED)
+        self._pending_auths = len(traffic.credentials)
         for request in chain(
-            claims(traffic.credentials, self._on_claim), watches(self.watching, self._seen_zxid)
+            claims(traffic.credentials, self._on_auth_reply),
+            watches(self.watching, self._seen_zxid),
         ):
             traffic.send(request)
-        traffic.end_doubts(self.trouble)
+        traffic.resolve_in_doubt(self.last_failure)
 
-    def _on_claim(self, _zxid: int, _value: None, error: QuorateError | None) -> None:
-        """An identity is accepted, or not; "connected" means that all are."""
-        self._claims -= 1
+    def _on_auth_reply(self, _zxid: int, _value: None, error: QuorateError | None) -> None:
+        """Handle an auth reply; the client is CONNECTED once all credentials are accepted."""
+        self._pending_auths -= 1
         if error is not None:
-            self._on_proof(error)
-        elif not self._claims:
-            self._turn(State.CONNECTED)
+            self._on_auth_result(error)
+        elif not self._pending_auths:
+            self._set_state(State.CONNECTED)

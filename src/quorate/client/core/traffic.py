@@ -1,19 +1,19 @@
-"""Requests on their way: from the call to the one result.
+"""The request pipeline: queueing, flow control, reply matching and retries.
 
-A request waits in ``queue``, leaves, stands in ``sent`` until its answer, and is finished. Answers
-come in the order of the requests, so no other look-up is needed. When a connection breaks:
+A request waits in ``_queue``, then in ``_sent`` until its reply. Replies arrive in request order,
+so no lookup is needed. When a connection breaks:
 
     reads                are sent again
-    numbered writes      are sent again, too: the service does each once (``numbering.py``)
-    other writes         are in doubt; ``in_doubt_writes.py`` finds out on the next connection
+    numbered writes      are sent again, too: the service applies each once (``numbering.py``)
+    other writes         are in doubt; ``in_doubt_writes.py`` resolves them on the next connection
 
-Knows nothing of nodes, handshakes and waits: ``session.py`` says when there is a connection.
+Connections, handshakes and backoff belong to ``session.py``.
 
 Invariants:
     * writes take effect in the order in which they were submitted; a read sees all writes before
-      it (and those behind it only if it had to be sent again)
-    * a request is finished exactly once, or given up
-    * at most ``outstanding_max`` requests are under way; the queue is as long as callers wait
+      it (and later ones only if it had to be sent again)
+    * a request is finished exactly once, or cancelled
+    * at most ``outstanding_max`` requests are in flight; only callers bound the queue
 """
 
 from __future__ import annotations
@@ -40,39 +40,36 @@ from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import REPLY_HEADER, ErrorCode, OpCode, Xid, encode_request
 
 MALFORMED: Final = (RemoteProtocolError, struct.error, ValueError, LookupError)
-"""What reading bytes raises that no correct service sends."""
+"""Exceptions raised by decoding a malformed reply."""
 
 _XID_MAX: Final = 2**31 - 1
 _HEADER: Final = REPLY_HEADER.unpack_from
 _WRITE, _AUTH = Kind.WRITE, Kind.AUTH
 
 
-class LeaveNode(Exception):
-    """The connection is of no use any more. The requests are in order.
+class Reconnect(Exception):
+    """The session must close this connection. The request queues remain consistent.
 
     Args:
-        reason: for people.
-        is_to_return: a new connection to the same node is fine.
+        reason: for error messages.
+        retry_same_node: reconnect to the same node.
     """
 
-    def __init__(self, reason: str, *, is_to_return: bool) -> None:
+    def __init__(self, reason: str, *, retry_same_node: bool) -> None:
         super().__init__(reason)
-        self.is_to_return = is_to_return
+        self.retry_same_node = retry_same_node
 
 
 class Traffic:
-    """All requests of one client.
-
-    Args:
-        settings: of the session.
+    """All pending requests of one client.
 
     Attributes:
-        last_zxid: the newest state that an answer showed.
-        credentials: bodies of the claims to be made on every connection.
-        numbering: of the writes.
-        is_congested: the connection takes no more bytes for now.
-        out: frames for the connection.
-        finished: (request, value, error), until somebody takes them.
+        last_zxid: the highest zxid seen in a reply.
+        credentials: bodies of the auth requests to send on every connection.
+        numbering: serial numbers of the writes.
+        is_congested: the connection's send buffer is full.
+        out: frames to send.
+        finished: (request, value, error), until the session collects them.
     """
 
     def __init__(self, settings: SessionSettings) -> None:
@@ -87,7 +84,7 @@ class Traffic:
         self._queue: deque[Request[Any]] = deque()
         self._sent: deque[Request[Any]] = deque()
         self._auths: deque[Request[Any]] = deque()  # answered out of order by some services
-        self._doubts = InDoubtWrites()
+        self._in_doubt = InDoubtWrites()
 
     # ---- what callers wait for -----------------------------------------------------------------
 
@@ -95,10 +92,10 @@ class Traffic:
         return len(self._queue) + len(self._sent)
 
     def submit(self, request: Request[Any], now_ms: int) -> None:
-        """Take a request, unless no service would."""
+        """Queue a request, or fail it if it is too large."""
         size_bytes, size_bytes_max = len(request.body), self._settings.request_bytes_max
         if size_bytes + wire.HEADS_BYTES_MAX > size_bytes_max:
-            reason = f"{size_bytes} bytes are too much; with all that belongs to it a request has "
+            reason = f"{size_bytes} bytes is too large; including headers, a request may have "
             error = UsageError(f"{request.name} {request.path}: {reason}at most {size_bytes_max}")
             self.finish(request, None, error)
             return
@@ -108,7 +105,7 @@ class Traffic:
     def finish(
         self, request: Request[Any], value: Any, error: QuorateError | None, zxid: int = 0
     ) -> None:
-        """Give a request its one result."""
+        """Complete a request with a value or an error."""
         assert not request.is_settled
         request.is_settled = True
         if request.then is None:
@@ -116,40 +113,40 @@ class Traffic:
         else:
             request.then(zxid, value, error)
 
-    def living(self) -> Iterator[Request[Any]]:
-        """What callers wait for, about the oldest first."""
+    def pending(self) -> Iterator[Request[Any]]:
+        """The requests that callers wait for, roughly oldest first."""
         return (
             request
             for request in chain(self._sent, self._auths, self._queue)
             if request.deadline_ms and not request.is_settled
         )
 
-    def expire(self, now_ms: int, trouble: str) -> None:
-        """Fail what has taken too long."""
-        for request in list(self.living()):
+    def expire(self, now_ms: int, last_failure: str) -> None:
+        """Fail the requests whose deadline has passed."""
+        for request in list(self.pending()):
             if request.deadline_ms > now_ms:
                 return
-            patience = f"no answer within {self._settings.request_timeout_ms} ms"
-            reason = f"{request.name} {request.path}: {patience}; {trouble}"
+            timeout = f"no answer within {self._settings.request_timeout_ms} ms"
+            reason = f"{request.name} {request.path}: {timeout}; {last_failure}"
             is_unknown = request.kind is _WRITE and request.sendings
             self.finish(request, None, (ConnectionLost if is_unknown else Unreachable)(reason))
 
     # ---- what goes out -------------------------------------------------------------------------
 
     def pump(self) -> None:
-        """Send what may leave."""
-        queue, room = self._queue, self._settings.outstanding_max - len(self._sent)
-        while queue and room > 0 and not self._doubts and not self.is_congested:
+        """Send queued requests as far as flow control allows."""
+        queue, capacity = self._queue, self._settings.outstanding_max - len(self._sent)
+        while queue and capacity > 0 and not self._in_doubt and not self.is_congested:
             request = queue[0]
             if not request.is_settled:
                 if request.kind is _WRITE and not self.numbering.has_capacity(request):
                     return
                 self.send(request)
-                room -= 1
+                capacity -= 1
             queue.popleft()
 
     def send(self, request: Request[Any]) -> None:
-        """Give a request its number and its place among the sent ones."""
+        """Assign an xid, record the request as in flight, and encode it."""
         opcode, body = request.opcode, request.body
         request.sendings += 1
         if request.kind is _AUTH:
@@ -167,24 +164,24 @@ class Traffic:
                 opcode, body = self.numbering.wrap(request)
         self.out.append(encode_request(request.xid, opcode, body))
 
-    def end_doubts(self, trouble: str) -> None:
-        """Find out what became of writes in doubt; nothing else leaves before that is known."""
+    def resolve_in_doubt(self, last_failure: str) -> None:
+        """Probe the outcome of in-doubt writes; other requests wait until all are resolved."""
 
         def stay_in_doubt(request: Request[Any]) -> None:
             if not request.is_settled:
-                self.finish(request, None, _lost(request, trouble))
+                self.finish(request, None, _lost(request, last_failure))
 
-        for look in self._doubts.looks(self._queue, stay_in_doubt):
-            self.send(look)
+        for probe in self._in_doubt.probes(self._queue, stay_in_doubt):
+            self.send(probe)
 
     # ---- what comes in -------------------------------------------------------------------------
 
     def receive(self, frame: bytes) -> None:
-        """Take an answer.
+        """Process a reply.
 
         Raises:
-            LeaveNode: go on elsewhere, or on a new connection.
-            others of MALFORMED: no correct service sends this.
+            Reconnect: the session must reconnect.
+            one of MALFORMED: the reply is malformed.
         """
         _, xid, zxid, error = _HEADER(frame)
         if zxid > self.last_zxid:
@@ -197,18 +194,18 @@ class Traffic:
         request = waiting.popleft()
         if error in (ErrorCode.SESSION_EXPIRED, ErrorCode.SESSION_MOVED):
             waiting.appendleft(request)  # the next handshake tells which
-            raise LeaveNode("the session is over or elsewhere", is_to_return=False)
+            raise Reconnect("the session has expired or moved", retry_same_node=False)
         if request.serial:
             self._learn_from(request, error)
         if not request.is_settled:
             self._finish_with(request, zxid, error, frame)
 
     def _learn_from(self, request: Request[Any], error: int) -> None:
-        """A numbered write is answered; or the service says that it knows none."""
+        """Record the reply to a numbered write, or that the service does not support them."""
         if error == ErrorCode.UNIMPLEMENTED and self.numbering.known is None:
             self._sent.appendleft(request)
             self.numbering.stop(chain(self._sent, self._queue), nothing_happened=True)
-            raise LeaveNode("it does not know numbered writes", is_to_return=True)
+            raise Reconnect("it does not support numbered writes", retry_same_node=True)
         self.numbering.answered(request)
 
     def _finish_with(self, request: Request[Any], zxid: int, error: int, frame: bytes) -> None:
@@ -223,40 +220,40 @@ class Traffic:
             self.credentials.append(request.body)
         self.finish(request, value, refusal, zxid)
 
-    # ---- ends ----------------------------------------------------------------------------------
+    # ---- teardown ------------------------------------------------------------------------------
 
-    def break_off(self, trouble: str) -> None:
-        """The connection is gone: put what has no answer before everything that waits."""
+    def requeue(self, last_failure: str) -> None:
+        """Requeue the unanswered requests of a lost connection, ahead of the queued ones."""
         self.out.clear()
         self.is_congested = False
         self.numbering.interrupted(self._sent, self._queue)
-        # What restores a connection is made anew for the next one.
+        # Internal requests are dropped; the next connection creates its own.
         unanswered = (each for each in chain(self._auths, self._sent) if each.then is None)
         waiting = [each for each in chain(unanswered, self._queue) if not each.is_settled]
         for requests in (self._queue, self._sent, self._auths):
             requests.clear()
         for request in waiting:
-            # Also one that left on an earlier connection, and had a number until now.
+            # Includes writes sent on an earlier connection that have just lost their serial.
             if request.kind is _WRITE and request.sendings and not request.serial:
                 if request.clue is None:
-                    self.finish(request, None, _lost(request, trouble))
+                    self.finish(request, None, _lost(request, last_failure))
                     continue
                 request.in_doubt = True
             self._queue.append(request)
-        self._doubts.clear()
+        self._in_doubt.clear()
 
     def end_session(self) -> None:
-        """The session is over. Reads go on in the next one; writes were meant for this one."""
+        """Fail the writes of an expired session; reads continue in the next one."""
         self.numbering.begin_session()
         for request in self._queue:
             if request.kind is _WRITE and not request.is_settled:
                 expired = ExpiredMeanwhile if request.sendings else ExpiredBefore
-                error = expired(f"{request.name} {request.path}: the session is over")
+                error = expired(f"{request.name} {request.path}: the session has expired")
                 self.finish(request, None, error)
 
     def end(self, failure: QuorateError | None) -> None:
-        """The client does nothing more: everybody who waits hears of it."""
-        for request in list(self.living()):
+        """Fail all pending requests because the client is closed."""
+        for request in list(self.pending()):
             if request.kind is _WRITE and request.sendings:
                 error: QuorateError = _lost(request, "the client was closed")
             else:
@@ -266,6 +263,6 @@ class Traffic:
             requests.clear()
 
 
-def _lost(request: Request[Any], trouble: str) -> ConnectionLost:
+def _lost(request: Request[Any], last_failure: str) -> ConnectionLost:
     what = f"{request.name} {request.path}".rstrip()
-    return ConnectionLost(f"{what}: it may or may not have happened; {trouble}")
+    return ConnectionLost(f"{what}: it may or may not have happened; {last_failure}")

@@ -1,17 +1,15 @@
-"""Who waits for news of which znode, on this side of the wire.
+"""Client-side watch registry: routes events from the service to each iterator's inbox.
 
-Any number of ``Inbox``es may watch a path, while the service keeps one persistent watch on it: a
-recursive one if any of them is recursive, for it replaces the other kind. A recursive watch tells
-of created and deleted children, but not that "the children changed"; who needs that is told by the
-names of those that came or went.
+Any number of inboxes may watch a path, but the service keeps one persistent watch on it. That watch
+is recursive if any inbox is, because one kind replaces the other. A recursive watch gets no
+"children changed" events, so the client derives them from the children's creations and deletions.
 
-Nothing is lost in silence. When the service could not be reached for a while, or when nobody
-empties an inbox, the inbox says ``MISSED``: read again.
+Events are never lost silently: after a disconnection or an overflow, the inbox reports ``MISSED``.
 
 Invariants:
     * an inbox holds at most ``EVENTS_MAX`` events
-    * every path with an inbox has a watch on the wire once its request was answered, and after
-      each reconnection before any answer that shows newer state
+    * every path with an inbox is watched on the service once its request was answered, and after
+      each reconnect before any reply that shows newer state
 """
 
 from __future__ import annotations
@@ -40,15 +38,15 @@ _KINDS: Final = {
 
 
 class Inbox(Generic[T]):
-    """News for one iterator.
+    """The queue behind one iterator.
 
     Args:
-        items_max: the oldest beyond this many are forgotten.
+        items_max: capacity; the oldest items are dropped beyond it.
 
     Attributes:
-        items: what came and was not taken yet.
-        is_over: nothing more will come.
-        waiter: whoever waits for the next item; the shell's, unknown here.
+        items: received and not yet consumed.
+        is_over: no more items will arrive.
+        waiter: future of the waiting consumer; owned by the engine, opaque to the core.
     """
 
     __slots__ = ("__weakref__", "is_over", "items", "waiter")
@@ -60,12 +58,12 @@ class Inbox(Generic[T]):
 
 
 class WatchInbox(Inbox[Event]):
-    """News of a znode, or of a whole subtree.
+    """Events of a znode, or of a whole subtree.
 
     Args:
-        wire_path: what is watched, as the service calls it.
-        prefix_size: how many bytes of chroot stand before the paths that the caller uses.
-        recursive: everything below, too.
+        wire_path: the watched path, including the chroot.
+        prefix_size: length of the chroot in bytes.
+        recursive: include descendants.
 
     Attributes:
         is_armed: the service has answered its request.
@@ -80,8 +78,8 @@ class WatchInbox(Inbox[Event]):
         self.recursive = recursive
         self.is_armed = False
 
-    def tell(self, kind: EventKind, wire_path: bytes, zxid: int = 0) -> None:
-        """Add an event; when there are too many, what they say is that much was missed."""
+    def deliver(self, kind: EventKind, wire_path: bytes, zxid: int = 0) -> None:
+        """Append an event; on overflow, replace all events with one ``MISSED``."""
         if len(self.items) >= EVENTS_MAX:
             self.items.clear()
             kind, wire_path = EventKind.MISSED, self.wire_path
@@ -93,7 +91,7 @@ class Watching:
     """All watches of a client.
 
     Attributes:
-        woken: inboxes with news since somebody looked.
+        woken: inboxes with new items since the last ``SessionCore.take``.
     """
 
     def __init__(self) -> None:
@@ -108,14 +106,14 @@ class Watching:
         return (inbox for inboxes in self._by_path.values() for inbox in inboxes)
 
     def add(self, inbox: WatchInbox) -> bool:
-        """Begin to watch; tells whether the watch on the wire must be recursive."""
+        """Register an inbox; return whether the service's watch must be recursive."""
         self._by_path.setdefault(inbox.wire_path, []).append(inbox)
         if inbox.recursive:
             self._recursive[inbox.wire_path] = None
         return inbox.wire_path in self._recursive
 
     def remove(self, inbox: WatchInbox) -> bool:
-        """Stop watching; tells whether the watch on the wire is of no use any more."""
+        """Unregister an inbox; return whether the service's watch can be removed."""
         inboxes = self._by_path.get(inbox.wire_path, [])
         if inbox not in inboxes:
             return False
@@ -128,41 +126,41 @@ class Watching:
         return True
 
     def on_event(self, event_type: int, path: bytes, zxid: int) -> None:
-        """The service tells of a change."""
+        """Deliver an event from the service to the matching inboxes."""
         kind = _KINDS.get(event_type)
         if kind is None:
             return
-        self._tell_at(path, kind, path, zxid)
+        self._deliver_at(path, kind, path, zxid)
         if kind is EventKind.CHILDREN:
             return
         above = path
         while above != b"/":
             above = above[: above.rindex(b"/")] or b"/"
             if above in self._recursive:
-                self._tell_recursive(above, kind, path, zxid)
+                self._deliver_recursive(above, kind, path, zxid)
         parent = path[: path.rindex(b"/")] or b"/"
         if event_type in (_CREATED, _DELETED) and parent in self._recursive:
-            self._tell_at(parent, EventKind.CHILDREN, parent, zxid)
+            self._deliver_at(parent, EventKind.CHILDREN, parent, zxid)
 
-    def _tell_at(self, at: bytes, kind: EventKind, path: bytes, zxid: int) -> None:
+    def _deliver_at(self, at: bytes, kind: EventKind, path: bytes, zxid: int) -> None:
         for inbox in self._by_path.get(at, ()):
             if not (inbox.recursive and kind is EventKind.CHILDREN):
-                inbox.tell(kind, path, zxid)
+                inbox.deliver(kind, path, zxid)
                 self.woken.append(inbox)
 
-    def _tell_recursive(self, at: bytes, kind: EventKind, path: bytes, zxid: int) -> None:
+    def _deliver_recursive(self, at: bytes, kind: EventKind, path: bytes, zxid: int) -> None:
         for inbox in self._by_path[at]:
             if inbox.recursive:
-                inbox.tell(kind, path, zxid)
+                inbox.deliver(kind, path, zxid)
                 self.woken.append(inbox)
 
     def miss(self, inbox: WatchInbox) -> None:
-        """Tell that something may have happened without a word."""
-        inbox.tell(EventKind.MISSED, inbox.wire_path)
+        """Report that events may have been lost."""
+        inbox.deliver(EventKind.MISSED, inbox.wire_path)
         self.woken.append(inbox)
 
     def end(self) -> None:
-        """Nothing more will come."""
+        """Close all inboxes."""
         for inbox in self:
             inbox.is_over = True
             self.woken.append(inbox)
@@ -170,7 +168,7 @@ class Watching:
         self._recursive.clear()
 
     def restoring(self, relative_zxid: int) -> Iterator[bytes]:
-        """Bodies of ``setWatches2`` that set everything again, none of them too long."""
+        """Yield ``setWatches2`` bodies of bounded size that restore all watches."""
         persistent: list[bytes] = []
         recursive: list[bytes] = []
         size = 0

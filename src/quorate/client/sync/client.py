@@ -1,5 +1,5 @@
 # Written by tests/tidy/sync_twin.py from ../client.py: change that one.
-"""The client: one method for each thing that the service can do."""
+"""The public client API: ``connect``, and ``Client`` with one method per operation."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from quorate.client.values import (
 from quorate.errors import QuorateError, UsageError
 
 TIMEOUT_MS_MAX: Final = 2**31 - 1
-"""What the handshake has room for."""
+"""Maximum value of the handshake's 32-bit timeout field."""
 
 
 def connect(
@@ -42,27 +42,26 @@ def connect(
     tls: ssl.SSLContext | bool = False,
     exactly_once: bool | None = None,
 ) -> Client:
-    """Make a client. It connects when it is opened: ``with quorate.connect_sync(...) as client``.
+    """Create a client. It connects when opened: ``with quorate.connect_sync(...) as client``.
 
     Args:
-        hosts: ``"host:port,host:port"``, with ``/path`` behind it to call that znode ``/``; or a
-            list of ``"host:port"``. Names are resolved at every attempt.
-        session_timeout_ms: how long the session, and what is ephemeral in it, outlives its last
-            sign of life. The service may change it.
-        request_timeout_ms: how long a request may take, with all reconnecting and repeating.
-        auth: user and password, which access control lists know as scheme ``digest``; or
-            ``Sasl(user, password)``, if the service has such users.
-        tls: a context, or True for the system's authorities.
-        exactly_once: whether the service can do writes exactly once (quorate can, ZooKeeper
-            cannot). By default the first write finds out.
+        hosts: ``"host:port,host:port"``, optionally followed by a chroot ``/path``; or a list of
+            ``"host:port"``. Names are resolved at every attempt.
+        session_timeout_ms: how long the session and its ephemeral znodes survive without a
+            heartbeat. The service may grant another value.
+        request_timeout_ms: how long a request may take, including reconnects and retries.
+        auth: user and password for the ``digest`` ACL scheme, or ``Sasl(user, password)``.
+        tls: an SSL context, or True to trust the system's certificate authorities.
+        exactly_once: whether the service supports exactly-once writes (quorate does, ZooKeeper does
+            not). By default the first write detects it.
 
     Raises:
-        UsageError: an argument is impossible.
+        UsageError: an argument is invalid.
     """
     endpoints, root = parse_hosts(hosts)
     if min(session_timeout_ms, request_timeout_ms) <= 0 or session_timeout_ms > TIMEOUT_MS_MAX:
         raise UsageError("a timeout is a number of milliseconds from 1 to 2,147,483,647")
-    if tls and not isinstance(tls, (bool, ssl.SSLContext)):  # it would have meant: no TLS
+    if tls and not isinstance(tls, (bool, ssl.SSLContext)):  # would silently disable TLS
         raise UsageError(f"tls is True, False or an ssl.SSLContext, not {tls!r}")
     sasl = auth if isinstance(auth, Sasl) else None
     settings = SessionSettings(
@@ -81,11 +80,11 @@ class Client:
     """A session with the service. Made by ``connect``; use it from as many threads as you like.
 
     Requests take effect, and are answered, in the order in which they were made. When a connection
-    breaks, the client goes on with its session on another node. Errors say whether the operation
+    breaks, the client resumes its session on another node. Errors say whether the operation
     happened: ``DidNotHappen``, or ``OutcomeUnknown``.
 
-    Every method may raise ``Unreachable`` or ``ConnectionLost`` when nobody answers in time,
-    ``SessionExpired`` when the session ended, and ``UsageError`` for impossible arguments.
+    Every method may raise ``Unreachable`` or ``ConnectionLost`` when no node answers in time,
+    ``SessionExpired`` when the session ended, and ``UsageError`` for invalid arguments.
     """
 
     def __init__(self, engine: Engine, root: str = "") -> None:
@@ -98,16 +97,16 @@ class Client:
         """Connect. ``with`` does this, and closes at the end.
 
         Raises:
-            Unreachable: no node gave a session in time; says what was tried last.
+            Unreachable: no node granted a session in time; the message names the last failure.
             AuthFailed: the service did not accept the credentials.
         """
         self._engine.start()
         return self
 
     def close(self) -> None:
-        """End the session: its ephemeral znodes go at once.
+        """End the session; the service deletes its ephemeral znodes at once.
 
-        Without a connection nobody can be told, and they go when the session's timeout is over.
+        If the client is disconnected, they remain until the session times out.
         """
         self._engine.stop()
 
@@ -129,7 +128,7 @@ class Client:
 
     @property
     def session(self) -> Session:
-        """The present session; its id is 0 while there is none."""
+        """The current session; its id is 0 while there is none."""
         return self._engine.core.session
 
     @property
@@ -139,7 +138,7 @@ class Client:
 
     @property
     def exactly_once(self) -> bool | None:
-        """Whether the service does every write exactly once; None: no write has found out yet."""
+        """Whether the service supports exactly-once writes; None until a write detects it."""
         return self._engine.core.traffic.numbering.known
 
     def states(self) -> States:
@@ -147,11 +146,11 @@ class Client:
         return States(self._engine)
 
     def authenticate(self, scheme: str, secret: str) -> None:
-        """Claim another identity, on this connection and all later ones.
+        """Add an identity to this connection and all later ones.
 
         Args:
             scheme: for users with passwords ``"digest"``.
-            secret: what the scheme wants; for ``digest`` ``"user:password"``.
+            secret: the credentials; for ``digest``, ``"user:password"``.
 
         Raises:
             AuthFailed: the service does not accept it.
@@ -168,7 +167,7 @@ class Client:
         """Read a znode: ``.data``, ``.stat`` and ``.version``.
 
         Raises:
-            NoNode: there is none.
+            NoNode: there is no such znode.
         """
         return self._engine.call(requests.get(encode_path(path, self._root), path))
 
@@ -188,9 +187,9 @@ class Client:
         return self._engine.call(requests.children(encode_path(path, self._root), path))
 
     def descendants(self, path: str) -> list[str]:
-        """The paths of everything below a znode, each behind its parent.
+        """The paths of a znode's descendants, parents before their children.
 
-        Not a picture of one moment: others may write meanwhile.
+        Not an atomic snapshot: other clients may write meanwhile.
 
         Raises:
             NoNode: there is no such znode.
@@ -221,23 +220,23 @@ class Client:
         """The paths of this session's ephemeral znodes that begin with ``path``."""
         wire_path = encode_path(path, self._root)
         found = self._engine.call(requests.ephemerals(wire_path, path))
-        # The service compares texts: with a chroot /app it also gives what is below /apple.
+        # The service matches string prefixes: with chroot /app it also returns paths below /apple.
         inside = [each for each in found if each.startswith(f"{self._root}/")]
         return [each[len(self._root) :] for each in inside]
 
     def sync(self, path: str = "/") -> None:
-        """Let the reads behind this see everything that was answered to anybody before it."""
+        """Make later reads see every write acknowledged to any client before this call."""
         self._engine.call(requests.sync(encode_path(path, self._root), path))
 
     def watch(self, path: str, *, recursive: bool = False) -> Watch:
-        """Everything that happens to a znode: ``for event in client.watch("/a")``.
+        """Watch a znode for changes: ``for event in client.watch("/a")``.
 
-        It goes on over lost connections. When something may have happened that nobody could tell,
-        an event of kind ``MISSED`` says so: read again.
+        The watch survives reconnects. If events may have been lost, it yields an event of kind
+        ``MISSED``: read the znode again.
 
         Args:
             path: of the znode; it need not exist.
-            recursive: tell of everything below it, too.
+            recursive: also report changes to its descendants.
         """
         wire_path = encode_path(path, self._root)
         return Watch(
@@ -261,20 +260,20 @@ class Client:
         """Create a znode.
 
         Args:
-            path: where; its parent must exist.
+            path: of the new znode; its parent must exist.
             data: at most about a megabyte.
-            ephemeral: it goes when this session ends.
-            sequential: a number that only rises is added to its name.
-            container: it goes some time after its last child has.
-            ttl_ms: it goes when it had no children and no changes for this long.
-            acl: who may do what with it; everybody everything by default.
-            make_parents: create whatever is missing above it first.
+            ephemeral: delete it when this session ends.
+            sequential: append an increasing sequence number to its name.
+            container: delete it some time after its last child is deleted.
+            ttl_ms: delete it after this long without children or changes.
+            acl: its access control list; by default open to all.
+            make_parents: create missing ancestors first.
 
         Returns:
             Its path: a ``str`` that also has ``.stat`` and ``.fence``.
 
         Raises:
-            NodeExists: there is one already.
+            NodeExists: the znode already exists.
             NoNode: its parent is missing.
         """
         wire_path = encode_path(path, self._root, sequential=sequential)
@@ -297,7 +296,7 @@ class Client:
         return Created(created[len(self._root) :], stat)
 
     def ensure(self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL) -> None:
-        """Create a znode and whatever is missing above it, unless it is there."""
+        """Create a znode and its missing ancestors, unless it exists."""
         if path == "/" and not self._root:
             return
         wire_path = encode_path(path, self._root).decode()
@@ -315,7 +314,7 @@ class Client:
         last = answers[-1]
         if not isinstance(last, QuorateError) or isinstance(last, NodeExists):
             return
-        # Who may create nothing in the parent is told so, and not that the znode is there.
+        # Without CREATE permission on the parent the error is NoAuth, even if the znode exists.
         if isinstance(last, NoAuth) and self.exists(path) is not None:
             return
         errors = [answer for answer in reversed(answers) if isinstance(answer, QuorateError)]
@@ -328,13 +327,13 @@ class Client:
         Args:
             path: of the znode.
             data: at most about a megabyte.
-            version: replace only this version; by default whatever is there.
+            version: replace only this version; by default any version.
 
         Returns:
             Its new Stat.
 
         Raises:
-            NoNode: there is none.
+            NoNode: there is no such znode.
             BadVersion: it has another version.
         """
         wire_path = encode_path(path, self._root)
@@ -353,11 +352,11 @@ class Client:
         Args:
             path: of the znode.
             version: delete only this version.
-            recursive: everything below it first. Not at one moment: others may see some of it gone.
-            missing_ok: it is fine when there is none.
+            recursive: delete its descendants first; not atomic.
+            missing_ok: do not raise ``NoNode``.
 
         Raises:
-            NoNode: there is none.
+            NoNode: there is no such znode.
             BadVersion: it has another version.
             NotEmpty: it has children.
         """
@@ -376,7 +375,7 @@ class Client:
             return
 
     def _delete_below(self, path: str) -> None:
-        """Delete what is below a znode, the deepest first."""
+        """Delete a znode's descendants, deepest first."""
         try:
             below = self.descendants(path)
         except NoNode:
@@ -393,10 +392,10 @@ class Client:
     # ---- access control ------------------------------------------------------------------------
 
     def get_acl(self, path: str) -> Acl:
-        """Who may do what with a znode.
+        """Read a znode's access control list.
 
         Raises:
-            NoNode: there is none.
+            NoNode: there is no such znode.
         """
         return self._engine.call(requests.get_acl(encode_path(path, self._root), path))
 
@@ -405,11 +404,11 @@ class Client:
 
         Args:
             path: of the znode.
-            acl: who may do what.
+            acl: the new list.
             version: do it only if ``stat.aversion`` is this.
 
         Raises:
-            NoNode: there is none.
+            NoNode: there is no such znode.
             BadVersion: the list was changed since.
         """
         wire_path = encode_path(path, self._root)

@@ -1,12 +1,10 @@
-"""The asyncio engine on an event loop of its own, in a thread of its own.
+"""The blocking client's engine: the asyncio engine on an event loop in a background thread.
 
-A session must give signs of life while the program computes, or its locks are gone. So something
-has to run beside the program, and that is this thread; blocking sockets in the caller's thread
-would be simpler, and silent whenever the caller is busy. Cost: two changes of thread for each
-request.
+A session must send heartbeats while the program computes, or it loses its locks; blocking sockets
+in the caller's thread could not do that. The cost is two thread switches per request.
 
-The thread is a daemon: a program that ends without closing its client ends, and the session with it
-after its timeout. Threads do not survive ``fork``: make the client in the child.
+The thread is a daemon: a program can exit without closing its client, and the session then times
+out. Threads do not survive ``fork``: create the client in the child.
 """
 
 from __future__ import annotations
@@ -32,22 +30,19 @@ T = TypeVar("T")
 
 
 class Engine:
-    """What ``quorate.client.engine.Engine`` does, for callers who wait.
-
-    Args: the same.
-    """
+    """A blocking wrapper around ``quorate.client.engine.Engine``, with the same arguments."""
 
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
         self._engine = AsyncEngine(settings, tls)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: Thread | None = None
         self._is_over = False
-        # Held while something is handed over, so that nothing is after the thread has ended.
+        # Held while scheduling work on the loop, so that none is scheduled after it stops.
         self._lock = Lock()
 
     @property
     def core(self) -> SessionCore:
-        """The session's state; look, do not touch."""
+        """The session's state; callers must only read it."""
         return self._engine.core
 
     def start(self) -> None:
@@ -70,7 +65,7 @@ class Engine:
             self._end_thread()
 
     def call(self, request: Request[T]) -> T:
-        """Ask, and wait for the answer."""
+        """Send a request and wait for its result."""
         future: Future[T] = Future()
         request.future = future
         with self._lock:
@@ -84,12 +79,12 @@ class Engine:
             raise
 
     def call_all(self, requests: Iterable[Request[T]]) -> list[T | QuorateError]:
-        """Ask many things in one go; each answer, or the error instead of it, in their order."""
+        """Pipeline requests; return the result or error of each, in order."""
         return self._run(self._engine.call_all(requests))
 
     def next(self, inbox: Inbox[T]) -> T | None:
-        """The next item; None when there will be none any more."""
-        is_over = inbox.is_over  # asked first: the other thread may add a last item meanwhile
+        """Wait for the next item; None once the inbox is closed and empty."""
+        is_over = inbox.is_over  # read first: the loop thread may add a last item meanwhile
         try:
             return inbox.items.popleft()
         except IndexError:
@@ -98,26 +93,26 @@ class Engine:
         work = self._engine.next(inbox)
         try:
             return self._run(work)
-        except ClientClosed:  # just now
+        except ClientClosed:  # closed meanwhile
             return inbox.items.popleft() if inbox.items else None
 
     def listen(self) -> Inbox[State]:
-        """The present state, and changes of it from now on."""
+        """Subscribe to the current state and all later changes."""
         return self._run(self._listen())
 
     def watch(self, inbox: WatchInbox, path: str) -> None:
-        """Begin to watch; returns when no change can be missed any more."""
+        """Register a watch; return once the service has confirmed it."""
         self._run(self._engine.watch(inbox, path))
 
     def forget(self, inbox: Inbox[Any]) -> None:
-        """Nobody reads this inbox any more."""
+        """Unsubscribe an inbox."""
         self._engine.forget(inbox)
 
     async def _listen(self) -> Inbox[State]:
         return self._engine.listen()
 
     def _run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Let the other thread do something, and wait for it."""
+        """Run a coroutine on the loop thread and wait for its result."""
         try:
             with self._lock:
                 future = asyncio.run_coroutine_threadsafe(work, self._running_loop())
@@ -138,7 +133,7 @@ class Engine:
         return self._loop
 
     def _end_thread(self) -> None:
-        """Finish what other threads still wait for, then end."""
+        """Finish the calls that other threads wait for, then stop the loop thread."""
         loop, thread = self._loop, self._thread
         assert loop is not None
         assert thread is not None
@@ -153,11 +148,11 @@ class Engine:
 
 
 async def _finish_tasks() -> None:
-    """Let everything end that has an end now: the client is closed, so that is all."""
-    await asyncio.sleep(0)  # what was handed over begins
+    """Give the closed client's tasks a second to finish, then cancel the rest."""
+    await asyncio.sleep(0)  # start the scheduled work
     tasks = asyncio.all_tasks() - {asyncio.current_task()}
     if tasks:
         _, late = await asyncio.wait(tasks, timeout=1)
         for task in late:
             task.cancel()
-    await asyncio.sleep(0)  # and those who wait hear of it
+    await asyncio.sleep(0)  # notify the waiting threads

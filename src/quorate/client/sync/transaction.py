@@ -1,5 +1,5 @@
 # Written by tests/tidy/sync_twin.py from ../transaction.py: change that one.
-"""Several writes that happen together or not at all."""
+"""Transactions: several writes applied atomically (ZooKeeper's ``multi``)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 class Result(Generic[T]):
-    """What a part of a transaction gives, once that has happened."""
+    """The result of one part of a transaction, available after the commit."""
 
     _value: T
 
@@ -26,17 +26,17 @@ class Result(Generic[T]):
         """The result.
 
         Raises:
-            UsageError: the transaction has not happened (yet).
+            UsageError: the transaction is not committed.
         """
         if not hasattr(self, "_value"):
-            raise UsageError("the transaction has not happened (yet): leave its block first")
+            raise UsageError("the transaction is not committed: leave its block first")
         return self._value
 
 
 class Transaction:
-    """Gathers writes; they happen when its block is left. Made by ``Client.transaction``.
+    """Collects writes and commits them when its block exits. Made by ``Client.transaction``.
 
-    Parts see what those before them did. An exception in the block sends nothing. If the service
+    Parts see the effects of earlier parts. An exception in the block sends nothing. If the service
     refuses a part, that part's error is raised, ``error.part`` tells which, and nothing happened.
     """
 
@@ -80,11 +80,11 @@ class Transaction:
         return self._add(requests.delete(encode_path(path, self._root), path, version))
 
     def check(self, path: str, *, version: int | None = None) -> Result[None]:
-        """Let the rest happen only if this znode exists, and has this version."""
+        """Require that this znode exists and has this version."""
         return self._add(requests.check(encode_path(path, self._root), path, version))
 
     def commit(self) -> None:
-        """Let it happen; leaving the block does this.
+        """Commit the transaction; leaving the block does this.
 
         Raises:
             Refused: the error of the part that was refused; nothing happened.

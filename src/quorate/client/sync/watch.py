@@ -1,5 +1,5 @@
 # Written by tests/tidy/sync_twin.py from ../watch.py: change that one.
-"""Iterators of news: what happens to znodes, and to the connection."""
+"""Iterators over watch events and over connection states."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from quorate.client.values import Event, State
 
 
 class Watch:
-    """Everything that happens to a znode, or below it, from now on. Made by ``Client.watch``.
+    """An iterator over the changes to a znode or subtree. Made by ``Client.watch``.
 
-    ``with`` begins to watch at once, so nothing after that line is missed. A plain
-    ``for`` begins with its first step. Both go on over lost connections and lost sessions.
+    ``with`` registers the watch at once, so no later change is missed. A plain ``for``
+    registers it on the first iteration. The watch survives reconnects and session expiry.
     """
 
     def __init__(self, engine: Engine, inbox: WatchInbox, path: str) -> None:
@@ -28,19 +28,19 @@ class Watch:
         self._finalizer.atexit = False
 
     def open(self) -> Self:
-        """Begin to watch. When this returns, no change can be missed any more."""
+        """Register the watch. No change is missed after this returns."""
         if not self._is_open:
             self._is_open = True
             try:
                 self._engine.watch(self._inbox, self.path)
             except BaseException:
-                self._is_open = False  # else iterating would end without a word
+                self._is_open = False  # otherwise iteration would end silently
                 raise
         return self
 
     def close(self) -> None:
-        """Stop watching. Forgetting the iterator does the same."""
-        self._is_open = True  # and never opens again
+        """Stop watching. Garbage collection of the iterator does the same."""
+        self._is_open = True  # prevents reopening
         self._inbox.is_over = True
         self._finalizer()
 
