@@ -77,7 +77,7 @@ def test_a_lost_majority_is_recovered_from_one_directory(tmp_path: Path) -> None
             assert "may lose acknowledged writes" in refused.stderr
             unanswered = run_quorate(*words, "--force")
             assert unanswered.returncode == 130
-            assert "Nothing was made" in unanswered.stderr
+            assert "Nothing was created" in unanswered.stderr
             assert not node.data.exists()
             before = {item.name: item.read_bytes() for item in survivor.data.iterdir()}
             result = run_quorate(*words, "--force", "--yes")

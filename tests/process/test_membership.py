@@ -105,7 +105,7 @@ def test_a_member_that_never_comes_is_taken_back(tmp_path: Path) -> None:
         cluster.start()
         done = cluster.quorate("add", f"4={HOST}:{free_ports(1)[0]}", "--no-wait")
         assert done.returncode == 0, done.stderr
-        assert "a change is under way" in cluster.quorate("status").stdout
+        assert "a change is in progress" in cluster.quorate("status").stdout
         done = cluster.quorate("remove", "3")
         assert done.returncode == 1
         assert "another change is under way" in done.stderr

@@ -1,8 +1,8 @@
-"""Asking nodes how they are, over the network, with a time limit: words and pages.
+"""Blocking queries to nodes: four-letter words on client ports, HTTP on admin ports.
 
-Only for people's commands: blocking sockets, no retries. ``None`` means "no answer"; where it
-matters whether something was asked, ``request`` tells. With a context the connection is TLS, to a
-node that our authority knows or to the host that was named.
+Every query has a timeout and is not retried. ``None`` means "no answer"; ``request`` also tells
+whether the request may have been sent. With an SSL context, the peer's certificate must name a node
+or the requested host.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from quorate.node.settings.units import Address
 from quorate.node.tls.identity import objection_to
 
 _ANSWER_BYTES_MAX = 1 << 20
-"""Also the size of a piece of a snapshot (``node/admin/snapshot_pages.py``)."""
+"""Also the size of a snapshot chunk (``node/admin/snapshot_pages.py``)."""
 
 _CONNECT_SECONDS_MAX = 5.0
 
@@ -26,11 +26,11 @@ _STATE = {
     "quorate.role": "zk_quorate_role",
     "quorate.disk.full": "zk_quorate_disk_full",
 }
-"""Of ``envi``, which is answered without a leader, too, and what ``mntr`` calls it."""
+"""Keys of ``envi``, which a node answers even without a leader, and their ``mntr`` names."""
 
 
-class NotAsked(OSError):
-    """There was no connection, so nothing can have happened."""
+class NotSent(OSError):
+    """The connection failed, so the request was not sent."""
 
 
 def connect(
@@ -39,7 +39,7 @@ def connect(
     """Connect to a node.
 
     Raises:
-        OSError: it cannot be reached, or it is not who it should be.
+        OSError: it cannot be reached, or its certificate is rejected.
     """
     sock = socket.create_connection(address, timeout=timeout_seconds)
     if context is None:
@@ -59,7 +59,7 @@ def connect(
 def four_letter_word(
     address: Address, word: str, timeout_seconds: float, context: ssl.SSLContext | None = None
 ) -> str | None:
-    """Ask a four-letter word on a client port, as every ZooKeeper understands it."""
+    """Send a ZooKeeper four-letter word to a client port; return the answer."""
     answer = bytearray()
     try:
         with connect(address, timeout_seconds, context) as sock:
@@ -75,10 +75,10 @@ def four_letter_word(
     return None
 
 
-def figures(
+def mntr(
     address: Address, timeout_seconds: float, context: ssl.SSLContext | None = None
 ) -> dict[str, str] | None:
-    """The ``mntr`` figures of a server; of one that does not serve only those in ``_STATE``."""
+    """A server's ``mntr`` metrics; only those in ``_STATE`` if it is not serving."""
     answer = four_letter_word(address, "mntr", timeout_seconds, context)
     if not answer:
         return None
@@ -93,28 +93,28 @@ def figures(
 def why_silent(
     address: Address, timeout_seconds: float, context: ssl.SSLContext | None = None
 ) -> str:
-    """Why a client port gives no answer, in words."""
+    """Diagnose why a client port does not answer."""
     if context is not None and four_letter_word(address, "ruok", timeout_seconds) == "imok":
         return "it does not speak TLS: leave --tls-ca out"
     try:
         connect(address, timeout_seconds, context).close()
     except OSError as error:
-        return _words(error)
+        return _error_text(error)
     if context is None and _speaks_tls(address, timeout_seconds):
         return "it speaks TLS: give --tls-ca, and --tls-cert where clients must show a certificate"
-    return "it takes the connection and does not answer; is this a client port?"
+    return "it accepts the connection but does not answer; is this a client port?"
 
 
 def _speaks_tls(address: Address, timeout_seconds: float) -> bool:
-    """Whether TLS is spoken there; whose certificate it is does not matter, as nothing is said."""
-    anybody = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    anybody.check_hostname = False
-    anybody.verify_mode = ssl.CERT_NONE
+    """Whether the port speaks TLS. No data is sent, so the certificate is not verified."""
+    unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    unverified.check_hostname = False
+    unverified.verify_mode = ssl.CERT_NONE
     try:
         with socket.create_connection(address, timeout_seconds) as sock:
-            anybody.wrap_socket(sock).close()
+            unverified.wrap_socket(sock).close()
     except ssl.SSLError as error:
-        return "ALERT" in (error.reason or "")  # it has an opinion about our part of the handshake
+        return "ALERT" in (error.reason or "")  # a TLS server rejected the handshake
     except OSError:
         return False
     return True
@@ -123,7 +123,7 @@ def _speaks_tls(address: Address, timeout_seconds: float) -> bool:
 def status_page(
     address: Address, timeout_seconds: float, context: ssl.SSLContext | None = None
 ) -> dict[str, Any] | None:
-    """The ``/status`` page of a node's admin port; None also from somebody else's server."""
+    """A node's ``/status`` page; None if there is no answer or the server is not quorate."""
     try:
         _, body = request(address, "GET", "/status", timeout_seconds, context)
     except OSError:
@@ -140,16 +140,16 @@ def request(
     context: ssl.SSLContext | None = None,
     content: dict[str, Any] | None = None,
 ) -> tuple[int, bytes]:
-    """Ask a node's admin port one thing; returns HTTP's code and the body.
+    """Send one request to a node's admin port; return the HTTP status and the body.
 
     Raises:
-        NotAsked: it cannot be reached.
-        OSError: it may have heard the question and gives no answer; the message says why.
+        NotSent: it cannot be reached.
+        OSError: the request may have arrived but was not answered; the message says why.
     """
     try:
         sock = connect(address, min(timeout_seconds, _CONNECT_SECONDS_MAX), context)
     except OSError as error:
-        raise NotAsked(_words(error)) from None
+        raise NotSent(_error_text(error)) from None
     sock.settimeout(timeout_seconds)
     connection = http.client.HTTPConnection(*address)
     connection.sock = sock
@@ -159,16 +159,16 @@ def request(
         response = connection.getresponse()
         return response.status, response.read(_ANSWER_BYTES_MAX)
     except http.client.HTTPException:
-        words = "no answer in HTTP; perhaps it is no admin address, or wants TLS (--tls-ca)"
+        words = "no HTTP response; perhaps it is not an admin address, or requires TLS (--tls-ca)"
         raise OSError(words) from None
     except OSError as error:
-        raise OSError(_words(error)) from None
+        raise OSError(_error_text(error)) from None
     finally:
         connection.close()
 
 
 def read_page(body: bytes) -> dict[str, Any]:
-    """The JSON object of an answer; empty when it is none, as from somebody else's server."""
+    """Parse a response body as a JSON object; empty if it is not one."""
     try:
         page = json.loads(body)
     except ValueError:
@@ -176,7 +176,7 @@ def read_page(body: bytes) -> dict[str, Any]:
     return page if isinstance(page, dict) else {}
 
 
-def _words(error: OSError) -> str:
+def _error_text(error: OSError) -> str:
     if isinstance(error, ssl.SSLError):
         return f"TLS: {error.reason or error}"
     return error.strerror or str(error)

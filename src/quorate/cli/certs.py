@@ -1,4 +1,4 @@
-"""``quorate certs``: certificates to try TLS with."""
+"""``quorate certs``: generate TLS certificates for development."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ _NODES_MAX = 99
 
 @click.group("certs")
 def command() -> None:
-    """Make certificates to try TLS with."""
+    """Generate TLS certificates for development."""
 
 
-@command.command("dev", short_help="For development: an authority, nodes, clients.")
+@command.command("dev", short_help="Create a development CA and certificates.")
 @click.option(
     "--dir",
     "directory",
     default="./quorate-certs",
     show_default=True,
     type=click.Path(file_okay=False, path_type=Path),
-    help="Where they go.",
+    help="Output directory.",
 )
 @click.option(
     "--nodes",
@@ -38,14 +38,14 @@ def command() -> None:
     default=365.0,
     show_default=True,
     type=click.FloatRange(0, 3650, min_open=True),
-    help="How long they are good for.",
+    help="Validity period in days.",
 )
 def dev(directory: Path, nodes: str, days: float) -> None:
-    """Make an authority, and certificates for nodes and clients. For development only.
+    """Create a CA and certificates for nodes and clients. For development only.
 
-    Not for production: the authority's key lies beside the certificates, without a passphrase. An
-    authority that is there already is kept, so that calling this again renews certificates; nodes
-    that run with them take the new ones up by themselves.
+    Not for production: the CA's key is stored beside the certificates, without a passphrase. An
+    existing CA is kept, so running this again renews the certificates; running nodes reload them
+    automatically.
     """
     members = parse_nodes(nodes)
     from quorate.cli.dev_authority import make_certificates  # noqa: PLC0415 - cryptography
@@ -56,12 +56,12 @@ def dev(directory: Path, nodes: str, days: float) -> None:
     client = authority.pair("client")
     click.echo(
         f"{verb} the authority in {authority.own.cert}; new certificates for "
-        f"{len(members)} nodes and for clients, good for {days:g} days\n"
-        "for development only: whoever can read this directory can be any node\n\n"
+        f"{len(members)} nodes and for clients, valid for {days:g} days\n"
+        "for development only: anyone who can read this directory can impersonate any node\n\n"
         f"a node:   --tls-ca {authority.own.cert} --tls-cert {first.cert} --tls-key {first.key}\n"
         f"kazoo:    KazooClient(HOSTS, use_ssl=True, ca={str(authority.own.cert)!r},\n"
         f"                      certfile={str(client.cert)!r}, keyfile={str(client.key)!r})\n"
-        "or all of it: quorate up --tls"
+        "a whole cluster: quorate up --tls"
     )
 
 
@@ -86,7 +86,7 @@ def parse_nodes(text: str) -> dict[int, str]:
 
 
 def _host_of(text: str) -> str:
-    """A host; a port, as in ``--cluster``, is forgiven."""
+    """The host; a port, as in ``--cluster``, is ignored."""
     try:
         return parse_address(text).host
     except SettingsError:

@@ -1,7 +1,7 @@
-"""``quorate check``: is a recorded history linearizable, and if not, why?
+"""``quorate check``: check recorded histories for linearizability.
 
-Reads files, bounds time and memory, prints. What a history is, what is right and how that is
-drawn is ``checking/``'s business.
+Reads the files, enforces time and memory limits, and prints. ``checking/`` has the parsers, models,
+search and rendering.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ from quorate.node.settings.units import parse_duration_ms, parse_size_bytes
 _TIMEOUT_DEFAULT = "60s"
 _MEMORY_DEFAULT = "2GiB"
 _PARAMETERS = (
-    "\nsemaphore:N has N permits, 2 unless said; register:V, cas-register:V and multi-register:V\n"
-    "begin with V, with nothing unless said."
+    "\nsemaphore:N has N permits, 2 by default; register:V, cas-register:V and multi-register:V\n"
+    "start with the value V, empty by default."
 )
-_TABLE_WIDTH_MAX = 10_000  # a row is never folded, so that grep finds it
+_TABLE_WIDTH_MAX = 10_000  # rows never wrap, so that grep finds them
 _UNUSABLE = "unusable"
 _EXIT_CODES: Final = {
     Answer.LINEARIZABLE.value: 0,
@@ -47,7 +47,7 @@ _STYLES: Final = {0: "green", 1: "red", 2: "red", 3: "yellow"}
 
 @dataclass(slots=True)
 class Checked:
-    """One file and what became of it; ``verdict`` is None when it could not be used."""
+    """The result for one file; ``verdict`` is None if the file was unusable."""
 
     source: str
     seconds: float = 0.0
@@ -70,20 +70,15 @@ class Checked:
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """What one file may cost; None: no limit."""
+    """Resource limits per file; None: no limit."""
 
     timeout_ms: int | None
     memory_bytes: int | None
     configurations: int | None
 
 
-class Watch:
-    """Asked by the search now and then: says when to give up, and on a terminal how far it is.
-
-    Args:
-        source: the file, for people.
-        limits: when to give up.
-    """
+class LimitMonitor:
+    """Polled by the search: enforces the limits and shows progress on a terminal."""
 
     def __init__(self, source: str, limits: Limits) -> None:
         self._source = source
@@ -109,13 +104,13 @@ class Watch:
         return bool(self.limit)
 
     def close(self) -> None:
-        """Wipe the line of progress."""
+        """Erase the progress line."""
         if self._is_terminal and self._shown != self._started:
             click.echo("\r\x1b[K", nl=False, err=True)
 
 
 def memory_bytes() -> int:
-    """What this process keeps in memory now; where that is not told, the most it ever kept."""
+    """This process's resident memory; its peak where the current value is unavailable."""
     try:
         pages = int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1])
     except (OSError, ValueError, IndexError):
@@ -125,24 +120,24 @@ def memory_bytes() -> int:
 
 
 def check_file(path: str, model_name: str, search: str, limits: Limits) -> Checked:
-    """Read and check one file; what is wrong with it is an answer too."""
+    """Read and check one file; a bad file is reported in the result, not raised."""
     source = "stdin" if path == "-" else path
     started = time.perf_counter()
     checked = Checked(source)
-    watch = Watch(source, limits)
+    monitor = LimitMonitor(source, limits)
     try:
         checked.history = read_history(_read(path, source), source)
         checked.model = model_for(checked.history, model_name)
         most = (
             {} if limits.configurations is None else {"configurations_max": limits.configurations}
         )
-        budget = Budget(is_over=watch.is_over, **most)
+        budget = Budget(is_over=monitor.is_over, **most)
         checked.verdict = check(checked.history, checked.model, budget=budget, search=search)
-        checked.limit = watch.limit or f"--configurations {budget.configurations_max}"
+        checked.limit = monitor.limit or f"--configurations {budget.configurations_max}"
     except BadInput as error:
         checked.error = error
     finally:
-        watch.close()
+        monitor.close()
     checked.seconds = time.perf_counter() - started
     return checked
 
@@ -206,8 +201,8 @@ def _plain(value: Any) -> Any:
     return value if isinstance(value, (str, int, float, type(None))) else str(value)
 
 
-def figures(checked: Checked) -> str:
-    """Everything that was counted, in one line."""
+def statistics(checked: Checked) -> str:
+    """The statistics of a check, in one line."""
     history, verdict = checked.history, checked.verdict
     assert history is not None and verdict is not None
     parts = [f"model {verdict.model}", _count(verdict.operations, "operation")]
@@ -232,9 +227,9 @@ def _show_one(checked: Checked) -> None:
         return
     answer = click.style(checked.answer, fg=_STYLES[checked.exit_code], bold=True)
     click.echo(f"{checked.source}: {answer}")
-    click.echo(figures(checked))
+    click.echo(statistics(checked))
     if not verdict.operations:
-        click.echo("nothing was asked of the system, so nothing was shown: no operation happened")
+        click.echo("no operation happened, so this history proves nothing")
     if verdict.answer is Answer.UNDECIDED:
         keys = [str(key) for key in verdict.undecided if key is not None]
         names = ", ".join(keys[:5]) + (", ..." if len(keys) > 5 else "")
@@ -294,9 +289,9 @@ def _show_models() -> None:
 _HELP = """Check whether recorded histories are linearizable.
 
 FILE is a history: JSONL as quorate writes it, EDN as Jepsen and Knossos do, or the text log of
-Jepsen's etcd tests; which one is seen from its content. "-" is standard input. When there is no
-order of the operations that explains every result, the shortest part of the history for which
-there is none is drawn, with the reason.
+Jepsen's etcd tests; the format is detected from the content. "-" is standard input. If no order of
+the operations explains every result, the shortest failing part of the history is drawn, with the
+reason.
 
 \b
   quorate check history.jsonl
@@ -307,29 +302,29 @@ there is none is drawn, with the reason.
 Exit codes:
   0  linearizable
   1  not linearizable
-  2  unusable: the call, or a file (the message names file and line)
+  2  usage error or unusable file (the message names file and line)
   3  undecided: a limit ended the search first
-Of several files the first of 1, 2, 3, 0 that occurs.
+With several files: the first of 1, 2, 3, 0 that occurs.
 """
 
 
 @click.command("check", help=_HELP)
 @click.argument("files", metavar="FILE...", nargs=-1)
-@click.option("--model", "model_name", default="", metavar="NAME", help="What a correct object "
-              "does, as lock or semaphore:3; default: what the file says or its functions "
-              "allow.")  # fmt: skip
+@click.option("--model", "model_name", default="", metavar="NAME", help="Model to check "
+              "against, such as lock or semaphore:3; default: named in the file or inferred from "
+              "its functions.")  # fmt: skip
 @click.option("--models", "list_models", is_flag=True, help="List the models and their functions.")
 @click.option("--html", "page", type=click.Path(dir_okay=False, path_type=Path), metavar="PAGE",
               help="Also write the verdict as a self-contained page.")  # fmt: skip
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 @click.option("--search", type=click.Choice([AUTO, *SEARCHES]), default=AUTO, show_default=True,
-              help="Which search; auto lets both run where one takes long.")  # fmt: skip
+              help="Search algorithm; auto runs both if one is slow.")  # fmt: skip
 @click.option("--timeout", metavar="TIME", help="Give up on a file after this time.  "
               f"[default: {_TIMEOUT_DEFAULT}]")  # fmt: skip
-@click.option("--memory", metavar="SIZE", help="Give up when the process holds this much.  "
+@click.option("--memory", metavar="SIZE", help="Give up at this much resident memory.  "
               f"[default: {_MEMORY_DEFAULT}]")  # fmt: skip
 @click.option("--configurations", type=click.IntRange(1), metavar="N", help="Give up after this "
-              "many steps of search: unlike time and memory, the same everywhere. Without "
+              "many search steps; unlike time and memory, this is reproducible. Without "
               "--timeout and --memory, it replaces them.")  # fmt: skip
 def command(
     files: tuple[str, ...],

@@ -1,7 +1,4 @@
-"""How commands become clients of the service: where it is, who asks, and with which certificates.
-
-For ``shell``, ``import`` and ``status``, so that the same words mean the same everywhere.
-"""
+"""Connection options shared by ``shell``, ``import`` and ``status``: servers, auth and TLS."""
 
 from __future__ import annotations
 
@@ -15,7 +12,7 @@ from quorate.cli.tls_options import client_context
 from quorate.errors import UsageError
 
 DEFAULT_SERVERS: Final = "127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183"
-"""Where the nodes of ``quorate up`` are."""
+"""Client addresses of a default ``quorate up`` cluster."""
 
 
 def read_user(
@@ -37,10 +34,10 @@ def read_user(
 def client_tls(
     ca: Path | None, cert: Path | None, key: Path | None, option: str = "--tls"
 ) -> ssl.SSLContext | bool:
-    """What ``connect(tls=...)`` wants, from the options of ``tls_options``.
+    """Build the ``tls`` argument of ``connect`` from the options of ``tls_options``.
 
     Raises:
-        UsageError: the files do not fit together or cannot be used.
+        UsageError: the files do not match or cannot be used.
     """
     context = client_context(ca, cert, key, option)
     if context is None:

@@ -1,7 +1,6 @@
-"""Tables as plain lines: whole names in a pipe, colours on a terminal only.
+"""Plain-text tables, coloured only on a terminal.
 
-Nothing is ever cut or wrapped to a width: what people search for with ``grep`` must be there, and a
-terminal wraps long lines by itself.
+Cells are never truncated or wrapped, so that ``grep`` finds them.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ _GAP = "  "
 
 
 class Painted(NamedTuple):
-    """A cell with a colour, as ``click.style`` knows them."""
+    """A cell with a ``click.style`` colour."""
 
     text: str
     colour: str
@@ -53,7 +52,7 @@ def _painted(cell: Cell) -> Painted:
 
 
 def readable(text: str) -> str:
-    """Text without characters that would change the terminal or begin a new line."""
+    """Escape control characters and line breaks."""
     if text.isprintable():
         return text
     return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in text)

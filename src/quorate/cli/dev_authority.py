@@ -4,7 +4,7 @@
     DIR/node-N.pem, node-N-key.pem      one pair per node, named ``quorate:node:N`` and by its host
     DIR/client.pem, client-key.pem      one for all clients
 
-Not for production: the authority's key lies beside what it signs. Needs the package
+Not for production: the authority's key is stored beside what it signs. Needs the package
 ``cryptography`` (extra ``tls``), which only makes certificates; TLS itself is Python's ``ssl``.
 
 Invariant: a key is never readable by others, not even while it is being written.
@@ -37,7 +37,7 @@ _SERVER, _CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_A
 _LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
 _CA_DAYS = 3650
 _RENEW_BEFORE = dt.timedelta(days=1)
-_BACKDATE = dt.timedelta(hours=1)  # clocks of two machines differ
+_BACKDATE = dt.timedelta(hours=1)  # allows for clock skew
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ class Pair:
 
     @property
     def is_usable(self) -> bool:
-        """Whether both are there and in date for a while."""
+        """Whether both files exist and the certificate is not about to expire."""
         try:
             found = x509.load_pem_x509_certificate(self.cert.read_bytes())
         except (OSError, ValueError):
@@ -58,11 +58,7 @@ class Pair:
 
 
 class DevAuthority:
-    """The authority in a directory; made there if there is none.
-
-    Args:
-        directory: where everything lies.
-    """
+    """The certificate authority in a directory; created if there is no usable one."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -70,25 +66,25 @@ class DevAuthority:
         directory.mkdir(parents=True, exist_ok=True)
         self.is_new = not self.own.is_usable
         if self.is_new:
-            self._found()
+            self._create_authority()
         self._certificate = x509.load_pem_x509_certificate(self.own.cert.read_bytes())
         key = serialization.load_pem_private_key(self.own.key.read_bytes(), password=None)
         assert isinstance(key, ec.EllipticCurvePrivateKey)
         self._key = key
 
     def node(self, node_id: int, host: str = "", days: float = 365) -> Pair:
-        """Give a node a new certificate; it may serve and dial."""
+        """Issue a node certificate, valid for server and client authentication."""
         hosts = dict.fromkeys((*((host,) if host else ()), *_LOCAL_HOSTS))
         return self.issue(
             f"node-{node_id}", [node_name(node_id)], list(hosts), (_SERVER, _CLIENT), days
         )
 
     def client(self, days: float = 365) -> Pair:
-        """Give clients a new certificate."""
+        """Issue the client certificate."""
         return self.issue("client", [], [], (_CLIENT,), days)
 
     def pair(self, name: str) -> Pair:
-        """Where a certificate of this name lies, or would."""
+        """The paths of the named certificate and its key, which need not exist."""
         return Pair(self.directory / f"{name}.pem", self.directory / f"{name}-key.pem")
 
     def issue(
@@ -106,7 +102,7 @@ class DevAuthority:
             uris: names of nodes.
             hosts: host names and IP addresses.
             usages: what it may be used for.
-            days: how long from now; negative: it has expired already.
+            days: validity from now; negative for an expired certificate.
         """
         key = ec.generate_private_key(ec.SECP256R1())
         until = _now() + dt.timedelta(days=days)
@@ -129,7 +125,7 @@ class DevAuthority:
         _write_pair(pair, key, builder.sign(self._key, hashes.SHA256()))
         return pair
 
-    def _found(self) -> None:
+    def _create_authority(self) -> None:
         key = ec.generate_private_key(ec.SECP256R1())
         until = _now() + dt.timedelta(days=_CA_DAYS)
         builder = _builder("quorate development authority", key, _now() - _BACKDATE, until)
@@ -152,7 +148,7 @@ def make_certificates(directory: Path, nodes: Mapping[int, str], days: float) ->
 
 
 def ensure_certificates(directory: Path, nodes: int) -> DevAuthority:
-    """Make only what is missing, old, or not signed by this authority."""
+    """Issue only missing or expiring certificates, or all if the authority is new."""
     authority = DevAuthority(directory)
     for node_id in range(1, nodes + 1):
         if authority.is_new or not authority.pair(f"node-{node_id}").is_usable:
@@ -219,7 +215,7 @@ def _write_pair(pair: Pair, key: ec.EllipticCurvePrivateKey, cert: x509.Certific
 
 
 def _write(path: Path, data: bytes, mode: int) -> None:
-    """Replace a file as a whole: a node may be about to load it."""
+    """Replace a file atomically: a node may be about to load it."""
     temporary = path.with_name(path.name + ".tmp")
     temporary.unlink(missing_ok=True)
     descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)

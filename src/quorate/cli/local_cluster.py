@@ -1,11 +1,11 @@
-"""A cluster on this machine: one ``quorate serve`` process per node, and their end.
+"""A local cluster: starts and stops one ``quorate serve`` process per node.
 
     DIR/node-N/data    the node's data directory
-    DIR/node-N/log     what it says
+    DIR/node-N/log     its standard output and error
 
 Ports follow from the base port B: node N listens for clients on B + N - 1, for other nodes on
 B + 100 + N - 1, and for administration on B + 200 + N - 1. Only loopback is used. With a directory
-of certificates all three speak TLS and want certificates, and nothing is spoken without it.
+of certificates all three require mutual TLS.
 
 Invariant: no node outlives this process. Each node's standard input is a pipe whose other end only
 this process holds; when it dies, even by kill -9, the nodes read end-of-file and stop.
@@ -30,7 +30,7 @@ from quorate.node.settings.units import Address
 _HOST = "127.0.0.1"
 PEER_PORT_OFFSET = 100
 ADMIN_PORT_OFFSET = 200
-EXIT_REMOVED = 7  # ``node/process.py``, which takes long to import
+EXIT_REMOVED = 7  # copied from ``node/process.py``, which is slow to import
 _STOP_SECONDS = 10.0
 _TAIL_BYTES = 4096
 
@@ -48,7 +48,7 @@ class LocalNode:
 
     @property
     def log(self) -> Path:
-        """Where its words go."""
+        """The path of its log file."""
         return self.directory / "log"
 
     @property
@@ -58,15 +58,15 @@ class LocalNode:
 
     @property
     def is_running(self) -> bool:
-        """Whether its process lives."""
+        """Whether its process is running."""
         return self.process is not None and self.process.poll() is None
 
     @property
     def was_removed(self) -> bool:
-        """Whether it stopped because it is a member no more."""
+        """Whether it stopped because it was removed from the cluster."""
         return self.process is not None and self.process.poll() == EXIT_REMOVED
 
-    def cause_of_death(self) -> str:
+    def exit_reason(self) -> str:
         """How its process ended."""
         assert self.process is not None
         code = self.process.returncode
@@ -75,7 +75,7 @@ class LocalNode:
             return f"killed by {signal.Signals(-code).name}"
         return f"exit code {code}"
 
-    def last_words(self, lines: int = 5) -> list[str]:
+    def log_tail(self, lines: int = 5) -> list[str]:
         """The end of its log."""
         try:
             with self.log.open("rb") as log:
@@ -113,18 +113,18 @@ class LocalCluster:
 
     @property
     def servers(self) -> str:
-        """What to hand to a client."""
+        """The connection string for clients."""
         return ",".join(str(node.client) for node in self.nodes)
 
     def context(self) -> ssl.SSLContext | None:
-        """What asking a node needs."""
+        """The TLS context for querying the nodes; None without TLS."""
         if self.certificates is None:
             return None
         here = self.certificates
         return client_context(here / "ca.pem", here / "client.pem", here / "client-key.pem")
 
     def check_ports(self) -> None:
-        """Find out before anything is started whether all ports are free.
+        """Check that all ports are free before starting any node.
 
         Raises:
             UsageError: one is not; the message says which and what to do.
@@ -139,7 +139,7 @@ class LocalCluster:
                     except OSError as error:
                         raise UsageError(
                             f"port {address.port} (node {node.node_id}, {use}) cannot be used: "
-                            f"{error.strerror}; stop whoever has it, perhaps another cluster, or "
+                            f"{error.strerror}; free it (is another cluster running?) or "
                             "choose another --base-port"
                         ) from None
 
@@ -156,13 +156,13 @@ class LocalCluster:
                         stdin=reading,
                         stdout=log,
                         stderr=log,
-                        start_new_session=True,  # Ctrl-C is ours to hand on
+                        start_new_session=True,  # the parent handles Ctrl-C and stops the nodes
                     )
         finally:
             os.close(reading)
 
     def stop(self) -> None:
-        """SIGTERM to all; SIGKILL to whoever is still there after ten seconds."""
+        """Send SIGTERM to all nodes, and SIGKILL to those still running after ten seconds."""
         running = [node.process for node in self.nodes if node.process is not None]
         for process in running:
             if process.poll() is None:

@@ -1,14 +1,12 @@
-"""The entrance of the command line: finds the command, turns errors into words.
+"""Entry point of the CLI: dispatches commands and maps errors to messages and exit codes.
 
-Each command lives in a file of its own that is imported when it is called, so that a node does
-not wait for tables and pages that it never shows.
+Commands are imported lazily, so that a node's start does not pay for the others' imports.
 
-Exit codes: 0 fine; 1 the answer is "no" (``status`` without a quorum, ``up`` lost a node at
-start, ``cluster`` or ``shell`` was refused a change, ``check`` found a history that is not
-linearizable, ``simulate`` saw a violation); 2 the call, a setting or an input file is wrong; 3
-``check`` is undecided, ``cluster`` or ``shell`` does not know whether it happened; 4 with
-``status --strict``: the next failure ends the cluster; 130 Ctrl-C, or a question was not answered
-with yes; what a node's other codes mean is in ``node/process.py``.
+Exit codes: 0 success; 1 negative result (``status`` without a quorum, ``up`` lost all nodes,
+``cluster`` or ``shell`` was refused a change, ``check`` found a history that is not linearizable,
+``simulate`` saw a violation); 2 invalid usage, setting or input file; 3 ``check`` is undecided, or
+the outcome of ``cluster`` or ``shell`` is unknown; 4 ``status --strict``: one more failure would
+lose the quorum; 130 Ctrl-C or a declined confirmation. ``serve.py`` lists a node's other codes.
 """
 
 from __future__ import annotations
@@ -25,10 +23,10 @@ from quorate.errors import QuorateError, UsageError
 _COMMANDS = {
     "up": ("quorate.cli.up", "Run a local cluster, one process per node, until Ctrl-C."),
     "serve": ("quorate.cli.serve", "Run one node in the foreground."),
-    "status": ("quorate.cli.status", "Show who leads, who lags, how many failures are tolerated."),
+    "status": ("quorate.cli.status", "Show the leader, replication lag and fault tolerance."),
     "shell": (
         "quorate.cli.shell.group",
-        "Look at the tree and change it: a prompt, or one command.",
+        "Read and change znodes, interactively or with one command.",
     ),
     "import": (
         "quorate.cli.importing.group",
@@ -36,14 +34,14 @@ _COMMANDS = {
     ),
     "snapshot": (
         "quorate.cli.snapshot.group",
-        "Back a running cluster up; check and restore backups.",
+        "Back up a running cluster; check and restore backups.",
     ),
-    "log": ("quorate.cli.log.group", "Look at a data directory offline; verify every byte."),
+    "log": ("quorate.cli.log.group", "Inspect a data directory offline; verify every byte."),
     "cluster": (
         "quorate.cli.cluster.group",
-        "Add, remove and replace nodes, move leadership, and see how the cluster is.",
+        "Add, remove and replace nodes, transfer leadership, and show cluster status.",
     ),
-    "certs": ("quorate.cli.certs", "Make certificates to try TLS with."),
+    "certs": ("quorate.cli.certs", "Generate TLS certificates for development."),
     "check": ("quorate.cli.check", "Check whether recorded histories are linearizable."),
     "simulate": (
         "quorate.cli.simulate.group",
@@ -74,13 +72,13 @@ _HELP = """Consensus for Python: a replicated coordination service for ZooKeeper
 
 \b
 quorate up                             a cluster of three on this machine
-quorate status                         who leads, and what it can still lose
-quorate shell                          look at the tree and change it
-quorate import --from HOST:PORT        bring a running ZooKeeper's tree over
-quorate cluster add 4=HOST:PORT        change who belongs, while clients go on
+quorate status                         show the leader and fault tolerance
+quorate shell                          read and change znodes
+quorate import --from HOST:PORT        copy a running ZooKeeper's tree
+quorate cluster add 4=HOST:PORT        change membership without downtime
 quorate serve --id 1 --data DIR ...    one node of a real cluster
-quorate check history.jsonl            was what clients saw linearizable?
-quorate simulate run --seeds 100       this code under faults, in virtual time
+quorate check history.jsonl            check a history for linearizability
+quorate simulate run --seeds 100       test quorate under faults, in virtual time
 """
 
 
@@ -122,7 +120,7 @@ def main() -> None:
     except QuorateError as error:
         click.echo(f"quorate: {error}", err=True)
         sys.exit(1)
-    except OSError as error:  # what is left are files and directories that the caller named
+    except OSError as error:  # a file or directory that the user named
         if error.filename is None:
             raise
         click.echo(f"quorate: cannot use {error.filename}: {error.strerror}", err=True)

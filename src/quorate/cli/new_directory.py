@@ -26,7 +26,7 @@ def member_options(function: Callable[..., Any]) -> Callable[..., Any]:
         help="Peer addresses of all members of the new cluster, as for quorate serve.",
     )(function)
     return click.option(
-        "--id", "node_id", required=True, type=click.IntRange(1), help="Whose directory is made."
+        "--id", "node_id", required=True, type=click.IntRange(1), help="The member's node id."
     )(function)
 
 
@@ -56,7 +56,7 @@ def make_directory(path: Path, new: NewDirectory, source: Source) -> int:
     """Write the directory; returns the index of its last entry.
 
     Raises:
-        UsageError: there is something in the directory already.
+        UsageError: the directory is not empty.
         StorageError: it could not be written, or the source is damaged.
     """
     disk = RealDisk(path, refuse_filled)

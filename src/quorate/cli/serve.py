@@ -23,21 +23,20 @@ Every option can also be given as QUORATE_<OPTION> in the environment or as a ke
 file; the order of precedence is option, environment, file, default. Times are written as 150ms or
 2s, sizes as 64MiB.
 
-SIGTERM hands leadership over, finishes what was begun and exits 0; a second one quits at once.
-SIGHUP reads certificates, SASL users and the log level again, and never ends a node.
+SIGTERM transfers leadership, finishes pending work and exits 0; a second one quits at once.
+SIGHUP reloads certificates, SASL users and the log level, and never stops a node.
 
-With --check nothing is started and nothing is changed: it shows the settings in force and where
-each comes from, looks at files, directory and addresses, and exits with 0 or with the code below
-with which a start would end.
+--check starts and changes nothing. It shows the effective settings and their sources, checks
+files, directory and addresses, and exits with 0 or with the code that a start would fail with.
 
 \b
 Exit codes:
   0  stopped cleanly
   2  a setting is wrong
-  3  a rule that can never break was broken: a bug; keep the data directory
+  3  an invariant was violated: a bug; keep the data directory
   4  the disk failed or its data is damaged
   5  the data directory is foreign, copied or wiped
-  6  nobody let this node join; nothing happened, trying later may help
+  6  this node could not join; nothing changed, retrying later may help
   7  this node was removed from its cluster; restarting will not help
 """
 
@@ -52,11 +51,11 @@ def _run(
 
         raise SystemExit(check_settings(given, os.environ, file, as_json=as_json))
     if as_json:
-        raise UsageError("--json belongs to --check; for a log in JSON give --log-format json")
+        raise UsageError("--json requires --check; for JSON logs use --log-format json")
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the node serves and can reload
     from quorate.node import memory  # noqa: PLC0415 - only when a node runs
 
-    memory.begin_loading()  # the largest part of a small node's start are imports
+    memory.begin_loading()  # imports dominate a small node's start-up time
     from quorate.node.process import run_node  # noqa: PLC0415
     from quorate.node.settings.sources import load_settings  # noqa: PLC0415
 
@@ -65,7 +64,7 @@ def _run(
 
     settings = load()
     if settings.profile is not None:
-        insist_on_sources()  # compiled functions are in no stack
+        insist_on_sources()  # compiled functions do not appear in stack samples
     raise SystemExit(run_node(settings, stop_with_stdin=stop_with_stdin, load_again=load))
 
 

@@ -1,6 +1,6 @@
-"""``quorate serve --check``: settings in force, where each comes from, and how a start would end.
+"""``quorate serve --check``: print the effective settings and the results of the start-up checks.
 
-What is looked at is in ``node/start_check.py``; here it becomes a table or JSON.
+The checks are in ``node/start_check.py``; this module formats them as a table or JSON.
 """
 
 from __future__ import annotations
@@ -22,11 +22,7 @@ from quorate.node.start_check import Finding, check_start
 def check_settings(
     flags: Mapping[str, str], environ: Mapping[str, str], config: Path | None, *, as_json: bool
 ) -> int:
-    """Look at everything and print it; arguments are those of ``load_settings``.
-
-    Returns:
-        the exit code with which a start would end, 0 if it would serve.
-    """
+    """Run and print the checks; return the exit code of a start, 0 if it would serve."""
     gathered = gather(flags, environ, config)
     in_force: dict[str, str] = {}
     try:
@@ -40,7 +36,7 @@ def check_settings(
     if links := service_links(environ):
         found.insert(
             0,
-            Finding("environment", f"{', '.join(links)} come from Kubernetes and are passed over"),
+            Finding("environment", f"{', '.join(links)} come from Kubernetes and are ignored"),
         )
     exit_code = next((each.exit_code for each in found if each.exit_code), 0)
     if as_json:
@@ -69,7 +65,7 @@ def _show(
 ) -> None:
     if in_force:
         rows = [(key, text, gathered.origins.get(key, DEFAULT)) for key, text in in_force.items()]
-        rows.sort(key=lambda row: row[2] == DEFAULT)  # what somebody chose comes first
+        rows.sort(key=lambda row: row[2] == DEFAULT)  # explicit settings first
         print_table(("setting", "value", "from"), rows)
         click.echo()
     for each in found:

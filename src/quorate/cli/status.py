@@ -1,7 +1,7 @@
-"""``quorate status``: who leads, who lags, how many failures are still tolerated.
+"""``quorate status``: leader, replication lag and remaining fault tolerance.
 
-Asks client ports with the four-letter word ``mntr``, because those are the addresses that people
-and their programs know. What is made of the answers is in ``summary.py``.
+Sends the four-letter word ``mntr`` to client ports, because those are the addresses that users
+know. ``summary.py`` interprets the answers.
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ from pathlib import Path
 
 import click
 
-from quorate.cli.ask import figures, why_silent
+from quorate.cli.ask import mntr, why_silent
 from quorate.cli.client_options import DEFAULT_SERVERS
 from quorate.cli.columns import print_table
 from quorate.cli.strict import EXIT_AT_RISK, strict_option
-from quorate.cli.summary import SILENT, ClusterStatus, Figures, ServerStatus, summarise
+from quorate.cli.summary import SILENT, ClusterStatus, Metrics, ServerStatus, summarise
 from quorate.cli.tls_options import client_context, tls_options
 from quorate.client.address import parse_hosts
 from quorate.node.settings.units import Address
@@ -28,13 +28,13 @@ _NUMBERS = ("zxid", "lag", "sessions", "connections", "watches", "znodes")
 
 
 def _parse_servers(text: str) -> list[Address]:
-    """As the shell reads them; a path behind them does not matter here."""
+    """Parse a host list as the client does, ignoring any chroot."""
     return [Address(*endpoint) for endpoint in parse_hosts(text)[0]]
 
 
 def _ask_all(servers: list[Address], context: ssl.SSLContext | None) -> ClusterStatus:
-    def ask(server: Address) -> tuple[Figures | None, str]:
-        found = figures(server, _TIMEOUT_SECONDS, context)
+    def ask(server: Address) -> tuple[Metrics | None, str]:
+        found = mntr(server, _TIMEOUT_SECONDS, context)
         return found, why_silent(server, _TIMEOUT_SECONDS, context) if found is None else ""
 
     with ThreadPoolExecutor(len(servers)) as pool:
@@ -81,10 +81,10 @@ def command(
     tls_cert: Path | None,
     tls_key: Path | None,
 ) -> None:
-    """Show who leads, who lags and how many failures are still tolerated.
+    """Show the leader, replication lag and how many more failures are tolerated.
 
-    Asks the client ports with the four-letter word mntr. Exits with 0 when a quorum serves, else
-    with 1; with --strict with 4 when it serves and a single further failure would end that.
+    Sends the four-letter word mntr to the client ports. Exits with 0 when a quorum serves, else
+    with 1; with --strict, exits with 4 if one more failure would lose the quorum.
     """
     status = _ask_all(_parse_servers(servers), client_context(tls_ca, tls_cert, tls_key))
     if as_json:

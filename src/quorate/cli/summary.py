@@ -1,9 +1,9 @@
-"""What several servers say about themselves, put together: pure.
+"""Cluster status, aggregated from the ``mntr`` output of several servers. Pure.
 
-How many voters there are and how many failures are still tolerated, the leader knows
-(``zk_quorate_voters``, ``zk_quorate_failures_tolerated``), also of servers that were not asked.
-A node with a full disk answers the leader and stores nothing: here it counts as a failure.
-ZooKeeper's own servers are understood as well (``zk_learners``, ``zk_synced_followers``).
+The leader reports the voter count and fault tolerance (``zk_quorate_voters``,
+``zk_quorate_failures_tolerated``), which cover servers that were not queried. A node with a full
+disk answers the leader but stores nothing, so it counts as a failure here. ZooKeeper servers are
+supported too (``zk_learners``, ``zk_synced_followers``).
 """
 
 from __future__ import annotations
@@ -11,12 +11,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from quorate.cli import words
+from quorate.cli import messages
 
 _LEADING = ("leader", "standalone")
 SILENT = ("not serving", "no answer")
 
-Figures = Mapping[str, str]
+Metrics = Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,7 @@ class ClusterStatus:
     """All answers together.
 
     ``failures_tolerated``: how many more voters may fail before writes stop; None without a
-    leader among the servers asked. ``voters`` likewise. ``notes``: what is not as it should be.
+    leader among the servers asked. ``voters`` likewise. ``notes``: warnings.
     """
 
     servers: list[ServerStatus]
@@ -63,32 +63,32 @@ class ClusterStatus:
 
     @property
     def is_at_risk(self) -> bool:
-        """Whether it serves, and the next failure ends that although there are enough voters.
+        """Whether one more failure loses the quorum, although the full cluster tolerates one.
 
-        One or two voters tolerate no failure when they are whole, so that is no news.
+        One or two voters never tolerate a failure, so they do not count as at risk.
         """
         return self.failures_tolerated == 0 and (self.voters or 0) > 2
 
     @property
     def verdict(self) -> str:
-        """The one sentence that matters."""
+        """The status in one sentence."""
         if self.leader is None:
             if all(server.state == "no answer" for server in self.servers):
                 return "none of these servers answers, so nothing is known of the cluster"
-            return f"{words.NO_QUORUM}; none of these servers leads"
+            return f"{messages.NO_QUORUM}; none of these servers leads"
         assert self.voters is not None
         assert self.failures_tolerated is not None
-        return words.verdict(self.leader, self.voters, self.failures_tolerated)
+        return messages.verdict(self.leader, self.voters, self.failures_tolerated)
 
 
 def summarise(
-    answers: list[tuple[str, Figures | None]], reasons: Mapping[str, str] | None = None
+    answers: list[tuple[str, Metrics | None]], reasons: Mapping[str, str] | None = None
 ) -> ClusterStatus:
-    """Put the servers' figures together.
+    """Aggregate the servers' metrics.
 
     Args:
         answers: by server; None: there was none.
-        reasons: why, by server.
+        reasons: why a server did not answer.
     """
     newest = max(
         (_number(found or {}, "zk_last_processed_zxid") for _, found in answers), default=0
@@ -120,28 +120,28 @@ def summarise(
         and _votes(server, told or {})
     ]
     if full:
-        notes.append(words.full_disks(full, is_too_many=len(full) > tolerated))
+        notes.append(messages.full_disks(full, is_too_many=len(full) > tolerated))
     tolerated = max(0, tolerated - len(full))
     return ClusterStatus(servers, leader.server, voters, tolerated, notes)
 
 
-def _votes(server: ServerStatus, found: Figures) -> bool:
+def _votes(server: ServerStatus, found: Metrics) -> bool:
     return server.state != "observer" and found.get("zk_quorate_role") != "learner"
 
 
 def _clusters(servers: list[ServerStatus], leading: list[ServerStatus]) -> list[str]:
-    """A note if these servers are of several clusters."""
+    """A warning if the servers belong to different clusters."""
     known = {server.server: server.cluster_id for server in servers}
-    if notes := words.several_clusters(known):
+    if notes := messages.several_clusters(known):
         return notes
-    if len(leading) > 1 and not any(known.values()):  # ZooKeeper has no name for a cluster
+    if len(leading) > 1 and not any(known.values()):  # ZooKeeper has no cluster id
         names = " and ".join(server.server for server in leading)
         return [f"these addresses belong to several clusters: {names} lead at the same time"]
     return []
 
 
 def _server_status(
-    server: str, found: Figures | None, newest: int, reason: str = ""
+    server: str, found: Metrics | None, newest: int, reason: str = ""
 ) -> ServerStatus:
     if found is None:
         return ServerStatus(server, "no answer", reason=reason)
@@ -165,6 +165,6 @@ def _server_status(
     )
 
 
-def _number(found: Figures, name: str) -> int:
+def _number(found: Metrics, name: str) -> int:
     text = found.get(name, "")
     return int(text) if text.isdecimal() else 0

@@ -1,4 +1,4 @@
-"""The table that ``quorate up`` keeps in place on a terminal."""
+"""The live table that ``quorate up`` shows on a terminal."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ class TableScreen:
         self._live.start()
 
     def say(self, words: str) -> None:
-        """Keep the event for the next picture."""
+        """Record an event for the next redraw."""
         self._events.append(words)
 
     def show(self, cluster: LocalCluster, pages: dict[int, dict[str, Any] | None]) -> None:
-        """Draw everything anew."""
+        """Redraw the table and the events."""
         serving = sum(1 for page in pages.values() if page and page.get("serving"))
         if serving == len(cluster.nodes):
             line = Text(f"ready: connect with {cluster.servers}", style="bold")
@@ -42,7 +42,7 @@ class TableScreen:
         self._live.update(Group(_table(cluster, pages), line, events, hint), refresh=True)
 
     def close(self) -> None:
-        """Leave the last picture on the screen."""
+        """Stop updating; the table stays on the screen."""
         self._live.stop()
 
 
@@ -70,7 +70,7 @@ def _table(cluster: LocalCluster, pages: dict[int, dict[str, Any] | None]) -> Ta
 def _row(node: LocalNode, page: dict[str, Any] | None, newest: int) -> tuple[str, str, str, str]:
     """Role, state, zxid and lag of one node, as text."""
     if not node.is_running:
-        return "", f"dead ({node.cause_of_death()})", "", ""
+        return "", f"dead ({node.exit_reason()})", "", ""
     if page is None:
         return "", "no answer", "", ""
     state = "serving" if page.get("serving") else "waiting for a leader"

@@ -1,4 +1,4 @@
-"""The options with which commands reach nodes that speak TLS, and what is made of them."""
+"""The ``--tls-*`` options of commands, and the SSL context built from them."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ def tls_options(
 ) -> _F:
     """Add ``--tls-ca``, ``--tls-cert`` and ``--tls-key``, for ``client_context``.
 
-    With a callback they go to it, and not to the command. ``option`` is how their names begin.
+    With a callback, the values go to it instead of the command. ``option`` is the flags' prefix.
     """
     for kind, words in (
         ("key", f"The key of {option}-cert"),
-        ("cert", "Certificate to show, where nodes want one"),
-        ("ca", "Speak TLS, and believe these authorities"),
+        ("cert", "Client certificate, if the nodes require one"),
+        ("ca", "Use TLS and trust these CA certificates"),
     ):
         name = f"{option}-{kind}"
         variable = "QUORATE_" + name[2:].upper().replace("-", "_")
@@ -45,20 +45,19 @@ def tls_options(
 def client_context(
     ca: Path | None, cert: Path | None, key: Path | None, option: str = "--tls"
 ) -> ssl.SSLContext | None:
-    """Make what a connection to a node needs, from the options of ``tls_options``; None: no TLS.
+    """Build the SSL context from the options of ``tls_options``; None: no TLS.
 
     Raises:
-        UsageError: the files do not fit together or cannot be used.
+        UsageError: the files do not match or cannot be used.
     """
     if (cert is None) != (key is None):
         raise UsageError(f"{option}-cert and {option}-key belong together: give both or none")
     if ca is None:
         if cert is not None:
-            words = "whose certificates are to be believed?"
-            raise UsageError(f"{option}-cert needs {option}-ca: {words}")
+            raise UsageError(f"{option}-cert needs {option}-ca to verify the nodes' certificates")
         return None
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False  # ``ask.py`` does: nodes may be named by their number
+    context.check_hostname = False  # ``ask.py`` checks the name, which may be a node id
     with _blaming(f"{option}-ca {ca}"):
         context.load_verify_locations(ca)
     if cert is not None:
@@ -77,4 +76,4 @@ def _blaming(files: str) -> Iterator[None]:
 
 
 def _no_passphrase() -> str:
-    raise ValueError("keys with a passphrase are not taken")
+    raise ValueError("keys with a passphrase are not supported")

@@ -1,8 +1,7 @@
 """``quorate up``: a local cluster until Ctrl-C.
 
-Starts the nodes, asks their admin pages a few times a second, and says what changes: a table that
-stays in place on a terminal, lines elsewhere. Restarts nothing: who kills a node wants to see what
-happens.
+Starts the nodes, polls their admin pages a few times a second, and reports changes: a live table on
+a terminal, lines elsewhere. Dead nodes are not restarted, so that users can observe a failure.
 """
 
 from __future__ import annotations
@@ -25,16 +24,16 @@ _NODES_MAX = 9
 
 
 class Screen(Protocol):
-    """Where the user looks."""
+    """The display: a live table or plain lines."""
 
     def say(self, words: str) -> None:
-        """Something happened."""
+        """Report an event."""
 
     def show(self, cluster: LocalCluster, pages: dict[int, dict[str, Any] | None]) -> None:
-        """The nodes as they are now."""
+        """Show the nodes' current status."""
 
     def close(self) -> None:
-        """Nothing more to show."""
+        """End the display."""
 
 
 class PlainScreen:
@@ -53,12 +52,7 @@ class PlainScreen:
 
 
 class Watcher:
-    """Turns what nodes answer into events, each said once.
-
-    Args:
-        cluster: the nodes, started.
-        screen: where to say it.
-    """
+    """Polls the nodes of a started cluster and reports each change once."""
 
     def __init__(self, cluster: LocalCluster, screen: Screen) -> None:
         self._cluster = cluster
@@ -69,19 +63,19 @@ class Watcher:
         self._leader = 0
         self.is_ready = False
 
-    def look(self) -> bool:
-        """Ask every node once and say what changed; False when no node is left."""
+    def poll(self) -> bool:
+        """Poll every node once and report changes; False when no node is left."""
         pages: dict[int, dict[str, Any] | None] = {}
         for node in self._cluster.nodes:
-            pages[node.node_id] = self._look_at(node)
-        self._look_for_leader(pages)
+            pages[node.node_id] = self._poll_node(node)
+        self._report_leader(pages)
         if not self.is_ready and len(self._serving) == len(self._cluster.nodes):
             self.is_ready = True
             self._screen.say(f"ready: {self._cluster.servers}")
         self._screen.show(self._cluster, pages)
         return len(self._dead) < len(self._cluster.nodes)
 
-    def _look_at(self, node: LocalNode) -> dict[str, Any] | None:
+    def _poll_node(self, node: LocalNode) -> dict[str, Any] | None:
         number = node.node_id
         if number in self._dead:
             return None
@@ -91,9 +85,9 @@ class Watcher:
             if node.was_removed:
                 self._screen.say(f"node {number} was removed from the cluster and has stopped")
                 return None
-            words = "".join(f"\n    {line}" for line in node.last_words())
+            words = "".join(f"\n    {line}" for line in node.log_tail())
             self._screen.say(
-                f"node {number} died ({node.cause_of_death()}); end of {node.log}:{words}"
+                f"node {number} died ({node.exit_reason()}); end of {node.log}:{words}"
             )
             return None
         page = status_page(node.admin, _ASK_SECONDS, self._context)
@@ -102,10 +96,10 @@ class Watcher:
             self._screen.say(f"node {number} serves clients on {node.client} (pid {node.pid})")
         elif page is not None and not page.get("serving") and number in self._serving:
             self._serving.discard(number)
-            self._screen.say(f"node {number} does not serve: no leader is known to it")
+            self._screen.say(f"node {number} does not serve: it has no leader")
         return page
 
-    def _look_for_leader(self, pages: dict[int, dict[str, Any] | None]) -> None:
+    def _report_leader(self, pages: dict[int, dict[str, Any] | None]) -> None:
         leading = [page for page in pages.values() if page and page.get("role") == "leader"]
         if not leading:
             return
@@ -155,7 +149,7 @@ def command(nodes: int, directory: Path, base_port: int, with_tls: bool) -> None
     not restarted when they die. To start over, delete DIR.
 
     Closing the terminal ends the cluster, as Ctrl-C does, unless it was started with nohup. A node
-    that is sent SIGHUP reads its files again.
+    that is sent SIGHUP reloads its files.
     """
     certificates = _make_certificates(directory / "certs", nodes) if with_tls else None
     cluster = LocalCluster(directory, nodes, base_port, certificates)
@@ -189,7 +183,7 @@ def _run(cluster: LocalCluster, screen: Screen, stopping: threading.Event) -> bo
     """Watch until told to stop (True) or until no node is left (False)."""
     cluster.start()
     watcher = Watcher(cluster, screen)
-    while watcher.look():
+    while watcher.poll():
         if stopping.wait(_POLL_SECONDS if watcher.is_ready else _POLL_SECONDS_STARTING):
             screen.say("stopping")
             return True

@@ -114,18 +114,18 @@ def test_a_search_that_gives_up_exits_with_3_and_names_the_limit(
 def test_time_ends_a_search(monkeypatch: pytest.MonkeyPatch) -> None:
     """When the budget is asked after --timeout, it says that it is over, and by what."""
     monkeypatch.setattr(check_command.time, "monotonic", iter([0.0, 1.0, 3.0]).__next__)
-    watch = check_command.Watch("h", check_command.Limits(2000, None, None))
-    assert not watch.is_over()
-    assert watch.is_over()
-    assert watch.limit == "--timeout 2s"
+    monitor = check_command.LimitMonitor("h", check_command.Limits(2000, None, None))
+    assert not monitor.is_over()
+    assert monitor.is_over()
+    assert monitor.limit == "--timeout 2s"
 
 
 def test_memory_ends_a_search() -> None:
     """A process that holds more than --memory gives up."""
-    watch = check_command.Watch("h", check_command.Limits(None, 1 << 20, None))
+    monitor = check_command.LimitMonitor("h", check_command.Limits(None, 1 << 20, None))
     assert check_command.memory_bytes() > 1 << 20
-    assert watch.is_over()
-    assert watch.limit == "--memory 1MiB"
+    assert monitor.is_over()
+    assert monitor.limit == "--memory 1MiB"
 
 
 @pytest.mark.usefixtures("files")
@@ -248,10 +248,10 @@ def test_long_runs_show_progress_on_a_terminal_only(
     for is_terminal in (False, True):
         monkeypatch.setattr(check_command.time, "monotonic", iter([0.0, 0.5, 2.0]).__next__)
         monkeypatch.setattr(check_command.sys.stderr, "isatty", lambda: is_terminal)  # noqa: B023
-        watch = check_command.Watch("h.edn", check_command.Limits(None, None, None))
-        assert not watch.is_over()
-        assert not watch.is_over()
-        watch.close()
+        monitor = check_command.LimitMonitor("h.edn", check_command.Limits(None, None, None))
+        assert not monitor.is_over()
+        assert not monitor.is_over()
+        monitor.close()
         said = capsys.readouterr().err
         assert ("checking h.edn: 2 s" in said) is is_terminal
         assert said.endswith("\r\x1b[K") is is_terminal

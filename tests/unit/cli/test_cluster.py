@@ -11,8 +11,8 @@ from click.testing import CliRunner
 
 from quorate.cli.cluster import api, change, progress, show
 from quorate.cli.cluster.api import Cluster, Refused
-from quorate.cli.cluster.picture import describe
-from quorate.cli.cluster.progress import came_about, watch
+from quorate.cli.cluster.progress import is_applied, watch
+from quorate.cli.cluster.view import describe
 from quorate.cli.main import cli
 from quorate.errors import NoQuorum, OutcomeUnknown, UsageError
 
@@ -65,11 +65,11 @@ def roles(found: dict[str, Any]) -> dict[int, str]:
 
 def test_a_healthy_cluster_needs_one_sentence() -> None:
     """Who leads, how many vote, how many may fail; nothing else to say."""
-    picture = describe(page())
-    assert picture.verdict == "node 1 leads 3 voters; tolerates 1 more failure"
-    assert picture.notes == []
+    view = describe(page())
+    assert view.verdict == "node 1 leads 3 voters; tolerates 1 more failure"
+    assert view.notes == []
     assert states(page()) == {1: "leads", 2: "in step", 3: "in step"}
-    assert [each.address for each in picture.members] == ["a:1", "b:2", "c:3"]
+    assert [each.address for each in view.members] == ["a:1", "b:2", "c:3"]
 
 
 def test_what_is_not_as_it_should_be_is_said() -> None:
@@ -87,13 +87,13 @@ def test_what_is_not_as_it_should_be_is_said() -> None:
     four = describe(page(voters=[1, 2, 3, 4], members=[member(2), member(3), member(4)]))
     assert any("an odd number is better" in note for note in four.notes)
     failed = describe(page(change_failed="node 4 cannot be reached"))
-    assert failed.notes == ["a change was given up before: node 4 cannot be reached"]
+    assert failed.notes == ["an earlier change was aborted: node 4 cannot be reached"]
 
 
 def test_a_member_that_catches_up_has_a_percentage() -> None:
     """Also by snapshot, when nothing of the log is there yet."""
-    picture = describe(CATCHING_UP)
-    assert "node 4 is catching up: 83 %" in picture.notes
+    view = describe(CATCHING_UP)
+    assert "node 4 is catching up: 83 %" in view.notes
     assert roles(CATCHING_UP)[4] == "voter, joining"
     installing = [member(2), member(3), member(4, 0, state="snapshot")]
     assert states(CATCHING_UP | {"members": installing})[4] == "catching up: 0 %"
@@ -125,7 +125,7 @@ def test_whether_a_change_came_about(
     wanted: dict[str, Any], found: dict[str, Any], expected: bool
 ) -> None:
     """A change that ended is not a change that was made: the members tell."""
-    assert came_about(wanted, describe(found)) is expected
+    assert is_applied(wanted, describe(found)) is expected
 
 
 class Pages:
@@ -166,7 +166,7 @@ def test_watching_goes_on_through_an_election(capsys: pytest.CaptureFixture[str]
     cluster: Any = Pages(CATCHING_UP, CATCHING_UP, None, later, done)
     assert watch(cluster, wanted, quiet=False).voters == 4
     assert capsys.readouterr().out.splitlines() == [
-        "under way: voters 1,2,3 -> 1,2,3,4: 4 catching up",
+        "in progress: voters 1,2,3 -> 1,2,3,4: 4 catching up",
         "node 4 is catching up: 83 %",
         "node 4 is catching up: 99 %",
     ]
@@ -175,10 +175,10 @@ def test_watching_goes_on_through_an_election(capsys: pytest.CaptureFixture[str]
 def test_watching_ends_when_it_is_taken_back_or_nobody_leads() -> None:
     """Given up is a no; silence for long is a "perhaps"."""
     failed: Any = Pages(CATCHING_UP, page(change_failed="node 4 cannot be reached"))
-    with pytest.raises(Refused, match="given up: node 4 cannot be reached"):
+    with pytest.raises(Refused, match="aborted: node 4 cannot be reached"):
         watch(failed, {"add": [{"node_id": 4, "role": "voter"}]}, quiet=True)
     silent: Any = Pages(None)
-    with pytest.raises(OutcomeUnknown, match="nobody leads"):
+    with pytest.raises(OutcomeUnknown, match="the cluster has no leader"):
         watch(silent, {}, quiet=True)
 
 
@@ -276,4 +276,4 @@ def test_addresses_are_checked_before_anything_is_asked() -> None:
     with pytest.raises(UsageError, match="--admin: 'x' is not HOST:PORT"):
         Cluster("x")
     result = CliRunner().invoke(cli, ["cluster", "move", "1=a:1,2=b:2"])
-    assert "move one after the other" in str(result.exception)
+    assert "move one at a time" in str(result.exception)

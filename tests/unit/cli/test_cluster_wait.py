@@ -10,7 +10,7 @@ from click.testing import CliRunner, Result
 
 from quorate.cli.cluster import show, wait
 from quorate.cli.cluster.nodes import complete, differences
-from quorate.cli.cluster.picture import describe
+from quorate.cli.cluster.view import describe
 from quorate.cli.main import cli
 from quorate.errors import NoQuorum
 
@@ -104,7 +104,7 @@ def test_it_gives_up_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
     """Exit code 1, and for whom it waited."""
     result = run(Told(leaders_page(2)), monkeypatch, "--timeout", "3s")
     assert result.exit_code == 1
-    assert "quorate: after 3 s still: node 2: no answer" in result.output
+    assert "quorate: timed out after 3 s: node 2: no answer" in result.output
     shown = json.loads(run(Told(leaders_page(2)), monkeypatch, "--timeout", "3s", "--json").stdout)
     assert shown == {"reached": False, "waiting_for": ["node 2: no answer"]}
     assert run(Told(None), monkeypatch, "--timeout", "soon").exception is not None

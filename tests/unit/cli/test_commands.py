@@ -139,7 +139,7 @@ def test_status_of_one() -> None:
 def test_status_refuses_bad_addresses() -> None:
     """The address is named."""
     result = CliRunner().invoke(cli, ["status", "--servers", "nowhere:x"])
-    assert str(result.exception) == "'nowhere:x': 'x' is no port"
+    assert str(result.exception) == "'nowhere:x': 'x' is not a port from 1 to 65535"
 
 
 class Lines:
@@ -196,11 +196,11 @@ def watch(
 def test_up_says_what_changes_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Serving, leader, ready, lost quorum: each is one line, and nothing is said twice."""
     watcher, _, screen, pages = watch(tmp_path, monkeypatch)
-    assert watcher.look()
+    assert watcher.poll()
     assert screen.lines == []
     pages.update({1: page(1, "follower"), 2: page(2, "leader"), 3: page(3, "follower")})
-    assert watcher.look()
-    assert watcher.look()
+    assert watcher.poll()
+    assert watcher.poll()
     assert screen.lines == [
         "node 1 serves clients on 127.0.0.1:5000 (pid 101)",
         "node 2 serves clients on 127.0.0.1:5001 (pid 102)",
@@ -210,12 +210,12 @@ def test_up_says_what_changes_once(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     ]
     screen.lines.clear()
     pages.update({1: page(1, "leader", epoch=5)})  # node 2 still believes in its old epoch
-    watcher.look()
+    watcher.poll()
     pages.update({3: page(3, "follower", serving=False)})
-    watcher.look()
+    watcher.poll()
     assert screen.lines == [
         "node 1 leads (epoch 5)",
-        "node 3 does not serve: no leader is known to it",
+        "node 3 does not serve: it has no leader",
     ]
 
 
@@ -229,15 +229,15 @@ def test_up_shows_the_last_words_of_the_dead(
     node.log.write_text("first\nlast words\n")
     assert node.process is not None
     node.process.returncode = -9
-    assert watcher.look()
-    assert watcher.look()
+    assert watcher.poll()
+    assert watcher.poll()
     assert screen.lines == [
         f"node 1 died (killed by SIGKILL); end of {node.log}:\n    first\n    last words"
     ]
     for other in cluster.nodes[1:]:
         assert other.process is not None
         other.process.returncode = 2
-    assert not watcher.look()
+    assert not watcher.poll()
     assert "node 2 died (exit code 2)" in screen.lines[1]
 
 

@@ -104,7 +104,7 @@ def test_programs_get_one_object_per_answer(capsys: pytest.CaptureFixture[str]) 
         ("create /n -100", "write -- before it: create /n -- -100"),
         ("auth bob -secret", "write -- before it$"),
         ("get 'a", "not complete: No closing quotation"),
-        ("chacl /app world:anyone:x", "'x' is no permission"),
+        ("chacl /app world:anyone:x", "'x' is not a permission"),
     ],
 )
 def test_what_is_no_command_says_why(line: str, words: str) -> None:

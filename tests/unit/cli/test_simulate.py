@@ -93,8 +93,8 @@ def test_options_fix_the_run() -> None:
 @pytest.mark.parametrize(
     ("words", "wrong"),
     [
-        (("run", "--duration", "5"), "is no duration: write 1.5s"),
-        (("run", "--duration", "0s"), "longer than nothing"),
+        (("run", "--duration", "5"), "is not a duration: write 1.5s"),
+        (("run", "--duration", "0s"), "must be positive"),
         (("run", "--nodes", "10"), "1<=x<=9"),
         (("run", "--seeds", "0"), "x>=1"),
         (("run", "--workload", "nothing"), "nothing"),
@@ -207,7 +207,7 @@ def test_a_replay_tells_what_happens(tmp_path: Path) -> None:
         "node 1 is down",
         "fault restart 1",
         "node 1 starts again, for the 2nd time",
-        "fault none from here on: everything is mended, and must get well",
+        "fault none from here on: the cluster must recover",
     ]
     assert [line for line in lines if line in story] == story
     assert any("is elected in epoch" in line for line in lines)
@@ -246,6 +246,14 @@ def test_properties_and_faults_are_listed() -> None:
     output = simulate("faults")
     assert all(word in output for word in (*KINDS, *PLOT_KINDS, *ACTIONS))
     assert json.loads(simulate("faults", "--json"))["actions"]["crash"]["usage"] == "crash NODE"
+
+
+def test_the_list_of_faults_fits_100_columns() -> None:
+    """Long usages and descriptions are wrapped, and no text is lost."""
+    output = simulate("faults")
+    assert max(map(len, output.splitlines())) <= 100
+    for action in json.loads(simulate("faults", "--json"))["actions"].values():
+        assert "".join((action["usage"] + action["claim"]).split()) in "".join(output.split())
 
 
 def test_the_commit_is_that_of_the_source_tree(

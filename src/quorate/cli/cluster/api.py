@@ -1,6 +1,6 @@
-"""Talking to the admin API from commands: blocking, with time limits, the first node that answers.
+"""Blocking client for the admin API; uses the first node that answers.
 
-Any node takes any request and passes it on, so one that can be reached is enough.
+Any node forwards requests to the leader, so one reachable node is enough.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 import click
 
-from quorate.cli.ask import NotAsked, read_page, request, status_page
+from quorate.cli.ask import NotSent, read_page, request, status_page
 from quorate.cli.tls_options import client_context, tls_options
 from quorate.errors import DidNotHappen, NoQuorum, OutcomeUnknown, SettingsError, UsageError
 from quorate.node.settings.units import Address, parse_addresses
@@ -28,7 +28,7 @@ _TLS = "quorate.cli.cluster.tls"
 
 
 def admin_option(command: _F) -> _F:
-    """Add ``--admin``, and the options for TLS, which ``Cluster`` finds by itself."""
+    """Add ``--admin`` and the TLS options, which ``Cluster`` reads from click's context."""
     return click.option(
         "--admin",
         envvar="QUORATE_ADMIN",
@@ -55,11 +55,11 @@ json_option = click.option(
 
 
 class Refused(DidNotHappen):
-    """The cluster says no; the message says why."""
+    """The cluster refused the request; the message says why."""
 
 
 class Cluster:
-    """The nodes that can be asked.
+    """The admin API of a cluster.
 
     Args:
         admin: addresses as the user wrote them.
@@ -73,26 +73,26 @@ class Cluster:
             raise UsageError(f"--admin: {error}") from None
 
     def page(self) -> dict[str, Any]:
-        """The leader's picture, from whichever node answers.
+        """The leader's ``/cluster`` page, from the first node that returns it.
 
         Raises:
             NoQuorum: no node answers, or none knows a leader.
         """
-        said = []
+        failures = []
         for address in self.addresses:
             try:
                 code, body = request(address, "GET", "/cluster", _ASK_SECONDS, self.context)
             except OSError as error:
-                said.append(f"{address}: {error}")
+                failures.append(f"{address}: {error}")
                 continue
             content = read_page(body)
             if code == 200 and "leader" in content:
                 return content
-            said.append(f"{address}: {_refusal(code, content)}")
-        raise NoQuorum("; ".join(said))
+            failures.append(f"{address}: {_refusal(code, content)}")
+        raise NoQuorum("; ".join(failures))
 
     def pages(self) -> dict[str, dict[str, Any]]:
-        """What each node says about itself, by address; those that do not answer are left out."""
+        """Each node's ``/status`` page by address, omitting nodes that do not answer."""
 
         def ask(address: Address) -> dict[str, Any] | None:
             return status_page(address, _PAGE_SECONDS, self.context)
@@ -104,24 +104,24 @@ class Cluster:
             return {str(address): page for address, page in found if page is not None}
 
     def post(self, path: str, content: dict[str, Any]) -> tuple[int, dict[str, Any]]:
-        """Ask for something to be done.
+        """Send a change request; return the HTTP status and the response.
 
         Raises:
             Refused: it did not happen; the message says why.
-            NoQuorum: nobody could be asked, or nobody leads; it did not happen.
+            NoQuorum: no node is reachable, or there is no leader; it did not happen.
             OutcomeUnknown: it may or may not have happened.
         """
-        said = []
+        failures = []
         for address in self.addresses:
             try:
                 code, body = request(address, "POST", path, _CHANGE_SECONDS, self.context, content)
-            except NotAsked as error:
-                said.append(f"{address}: {error}")
+            except NotSent as error:
+                failures.append(f"{address}: {error}")
                 continue
             except OSError as error:
                 raise OutcomeUnknown(
-                    f"{address} was asked and did not answer ({error}): look at "
-                    "`quorate cluster status` before you ask again"
+                    f"{address} did not answer the request ({error}): check "
+                    "`quorate cluster status` before you retry"
                 ) from None
             answer = read_page(body)
             words = _refusal(code, answer)
@@ -131,10 +131,10 @@ class Cluster:
                 raise OutcomeUnknown(words)
             if code not in (403, 404, 503) or (code == 404 and "words" in answer):
                 raise Refused(words)
-            said.append(f"{address}: {words}")
-        raise NoQuorum("; ".join(said))
+            failures.append(f"{address}: {words}")
+        raise NoQuorum("; ".join(failures))
 
 
 def _refusal(code: int, answer: dict[str, Any]) -> str:
-    """What a node says; somebody else's server says nothing that we know."""
+    """The message in a node's response, or a hint if the server is not quorate."""
     return str(answer.get("words", f"HTTP code {code}; is this an admin address of quorate?"))

@@ -1,4 +1,4 @@
-"""``quorate cluster``: look at a running cluster and change it, without stopping it.
+"""``quorate cluster``: inspect and reconfigure a running cluster.
 
     status, members                      show.py
     add, remove, replace, promote ...    change.py
@@ -8,8 +8,7 @@
 
 All of it goes through the admin API of any node (``node/admin/cluster.py``).
 
-Exit codes: 0 done; 1 no: refused, given up, or no quorum; 2 the call is wrong; 3 nobody knows
-whether it happened.
+Exit codes: 0 done; 1 refused, aborted, or no quorum; 2 usage error; 3 outcome unknown.
 """
 
 from __future__ import annotations
@@ -38,21 +37,21 @@ class _Commands(click.Group):
             raise SystemExit(EXIT_UNKNOWN) from None
 
 
-_HELP = """Look at a running cluster and change it, while clients go on.
+_HELP = """Inspect and reconfigure a cluster while it serves clients.
 
 \b
-quorate cluster status                       who leads, what may fail, what is under way
-quorate cluster members                      who belongs, and where
-quorate cluster add 4=10.0.0.4:2281          a new member; `quorate serve --join` does the same
-quorate cluster remove 4                     it leaves, dead or alive
-quorate cluster replace 1 5=10.0.0.5:2281    one in the place of another
-quorate cluster transfer 2                   let node 2 lead
-quorate cluster wait                         until all members are up and level
-quorate cluster recover DIR ...              last resort: a majority is gone for good
+quorate cluster status                       leader, fault tolerance, change in progress
+quorate cluster members                      members and their addresses
+quorate cluster add 4=10.0.0.4:2281          add a member; `quorate serve --join` does the same
+quorate cluster remove 4                     remove a member, running or not
+quorate cluster replace 1 5=10.0.0.5:2281    replace node 1 with node 5
+quorate cluster transfer 2                   transfer leadership to node 2
+quorate cluster wait                         until all members are running and caught up
+quorate cluster recover DIR ...              last resort: a majority is permanently lost
 
-One change at a time; it goes on by itself once it is accepted, whoever leads. Commands talk to the
-admin address of any node (--admin). Exit codes: 0 done, 1 refused or no quorum, 2 the call is
-wrong, 3 nobody knows whether it happened, 4 (status --strict) the next failure ends it.
+One change runs at a time; once accepted, it continues even if the leader changes. Commands use the
+admin address of any node (--admin). Exit codes: 0 done, 1 refused or no quorum, 2 usage error,
+3 outcome unknown, 4 (status --strict) one more failure would lose the quorum.
 """
 
 

@@ -1,7 +1,7 @@
-"""What single nodes know and their leader does not: full disks, and settings that differ. Pure.
+"""Per-node status that the leader lacks: full disks and differing settings. Pure.
 
-The leader's picture (``picture.py``) is completed with the ``/status`` pages of those nodes whose
-admin address was given and answers.
+Extends the leader's view (``view.py``) with the ``/status`` pages of the nodes in ``--admin`` that
+answer.
 """
 
 from __future__ import annotations
@@ -9,42 +9,37 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from quorate.cli import words
-from quorate.cli.cluster.picture import Page, Picture
+from quorate.cli import messages
+from quorate.cli.cluster.view import ClusterView, Page
 
 FULL = "disk full"
 
 
-def complete(picture: Picture, pages: Mapping[str, Page]) -> Picture:
-    """Add what nodes say about themselves.
-
-    Args:
-        picture: what the leader says.
-        pages: by admin address.
-    """
+def complete(view: ClusterView, pages: Mapping[str, Page]) -> ClusterView:
+    """Merge the nodes' ``/status`` pages, keyed by admin address, into the leader's view."""
     ours = {
         int(page["node_id"]): page
         for page in pages.values()
-        if page.get("cluster_id") == picture.cluster_id
+        if page.get("cluster_id") == view.cluster_id
     }
-    voters = {member.node_id for member in picture.members if "learner" not in member.role}
+    voters = {member.node_id for member in view.members if "learner" not in member.role}
     full = sorted(node for node, page in ours.items() if page.get("disk_full") and node in voters)
-    notes = words.several_clusters(
+    notes = messages.several_clusters(
         {address: str(page.get("cluster_id", "")) for address, page in pages.items()}
     )
     if full:
         names = [f"node {node}" for node in full]
-        notes.append(words.full_disks(names, is_too_many=len(full) > picture.failures_tolerated))
+        notes.append(messages.full_disks(names, is_too_many=len(full) > view.failures_tolerated))
     differing = differences({node: page.get("settings", {}) for node, page in ours.items()})
     notes += [describe_difference(key, values) for key, values in differing.items()]
     return replace(
-        picture,
-        failures_tolerated=max(0, picture.failures_tolerated - len(full)),
+        view,
+        failures_tolerated=max(0, view.failures_tolerated - len(full)),
         members=[
             replace(member, state=FULL) if member.node_id in full else member
-            for member in picture.members
+            for member in view.members
         ],
-        notes=[*notes, *picture.notes],
+        notes=[*notes, *view.notes],
         settings_differ=differing,
     )
 
@@ -52,7 +47,7 @@ def complete(picture: Picture, pages: Mapping[str, Page]) -> Picture:
 def differences(settings: Mapping[int, Mapping[str, str]]) -> dict[str, dict[str, list[int]]]:
     """Settings with more than one value: nodes by value, by setting.
 
-    A node of a release that does not tell a setting does not count for it.
+    A node whose release does not report a setting is ignored for that setting.
     """
     found: dict[str, dict[str, list[int]]] = {}
     for node in sorted(settings):

@@ -1,4 +1,4 @@
-"""Watching a change until it is done: a bar on a terminal, lines elsewhere."""
+"""Progress of a membership change: a bar on a terminal, plain lines elsewhere."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any, Self, TypeAlias
 import click
 
 from quorate.cli.cluster.api import Cluster, Refused
-from quorate.cli.cluster.picture import Picture, describe
+from quorate.cli.cluster.view import ClusterView, describe
 from quorate.errors import NoQuorum, OutcomeUnknown
 
 _POLL_SECONDS = 0.1
@@ -20,43 +20,38 @@ _STEP_PERCENT = 10
 Wanted: TypeAlias = dict[str, Any]
 
 
-def watch(cluster: Cluster, wanted: Wanted, *, quiet: bool) -> Picture:
-    """Poll until no change is under way; shows how far it is unless ``quiet``.
-
-    Args:
-        cluster: whom to ask.
-        wanted: the change as it was asked for, to see whether it came about.
-        quiet: show nothing.
+def watch(cluster: Cluster, wanted: Wanted, *, quiet: bool) -> ClusterView:
+    """Poll until the change ``wanted`` has finished; show progress unless ``quiet``.
 
     Raises:
-        Refused: the change was taken back; the message says why.
-        OutcomeUnknown: nobody leads for long; the change goes on with the next leader, or not.
+        Refused: the change was rolled back; the message says why.
+        OutcomeUnknown: there was no leader for too long; the next one may or may not finish it.
     """
     heard = monotonic()
     with _Screen(quiet=quiet) as screen:
         while True:
             try:
-                picture = describe(cluster.page())
+                view = describe(cluster.page())
             except NoQuorum as error:
                 if monotonic() > heard + _SILENCE_SECONDS_MAX:
-                    raise OutcomeUnknown(f"nobody leads any more: {error}") from None
+                    raise OutcomeUnknown(f"the cluster has no leader: {error}") from None
             else:
                 heard = monotonic()
-                if not picture.change:
+                if not view.change:
                     break
-                screen.show(picture)
+                screen.show(view)
             sleep(_POLL_SECONDS)
-    if not came_about(wanted, picture):
-        reason = picture.change_failed or "another change was made since"
-        raise Refused(f"the change was given up: {reason}")
-    return picture
+    if not is_applied(wanted, view):
+        reason = view.change_failed or "another change was made since"
+        raise Refused(f"the change was aborted: {reason}")
+    return view
 
 
-def came_about(wanted: Wanted, picture: Picture) -> bool:
-    """Whether the members are what the change asked for."""
-    roles = {member.node_id: member.role for member in picture.members}
-    priorities = {str(member.node_id): member.priority for member in picture.members}
-    addresses = {str(member.node_id): member.address for member in picture.members}
+def is_applied(wanted: Wanted, view: ClusterView) -> bool:
+    """Whether the membership reflects the requested change."""
+    roles = {member.node_id: member.role for member in view.members}
+    priorities = {str(member.node_id): member.priority for member in view.members}
+    addresses = {str(member.node_id): member.address for member in view.members}
     return (
         all(roles.get(new["node_id"]) == new["role"] for new in wanted.get("add", []))
         and not any(node in roles for node in wanted.get("remove", []))
@@ -67,9 +62,9 @@ def came_about(wanted: Wanted, picture: Picture) -> bool:
     )
 
 
-def is_coming_about(wanted: Wanted, picture: Picture) -> bool:
-    """Whether somebody else, as a node that joins does, asked for these new members before."""
-    members = {member.node_id: member for member in picture.members}
+def is_already_requested(wanted: Wanted, view: ClusterView) -> bool:
+    """Whether these new members were already requested, as a joining node does for itself."""
+    members = {member.node_id: member for member in view.members}
     new = wanted.get("add", [])
     return (
         set(wanted) == {"add"}
@@ -112,14 +107,14 @@ class _Screen:
         if self._progress is not None:
             self._progress.stop()
 
-    def show(self, picture: Picture) -> None:
-        """The change is under way."""
+    def show(self, view: ClusterView) -> None:
+        """Show the progress of the current change."""
         if self._is_quiet:
             return
-        if picture.change != self._change:
-            self._change = picture.change
-            self._say(f"under way: {picture.change}")
-        for member in picture.members:
+        if view.change != self._change:
+            self._change = view.change
+            self._say(f"in progress: {view.change}")
+        for member in view.members:
             if member.percent is None:
                 continue
             if self._progress is not None:

@@ -1,7 +1,7 @@
 """``quorate cluster recover``: a new cluster from one surviving data directory.
 
-For the day on which a majority is gone for good. It reads the survivor, never changes it, and
-writes a directory for a member of a new, smaller cluster.
+Disaster recovery after the permanent loss of a majority. It only reads the surviving directory,
+and writes a new one for a member of a new, smaller cluster.
 """
 
 from __future__ import annotations
@@ -20,25 +20,25 @@ from quorate.storage.survivor import read_survivor
 
 _HELP = """Make a new cluster from ONE surviving data directory. Last resort.
 
-A cluster that lost a majority for good cannot decide anything any more. This command makes, from
-the directory of one stopped node, the directory of a member of a new cluster. The old directory is
+A cluster that has permanently lost its majority cannot commit writes. This command creates the
+data directory of a member of a new cluster from that of one stopped node. The old directory is
 only read.
 
 \b
 WHAT IT MAY LOSE
-  Every write that was acknowledged and had not reached this node: nothing tells how many there
-  are. Choose the survivor with the highest last entry (quorate log inspect).
+  Every acknowledged write that had not reached this node; their number is unknown.
+  Choose the survivor with the highest last entry (quorate log inspect).
 WHAT IT MAY BRING BACK
   Writes that this node had stored and that were never acknowledged.
 WHAT YOU MUST NOT DO
-  Start any node of the old cluster again. Its clients would write into the past.
+  Start any node of the old cluster again. Its clients would write to an abandoned history.
 
 For a new cluster with several members run it once for each member, with the same DIR and
---cluster and another --id and --to, and start them all. Or make one member and add others later.
+--cluster and its own --id and --to, and start them all. Or make one member and add others later.
 """
 
 
-@click.command("recover", help=_HELP, short_help="Last resort: go on from one directory.")
+@click.command("recover", help=_HELP, short_help="Last resort: recover from one directory.")
 @click.argument("directory", metavar="DIR", type=click.Path(path_type=Path, file_okay=False))
 @click.option(
     "--to",
@@ -46,19 +46,19 @@ For a new cluster with several members run it once for each member, with the sam
     required=True,
     metavar="NEW",
     type=click.Path(path_type=Path, file_okay=False),
-    help="The directory that is made.",
+    help="The data directory to create.",
 )
 @member_options
-@click.option("--force", is_flag=True, help="Required: you know that writes may be lost.")
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--force", is_flag=True, help="Required: confirms that writes may be lost.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def recover(
     directory: Path, target: Path, node_id: int, cluster: str, force: bool, yes: bool
 ) -> None:
-    """Read the survivor, say what may be lost, ask, write."""
+    """Read the surviving directory, warn, ask for confirmation, and write the new one."""
     if not force:
         raise UsageError(
             "this may lose acknowledged writes; if a majority can still be started, start it "
-            "instead. If it is gone for good, say --force"
+            "instead. If it is permanently lost, pass --force"
         )
     new = describe_member(node_id, cluster)
     disk = ReadOnlyDisk(directory)
@@ -72,7 +72,7 @@ def recover(
         try:
             click.confirm("Make a new cluster from it?", abort=True, err=True)
         except click.Abort:
-            click.echo("\nNothing was made. Where nobody can answer, say --yes.", err=True)
+            click.echo("\nNothing was created. To skip the confirmation, pass --yes.", err=True)
             raise
     index = make_directory(target, new, source)
     click.echo(

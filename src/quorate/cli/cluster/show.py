@@ -10,60 +10,60 @@ import click
 from quorate.cli.ask import status_page
 from quorate.cli.cluster.api import Cluster, admin_option, json_option
 from quorate.cli.cluster.nodes import complete
-from quorate.cli.cluster.picture import Picture, describe
+from quorate.cli.cluster.view import ClusterView, describe
 from quorate.cli.columns import Painted, print_table
+from quorate.cli.messages import NO_QUORUM
 from quorate.cli.strict import EXIT_AT_RISK, strict_option
-from quorate.cli.words import NO_QUORUM
 from quorate.errors import NoQuorum
 
 _TIMEOUT_SECONDS = 2.0
 _COLOURS = {"leads": "green", "in step": "green", "no answer": "red", "disk full": "red"}
 
 
-@click.command("status", short_help="Who leads, what may fail, what is under way.")
+@click.command("status", short_help="Show leader, fault tolerance and pending change.")
 @strict_option
 @admin_option
 @json_option
 def status(strict: bool, admin: str, as_json: bool) -> None:
-    """Say in words how the cluster is: who leads, what may still fail, what is under way.
+    """Show the leader, how many more failures are tolerated, and any change in progress.
 
-    Of nodes whose admin address is given it also says whose disk is full and which settings differ.
-    Exits with 0 when a quorum serves, else with 1.
+    For the nodes in --admin, also report full disks and settings that differ. Exits with 0 when a
+    quorum serves, else with 1.
     """
     cluster = Cluster(admin)
     try:
-        picture = complete(describe(cluster.page()), cluster.pages())
+        view = complete(describe(cluster.page()), cluster.pages())
     except NoQuorum as error:
         _show_without_leader(cluster, str(error), as_json=as_json)
         raise SystemExit(1) from None
     if as_json:
-        click.echo(json.dumps(picture.to_json(), indent=2))
+        click.echo(json.dumps(view.to_json(), indent=2))
     else:
-        click.echo(picture.verdict)
-        for note in picture.notes:
+        click.echo(view.verdict)
+        for note in view.notes:
             click.echo(f"  {note}")
         click.echo()
-        _show_table(picture, addresses=False)
-    if strict and picture.is_at_risk:
+        _show_table(view, addresses=False)
+    if strict and view.is_at_risk:
         raise SystemExit(EXIT_AT_RISK)
 
 
-@click.command("members", short_help="Who belongs, and where the others reach them.")
+@click.command("members", short_help="List the members and their peer addresses.")
 @admin_option
 @json_option
 def members(admin: str, as_json: bool) -> None:
-    """List the members: what each is, where the others reach it, and how far it is.
+    """List the members with their role, peer address and replication progress.
 
     Exits with 0 when a quorum serves, else with 1.
     """
-    picture = describe(Cluster(admin).page())
+    view = describe(Cluster(admin).page())
     if as_json:
-        click.echo(json.dumps(picture.to_json()["members"], indent=2))
+        click.echo(json.dumps(view.to_json()["members"], indent=2))
     else:
-        _show_table(picture, addresses=True)
+        _show_table(view, addresses=True)
 
 
-def _show_table(picture: Picture, *, addresses: bool) -> None:
+def _show_table(view: ClusterView, *, addresses: bool) -> None:
     headings = [
         "node",
         "role",
@@ -72,7 +72,7 @@ def _show_table(picture: Picture, *, addresses: bool) -> None:
         *(("priority", "peer address") if addresses else ()),
     ]
     rows: list[list[str | Painted]] = []
-    for member in picture.members:
+    for member in view.members:
         state = Painted(member.words, _COLOURS.get(member.state, "yellow"))
         more = (str(member.priority or ""), member.address) if addresses else ()
         rows.append([str(member.node_id), member.role, state, f"{member.match_index:,}", *more])
@@ -80,7 +80,7 @@ def _show_table(picture: Picture, *, addresses: bool) -> None:
 
 
 def _show_without_leader(cluster: Cluster, reason: str, *, as_json: bool) -> None:
-    """Nobody leads: what each node that was asked says about itself."""
+    """Print each node's own status when there is no leader."""
     pages = [
         status_page(address, _TIMEOUT_SECONDS, cluster.context) for address in cluster.addresses
     ]

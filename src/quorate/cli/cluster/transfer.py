@@ -1,4 +1,4 @@
-"""``quorate cluster transfer``: let another node lead, without an election timeout."""
+"""``quorate cluster transfer``: transfer leadership without an election timeout."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ import click
 from quorate.cli.cluster.api import Cluster, admin_option, json_option
 
 
-@click.command("transfer", short_help="Let another node lead.")
+@click.command("transfer", short_help="Transfer leadership to another node.")
 @click.argument("node", type=click.IntRange(1), required=False, metavar="[ID]")
 @admin_option
 @json_option
 def transfer(node: int | None, admin: str, as_json: bool) -> None:
-    """Hand leadership to node ID, or to the voter that is best up to date.
+    """Transfer leadership to node ID, or to the most up-to-date voter.
 
     Clients do not notice: their writes wait for a few milliseconds.
     """

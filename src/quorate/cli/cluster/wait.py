@@ -1,4 +1,4 @@
-"""``quorate cluster wait``: for scripts that restart nodes one after the other."""
+"""``quorate cluster wait``: wait for a healthy cluster, for rolling restarts."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ import click
 
 from quorate.cli.cluster.api import Cluster, admin_option, json_option
 from quorate.cli.cluster.nodes import complete
-from quorate.cli.cluster.picture import Page, Picture, describe
+from quorate.cli.cluster.view import ClusterView, Page, describe
 from quorate.errors import NoQuorum, SettingsError, UsageError
 from quorate.node.settings.units import parse_duration_ms
 
 _POLL_SECONDS = 0.2
-_ELECTION_TIMEOUT_MS = 500  # of nodes that do not tell theirs
+_ELECTION_TIMEOUT_MS = 500  # assumed for nodes that do not report theirs
 
 
 def _duration_ms(_: click.Context, option: click.Parameter, text: str) -> int:
@@ -26,13 +26,13 @@ def _duration_ms(_: click.Context, option: click.Parameter, text: str) -> int:
         raise UsageError(f"{option.opts[0]}: {error}") from None
 
 
-@click.command("wait", short_help="Wait until all members are up and level.")
+@click.command("wait", short_help="Wait until all members have caught up.")
 @click.option(
     "--tolerates",
     type=click.IntRange(0),
     metavar="N",
-    help="It is enough that N more voters may fail (default: as many as with all of them up, and "
-    "every member in step).",
+    help="Wait only until N more voter failures are tolerated (default: full fault tolerance, "
+    "with every member in step).",
 )
 @click.option(
     "--timeout",
@@ -41,24 +41,24 @@ def _duration_ms(_: click.Context, option: click.Parameter, text: str) -> int:
     show_default=True,
     metavar="TIME",
     callback=_duration_ms,
-    help="Give up after this, with exit code 1.",
+    help="Exit with 1 after this long.",
 )
 @admin_option
 @json_option
 def wait(tolerates: int | None, timeout_ms: int, admin: str, as_json: bool) -> None:
-    """Wait until all members are up and level, so that the next node may be stopped.
+    """Wait until all members are running and caught up, so that the next node may be stopped.
 
-    Exits with 0 when that is so, and has been for longer than a leader takes to miss a node that
-    stopped; with 1 when it was not so in time. Shows what it waits for.
+    Exits with 0 once this has held for longer than the leader needs to detect a stopped node, and
+    with 1 on timeout. Prints what it is waiting for.
     """
     cluster = Cluster(admin)
     deadline, holds_since, said = monotonic() + timeout_ms / 1000, 0.0, [""]
     while True:
-        picture, hold_seconds = _look(cluster)
-        missing = why_wait(picture, tolerates) if isinstance(picture, Picture) else [picture]
+        view, hold_seconds = _poll(cluster)
+        missing = why_wait(view, tolerates) if isinstance(view, ClusterView) else [view]
         now = monotonic()
         holds_since = 0.0 if missing else holds_since or now
-        if isinstance(picture, Picture) and not missing and now - holds_since >= hold_seconds:
+        if isinstance(view, ClusterView) and not missing and now - holds_since >= hold_seconds:
             break
         if now > deadline:
             _give_up(missing, timeout_ms, as_json=as_json)
@@ -68,38 +68,38 @@ def wait(tolerates: int | None, timeout_ms: int, admin: str, as_json: bool) -> N
             sys.stdout.flush()
         sleep(_POLL_SECONDS)
     if as_json:
-        click.echo(json.dumps({"reached": True, **picture.to_json()}, indent=2))
+        click.echo(json.dumps({"reached": True, **view.to_json()}, indent=2))
     else:
-        click.echo(picture.verdict)
+        click.echo(view.verdict)
 
 
-def why_wait(picture: Picture, tolerates: int | None) -> list[str]:
-    """What is not yet as it was asked for.
+def why_wait(view: ClusterView, tolerates: int | None) -> list[str]:
+    """The conditions that are not met yet.
 
     Raises:
-        UsageError: it never will be with so few voters.
+        UsageError: there are too few voters to ever reach ``tolerates``.
     """
     if tolerates is not None:
-        if tolerates > picture.tolerated_when_whole:
+        if tolerates > view.tolerated_when_whole:
             raise UsageError(
-                f"--tolerates is {tolerates}, but {picture.voters} voters tolerate "
-                f"{picture.tolerated_when_whole} at most"
+                f"--tolerates is {tolerates}, but {view.voters} voters tolerate "
+                f"{view.tolerated_when_whole} at most"
             )
-        return [picture.verdict] if picture.failures_tolerated < tolerates else []
+        return [view.verdict] if view.failures_tolerated < tolerates else []
     missing = [
         f"node {member.node_id}: {member.words}"
-        for member in picture.members
+        for member in view.members
         if member.state not in ("leads", "in step")
     ]
-    if picture.change:
-        missing.append(f"a change is under way: {picture.change}")
-    if not missing and picture.failures_tolerated < picture.tolerated_when_whole:
-        missing.append(picture.verdict)
+    if view.change:
+        missing.append(f"a change is in progress: {view.change}")
+    if not missing and view.failures_tolerated < view.tolerated_when_whole:
+        missing.append(view.verdict)
     return missing
 
 
-def _look(cluster: Cluster) -> tuple[Picture | str, float]:
-    """The cluster now, or why nothing is known; and how long it has to stay so."""
+def _poll(cluster: Cluster) -> tuple[ClusterView | str, float]:
+    """Return the cluster's state, or why it is unknown, and how long it must stay healthy."""
     pages = cluster.pages()
     try:
         return complete(describe(cluster.page()), pages), _hold_seconds(pages)
@@ -108,7 +108,7 @@ def _look(cluster: Cluster) -> tuple[Picture | str, float]:
 
 
 def _hold_seconds(pages: Mapping[str, Page]) -> float:
-    """A leader counts a node that stopped until an election timeout has passed."""
+    """Twice the election timeout: the leader counts a stopped node as active for one."""
     told = [page.get("settings", {}).get("election_timeout") for page in pages.values()]
     return (
         2 * max([_ELECTION_TIMEOUT_MS, *(parse_duration_ms(text) for text in told if text)]) / 1000
@@ -116,9 +116,11 @@ def _hold_seconds(pages: Mapping[str, Page]) -> float:
 
 
 def _give_up(missing: list[str], timeout_ms: int, *, as_json: bool) -> None:
-    words = missing or ["it has not been so for long enough"]
+    words = missing or ["the cluster has not been healthy for long enough"]
     if as_json:
         click.echo(json.dumps({"reached": False, "waiting_for": words}, indent=2))
     else:
-        click.echo(f"quorate: after {timeout_ms / 1000:g} s still: {'; '.join(words)}", err=True)
+        click.echo(
+            f"quorate: timed out after {timeout_ms / 1000:g} s: {'; '.join(words)}", err=True
+        )
     raise SystemExit(1)

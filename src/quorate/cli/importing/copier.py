@@ -1,17 +1,14 @@
-"""Makes one tree equal to another that goes on changing.
+"""One-way synchronisation of a live znode tree to a target.
 
-``compare`` walks both and mends every difference; ``refresh`` does so for a single path, because
-something was reported there. Both may run again and again, and doing too much is harmless: each
-looks at the source as it is now and makes the target the same.
+``compare`` walks the whole tree and repairs every difference; ``refresh`` does so for one path
+after a watch event. Both are idempotent: they read the source's current state and make the target
+match it. The caller prints progress and decides when to stop.
 
-What is copied: data, access control lists, and the counters behind sequential names, so that
-numbers go on where they were. What is not: ephemeral znodes, whose owners must come over
-themselves, versions and times, and ``/zookeeper``, which is the service's own.
-
-Knows clients and neither terminals nor when to stop.
+Copied: data, access control lists, and sequence counters, so that sequential names continue. Not
+copied: ephemeral znodes (their owners must recreate them), versions, times and ``/zookeeper``.
 
 Invariants:
-    * nothing is deleted at the target that this object did not write there
+    * the copier deletes only znodes that it copied to the target
     * a parent is written before its children, and deleted after them
 """
 
@@ -25,11 +22,11 @@ from typing import Final
 
 from quorate.client import AclEntry, Client, NodeExists, NoNode, NotEmpty, Stat
 
-AT_ONCE: Final = 128
-"""Znodes under way at the same time."""
+CONCURRENCY_MAX: Final = 128
+"""Maximum number of znodes copied concurrently."""
 
 STEP: Final = 400
-"""Numbers that one transaction lets a counter rise by."""
+"""Maximum increase of a sequence counter per transaction."""
 
 SYSTEM: Final = "/zookeeper"
 _NUMBERED: Final = re.compile(r"\d{10}\Z")
@@ -37,14 +34,14 @@ _NUMBERED: Final = re.compile(r"\d{10}\Z")
 
 @dataclass(slots=True)
 class Tally:
-    """What was done so far."""
+    """Counters of one comparison."""
 
     seen: int = 0
     created: int = 0
     changed: int = 0
     deleted: int = 0
     size_bytes: int = 0
-    ephemeral: int = 0  # passed over
+    ephemeral: int = 0  # skipped
 
     @property
     def differences(self) -> int:
@@ -59,35 +56,35 @@ class Copier:
     Attributes:
         source: what is copied.
         target: where to.
-        spared: a path that is not copied, with all below it.
+        excluded: a path that is not copied, with all below it.
         copied: paths that this object wrote, or found equal.
         tally: since the last ``compare`` began.
     """
 
     source: Client
     target: Client
-    spared: str = SYSTEM
+    excluded: str = SYSTEM
     copied: set[str] = field(default_factory=set)
     tally: Tally = field(default_factory=Tally)
     _counters: dict[str, int] = field(default_factory=dict)  # of parents of numbered children
 
     async def compare(self) -> Tally:
-        """Make everything equal; returns what there was to do.
+        """Synchronise the whole tree; return the counts of what was done.
 
         Raises:
-            QuorateError: one of the services refused or is gone. Running it again goes on.
+            QuorateError: one of the services refused or is unreachable. Another call resumes.
         """
         self.tally = Tally()
         seen: set[str] = set()
         level = ["/"]
         while level:
-            found = await _in_turn(level, self._copy)
+            found = await _copy_concurrently(level, self._copy)
             seen.update(path for path, names in zip(level, found, strict=True) if names is not None)
             level = [
                 _join(path, name)
                 for path, names in zip(level, found, strict=True)
                 for name in names or ()
-                if _join(path, name) != self.spared
+                if _join(path, name) != self.excluded
             ]
         for path in sorted(self.copied - seen, key=len, reverse=True):
             await self._delete(path)
@@ -97,12 +94,12 @@ class Copier:
         return self.tally
 
     async def refresh(self, path: str) -> None:
-        """Something happened at this path of the source: make the target the same there."""
-        if self.spared and f"{path}/".startswith(f"{self.spared}/"):
+        """Synchronise one path after a watch event on the source."""
+        if self.excluded and f"{path}/".startswith(f"{self.excluded}/"):
             return
         if await self._copy(path) is not None or path not in self.copied:
             return
-        if not await self._delete(path):  # it was deleted with what was below, of which news come
+        if not await self._delete(path):  # a deleted subtree; its other events are still to come
             below = [each for each in self.copied if each.startswith(f"{path}/")]
             for each in (*sorted(below, key=len, reverse=True), path):
                 await self._delete(each)
@@ -124,7 +121,7 @@ class Copier:
         self.tally.size_bytes += len(data)
         try:
             await self._write(path, data, entries)
-        except NoNode:  # its parent came later than the news of it; or somebody deleted it there
+        except NoNode:  # the parent is not copied yet, or was deleted at the target
             if path == "/":
                 raise
             self.copied.discard(path)
@@ -156,7 +153,7 @@ class Copier:
         self.tally.changed += there.data != data or acl.entries != entries
 
     async def _delete(self, path: str) -> bool:
-        """Delete what was copied there; false when it has children, ours or somebody else's."""
+        """Delete a copied znode from the target; False if it has children."""
         try:
             await self.target.delete(path, missing_ok=True)
         except NotEmpty:
@@ -166,9 +163,9 @@ class Copier:
         return True
 
     async def _raise_counter(self, path: str, number: int) -> None:
-        """Let the next sequential name below ``path`` be the one that the source would give.
+        """Advance the target's sequence counter of ``path`` to the source's value.
 
-        A counter only rises when a child is created, so one comes and goes as often as need be.
+        A counter only rises when a child is created, so a child is created and deleted repeatedly.
         """
         stat = await self.target.exists(path)
         by = number - creates(stat) if stat is not None else 0
@@ -186,7 +183,7 @@ class Copier:
 def creates(stat: Stat) -> int:
     """How many children were ever created below a znode: the number of its next sequential one.
 
-    ``cversion`` counts children that came and children that went.
+    ``cversion`` counts both creations and deletions.
     """
     return (stat.cversion + stat.num_children) // 2
 
@@ -195,11 +192,11 @@ def _join(path: str, name: str) -> str:
     return f"{path.rstrip('/')}/{name}"
 
 
-async def _in_turn(
+async def _copy_concurrently(
     paths: Iterable[str], copy: Callable[[str], Awaitable[list[str] | None]]
 ) -> list[list[str] | None]:
-    """Copy many, some at once; results in their order."""
-    bound = asyncio.Semaphore(AT_ONCE)
+    """Copy paths with bounded concurrency; return the results in order."""
+    bound = asyncio.Semaphore(CONCURRENCY_MAX)
 
     async def one(path: str) -> list[str] | None:
         async with bound:

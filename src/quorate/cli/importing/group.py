@@ -1,6 +1,6 @@
-"""``quorate import``: the command; what it does is in ``copier.py``.
+"""``quorate import``: the command line around ``copier.py``.
 
-look that the target is empty -> watch -> copy all -> follow -> (Ctrl-C) compare until equal
+check that the target is empty -> watch -> copy all -> follow -> (Ctrl-C) compare until equal
 """
 
 from __future__ import annotations
@@ -27,22 +27,22 @@ from quorate.errors import QuorateError, UsageError
 POLL_SECONDS = 10.0
 _SHOW_SECONDS = 1.0
 _FROM_TLS = "--from-tls"
-_ENOUGH = (signal.SIGINT, signal.SIGTERM)
+_STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 _HELP = """Copy a running ZooKeeper's tree, and follow it until its clients have moved.
 
 \b
 quorate import --from zk1:2181,zk2:2181 --to 10.0.0.1:2181,10.0.0.2:2181
 
-Copies data, access control lists and the numbers of sequential znodes; not ephemeral znodes:
-their owners make them again. Then it follows every change. To move over: stop whoever writes to
-the old service, press Ctrl-C here, wait until the last comparison is done, start the writers on
-the new one. The old service is only read, so trying costs nothing.
+Copies data, access control lists and sequence counters, then follows every change. Ephemeral znodes
+are skipped: their owners recreate them. To cut over: stop the writers on the old service, press
+Ctrl-C here, wait for the final comparison, and start the writers on the new one. The old service
+is only read, so a trial run is safe.
 
-A path behind the addresses (zk1:2181/app) copies what is below it, or to below it. Options that
+A path after the addresses (zk1:2181/app) is the root of the source or target subtree. Options that
 begin with --from are for the source, --auth and --tls-... for the target.
 
-Exit codes: 0 both were equal at the end, 1 something failed, 2 the call is wrong.
+Exit codes: 0 both were equal at the end, 1 something failed, 2 usage error.
 """
 
 
@@ -60,19 +60,19 @@ Exit codes: 0 both were equal at the end, 1 something failed, 2 the call is wron
     help="Where to copy to (QUORATE_SERVERS).",
 )
 @click.option(
-    "--from-auth", callback=read_user, metavar="USER:PASSWORD", help="Who you are at the source."
+    "--from-auth", callback=read_user, metavar="USER:PASSWORD", help="Credentials for the source."
 )
 @click.option(
     "--auth",
     callback=read_user,
     envvar="QUORATE_AUTH",
     metavar="USER:PASSWORD",
-    help="Who you are at the target; the superuser, if access control lists are in use "
+    help="Credentials for the target; the superuser, if access control lists are in use "
     "(QUORATE_AUTH).",
 )
 @click.option("--once", is_flag=True, help="Copy and compare, but do not follow.")
-@click.option("--merge", is_flag=True, help="The target may have znodes; equal names are replaced.")
-@click.option("--json", "as_json", is_flag=True, help="The result as one JSON object.")
+@click.option("--merge", is_flag=True, help="Allow a non-empty target; overwrite equal paths.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as one JSON object.")
 @partial(tls_options, option=_FROM_TLS)
 @tls_options
 def command(
@@ -98,26 +98,26 @@ def command(
         connect(target, auth=auth, tls=tls),
     )
     are_parts = all(parse_hosts(hosts)[1] for hosts in (source, target))
-    copier = Copier(*clients, spared="" if are_parts else SYSTEM)
+    copier = Copier(*clients, excluded="" if are_parts else SYSTEM)
     try:
         tally = asyncio.run(_import(copier, once=once, merge=merge))
-    except (QuorateError, BaseExceptionGroup) as error:  # what leaves an ``except*`` is a group
-        raise _for_people(error) from None
+    except (QuorateError, BaseExceptionGroup) as error:  # a TaskGroup raises a group
+        raise _user_error(error) from None
     if as_json:
         click.echo(json.dumps(asdict(tally)))
     else:
         click.echo(
             f"equal: {tally.seen:,} znodes, {tally.size_bytes:,} bytes; {tally.ephemeral:,} "
-            "ephemeral ones were left to their owners"
+            "ephemeral ones were skipped"
         )
 
 
-def _for_people(error: BaseException) -> BaseException:
-    """The first of ours, if there are several, and with advice; a group without any as it is."""
+def _user_error(error: BaseException) -> BaseException:
+    """Unwrap the first ``QuorateError`` of a group, if any; add advice to ``NoAuth``."""
     while isinstance(error, BaseExceptionGroup) and (ours := error.subgroup(QuorateError)):
         error = ours.exceptions[0]
     if isinstance(error, NoAuth):
-        advice = "say who may, at the source with --from-auth, at the target with --auth super:..."
+        advice = "authenticate at the source with --from-auth, at the target with --auth super:..."
         return NoAuth(f"{error}; {advice}", error.path)
     return error
 
@@ -126,37 +126,37 @@ async def _import(copier: Copier, *, once: bool, merge: bool) -> Tally:
     source, target = copier.source, copier.target
     async with source, target:
         if await source.exists("/") is None:
-            raise UsageError("the path behind --from does not exist there: nothing was copied")
+            raise UsageError("the path in --from does not exist at the source: nothing was copied")
         await target.ensure("/")
         present = [name for name in await target.children("/") if f"/{name}" != SYSTEM]
         if present and not merge:
             raise UsageError(
-                f"the target is not empty: it has /{present[0]}; copy to below a path of its own "
-                "(HOST:PORT/PATH), or say --merge to replace znodes of equal names"
+                f"the target is not empty: it has /{present[0]}; copy to a separate path "
+                "(HOST:PORT/PATH), or pass --merge to overwrite znodes with the same path"
             )
         watch = source.watch("/", recursive=True)
-        with suppress(Unsupported):  # ZooKeeper before 3.6: it is compared again and again
+        with suppress(Unsupported):  # ZooKeeper before 3.6 is polled instead
             await watch.open()
-        await _shown(copier, "copying")
+        await _compare_with_progress(copier, "copying")
         if not once:
             await _follow(copier, watch)
-        while (await _shown(copier, "comparing")).differences:
-            """What was changed meanwhile may have changed again."""
+        while (await _compare_with_progress(copier, "comparing")).differences:
+            pass  # the source may have changed again during this comparison
         return copier.tally
 
 
 async def _follow(copier: Copier, watch: Watch) -> None:
-    """Keep up with the source until somebody says that it is enough."""
-    enough = asyncio.Event()
+    """Follow the source until SIGINT or SIGTERM."""
+    stop = asyncio.Event()
     loop = asyncio.get_running_loop()
-    for number in _ENOUGH:
-        loop.add_signal_handler(number, enough.set)
+    for number in _STOP_SIGNALS:
+        loop.add_signal_handler(number, stop.set)
     _say("following; stop the writers, then press Ctrl-C")
     following = asyncio.create_task(_refresh(copier, watch))
-    waiting = asyncio.create_task(enough.wait())
+    waiting = asyncio.create_task(stop.wait())
     await asyncio.wait({following, waiting}, return_when=asyncio.FIRST_COMPLETED)
     waiting.cancel()
-    for number in _ENOUGH:  # a second one ends the program, as everywhere
+    for number in _STOP_SIGNALS:  # a second signal ends the program
         loop.remove_signal_handler(number)
     if following.done():
         following.result()
@@ -166,7 +166,7 @@ async def _follow(copier: Copier, watch: Watch) -> None:
 
 
 async def _refresh(copier: Copier, watch: Watch) -> None:
-    """Copy what changes, as it is told; where it is not, look at everything now and then."""
+    """Copy changes as the watch reports them; poll if the source lacks recursive watches."""
     try:
         async for event in watch:
             if event.kind is EventKind.MISSED:
@@ -179,8 +179,8 @@ async def _refresh(copier: Copier, watch: Watch) -> None:
             await copier.compare()
 
 
-async def _shown(copier: Copier, what: str) -> Tally:
-    """Compare, and say on a terminal how far it is."""
+async def _compare_with_progress(copier: Copier, what: str) -> Tally:
+    """Run one comparison, showing progress on a terminal."""
     begin = time.monotonic()
     comparing = asyncio.create_task(copier.compare())
     while not (await asyncio.wait({comparing}, timeout=_SHOW_SECONDS))[0]:

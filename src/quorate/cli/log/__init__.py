@@ -1,1 +1,1 @@
-"""``quorate log``: a data directory, offline."""
+"""``quorate log``: offline inspection of a data directory."""

@@ -1,10 +1,6 @@
-"""``quorate log``: look at a data directory while no node uses it, or at a copy of one.
+"""``quorate log inspect`` and ``verify``: read-only checks of a data directory that is not in use.
 
-    inspect      what is in it                                    show.py
-    verify       whether it is whole, in one line per problem     show.py
-
-Nothing is ever written. Exit codes: 0 good; 1 damaged, and others can repair it; 2 no node starts
-with it, or the call is wrong.
+Exit codes: 0 good; 1 damaged but repairable from other nodes; 2 unusable, or usage error.
 """
 
 from __future__ import annotations
@@ -18,13 +14,13 @@ from quorate.cli.log import show
 from quorate.storage.inspection import Inspection, inspect_directory
 from quorate.storage.read_only import ReadOnlyDisk
 
-_HELP = """Look at the data directory of a stopped node, or at a copy. Nothing is written.
+_HELP = """Inspect the data directory of a stopped node, or at a copy. Nothing is written.
 
 \b
 Exit codes:
   0  good
-  1  damaged; a node among others is repaired by them
-  2  no node starts with it
+  1  damaged; the other nodes of its cluster can repair it
+  2  unusable: a node cannot start from it
 """
 
 _DIRECTORY = click.argument(
@@ -38,13 +34,13 @@ def command() -> None:
     """Find the subcommand and run it."""
 
 
-@command.command("inspect", short_help="Whose it is, files, entries, problems.")
+@command.command("inspect", short_help="Show identity, files, entries and problems.")
 @_DIRECTORY
 @_JSON
 @click.option("--records", is_flag=True, help="List every record of the log, too.")
 def inspect(directory: Path, as_json: bool, records: bool) -> None:
-    """Show whose directory it is, its files, its entries, and what is wrong."""
-    found = _look(directory)
+    """Show the directory's identity, files, entries and problems."""
+    found = _inspect(directory)
     if as_json:
         click.echo(json.dumps(show.as_dict(found, records=records), indent=2))
     else:
@@ -57,7 +53,7 @@ def inspect(directory: Path, as_json: bool, records: bool) -> None:
 @_JSON
 def verify(directory: Path, as_json: bool) -> None:
     """Check every byte; say what is wrong, what it means and what to do."""
-    found = _look(directory)
+    found = _inspect(directory)
     if as_json:
         click.echo(json.dumps(show.verdict_dict(found), indent=2))
     else:
@@ -65,5 +61,5 @@ def verify(directory: Path, as_json: bool) -> None:
     raise SystemExit(found.verdict.value)
 
 
-def _look(directory: Path) -> Inspection:
+def _inspect(directory: Path) -> Inspection:
     return inspect_directory(ReadOnlyDisk(directory))

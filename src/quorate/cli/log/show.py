@@ -1,4 +1,4 @@
-"""What ``quorate log`` found, as tables for people and as JSON for programs."""
+"""Output of ``quorate log``: tables and JSON."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from quorate.storage.survey import SegmentFound
 
 _VERDICTS = {
     Verdict.GOOD: "good: nothing is missing",
-    Verdict.DAMAGED: "damaged: something is missing, and other nodes can bring it back",
-    Verdict.UNUSABLE: "unusable: no node starts with this directory",
+    Verdict.DAMAGED: "damaged: something is missing, and other nodes can restore it",
+    Verdict.UNUSABLE: "unusable: a node cannot start from this directory",
 }
 
 
-# ---- for programs --------------------------------------------------------------------------------
+# ---- JSON ----------------------------------------------------------------------------------------
 
 
 def verdict_dict(found: Inspection) -> dict[str, Any]:
@@ -44,7 +44,7 @@ def verdict_dict(found: Inspection) -> dict[str, Any]:
 
 
 def as_dict(found: Inspection, *, records: bool) -> dict[str, Any]:
-    """Everything; each record only when asked for."""
+    """The full inspection as JSON; individual records only if ``records``."""
     identity = found.identity
     result: dict[str, Any] = verdict_dict(found)
     result["identity"] = identity and {
@@ -117,11 +117,11 @@ def _kind(record: Record) -> str:
     return RecordKind(record[0]).name.lower().replace("_", " ")
 
 
-# ---- for people ----------------------------------------------------------------------------------
+# ---- tables --------------------------------------------------------------------------------------
 
 
 def show(found: Inspection, *, records: bool) -> None:
-    """Whose directory, files, log, problems."""
+    """Print identity, files, log range and problems."""
     console = Console(highlight=False, soft_wrap=True)
     identity = found.identity
     if identity is not None:
@@ -157,7 +157,7 @@ def _segments(found: Inspection) -> Table:
         entries = f"{row['first_index']}-{row['last_index']}" if row["first_index"] else ""
         note = "" if segment.header else "no header of its own: a spare, or damaged"
         if row["wrong_groups"]:
-            note = f"{row['wrong_groups']} groups are wrong"
+            note = f"{row['wrong_groups']} groups are corrupt"
         counts = (row["bytes"], row["groups"], row["records"])
         table.add_row(row["file"], *(str(count) for count in counts), entries, note)
     return table
@@ -188,13 +188,13 @@ def show_problems(found: Inspection) -> None:
 
 def _print_problems(console: Console, found: Inspection) -> None:
     for problem in found.problems:
-        console.print(_words(problem), markup=False)
+        console.print(_format_problem(problem), markup=False)
     console.print(
         _VERDICTS[found.verdict], style="green" if not found.verdict.value else "bold red"
     )
 
 
-def _words(problem: Problem) -> str:
+def _format_problem(problem: Problem) -> str:
     where = f"{problem.path} at byte {problem.offset}: " if problem.path else ""
     advice = f"\n    to do: {problem.advice}" if problem.advice else ""
     return f"{where}{problem.found}\n    it means: {problem.meaning}{advice}"

@@ -1,1 +1,1 @@
-"""``quorate shell``: look at the tree and change it, as a person or from a script."""
+"""``quorate shell``: read and change znodes, interactively or from a script."""

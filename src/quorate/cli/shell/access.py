@@ -1,7 +1,6 @@
-"""Entries of access control lists as people write them: ``SCHEME:ID:PERMISSIONS``.
+"""Text form of ACL entries: ``SCHEME:ID:PERMISSIONS``.
 
-The form is that of ZooKeeper's own command line, with one scheme more: ``user:NAME:PASSWORD`` makes
-the digest that ``digest`` wants.
+The syntax is that of ZooKeeper's CLI, plus ``user:NAME:PASSWORD``, which computes a ``digest`` id.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ _SECRET: Final = re.compile(r"\s*(auth|chacl)\s|.*--acl")
 
 
 def may_hold_password(line: str) -> bool:
-    """Whether a line of the shell is one to keep neither in a history nor in a log."""
+    """Whether a command line must be kept out of the history and of error messages."""
     return _SECRET.match(line) is not None
 
 
@@ -39,7 +38,7 @@ def parse_entries(texts: Iterable[str]) -> list[AclEntry]:
     """Read entries.
 
     Raises:
-        UsageError: one is no entry; the message says what is wrong with it.
+        UsageError: an entry is invalid; the message says what is wrong with it.
     """
     return [_parse(text) for text in texts]
 
@@ -48,11 +47,11 @@ def _parse(text: str) -> AclEntry:
     scheme, colon, rest = text.partition(":")
     name, second, letters = rest.rpartition(":")
     if not colon or not second:
-        raise UsageError(f"{text!r} is no entry; write for example world:anyone:r")
+        raise UsageError(f"{text!r} is not an ACL entry such as world:anyone:r")
     permissions = Permission(0)
     for letter in letters:
         if letter not in _LETTERS:
-            raise UsageError(f"{text!r}: {letter!r} is no permission; they are c, d, r, w and a")
+            raise UsageError(f"{text!r}: {letter!r} is not a permission; use c, d, r, w or a")
         permissions |= _LETTERS[letter]
     if not permissions:
         raise UsageError(f"{text!r} permits nothing; end it with some of c, d, r, w and a")

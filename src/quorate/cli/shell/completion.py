@@ -1,7 +1,4 @@
-"""What Tab offers: commands, options of the command, and paths that exist.
-
-Pure but for the question which children a znode has, which is handed in.
-"""
+"""Tab completion of commands, options and znode paths. The caller supplies the child lookup."""
 
 from __future__ import annotations
 
@@ -22,7 +19,7 @@ OFFERED_MAX: Final = 200
 def complete(
     line: str, word: str, commands: Mapping[str, click.Command], children: Children
 ) -> list[str]:
-    """Everything that ``word``, the last one of ``line``, may become.
+    """The completions of ``word``, the last word of ``line``.
 
     Args:
         line: what was typed up to the cursor.
@@ -45,5 +42,5 @@ def complete(
 
 
 def _quote(word: str) -> str:
-    """A word that the line's reader takes as one."""
+    """Escape a word so that ``shlex`` reads it as one token."""
     return re.sub(r"([\s'\"\\#])", r"\\\1", word)

@@ -1,11 +1,10 @@
-"""``quorate shell``: one command and its exit code, lines from a pipe, or a prompt for people.
+"""``quorate shell``: runs one command, a script from a pipe, or an interactive prompt.
 
-    names of commands    COMMANDS here, each a ``click`` command in reading.py or writing.py
-    where they run       shell.py: the client, the place in the tree, the form of answers
-    the prompt           prompt.py, completion.py
+    commands        COMMANDS here, each a ``click`` command in reading.py or writing.py
+    shared state    shell.py: the client, the current path, the output format
+    the prompt      prompt.py, completion.py
 
-Exit codes: 0 done; 1 refused, or nobody answered: nothing happened; 2 the call is wrong; 3 nobody
-knows whether it happened.
+Exit codes: 0 done; 1 refused or unreachable, nothing happened; 2 usage error; 3 outcome unknown.
 """
 
 from __future__ import annotations
@@ -21,14 +20,14 @@ import click
 from quorate.cli.client_options import DEFAULT_SERVERS, client_tls, read_user
 from quorate.cli.shell import reading, writing
 from quorate.cli.shell.access import may_hold_password
-from quorate.cli.shell.shell import LEAVE, Shell
+from quorate.cli.shell.shell import EXIT_COMMANDS, Shell
 from quorate.cli.tls_options import tls_options
 from quorate.client import sync
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError
 
 EXIT_UNKNOWN = 3
-PATIENCE_MS = 10_000
-"""Longer than an election takes, and not so long that people wonder."""
+REQUEST_TIMEOUT_MS = 10_000
+"""Longer than an election, and short enough for interactive use."""
 
 COMMANDS: dict[str, click.Command] = {
     command.name or "": command
@@ -39,7 +38,7 @@ COMMANDS: dict[str, click.Command] = {
     )
 }
 
-_HELP = """Look at the tree and change it; also on a ZooKeeper.
+_HELP = """Read and change znodes, on quorate or ZooKeeper.
 
 Without COMMAND on a terminal: a prompt, with completion of commands and paths (Tab) and a history.
 Without COMMAND in a pipe: every line is a command, and the first one that fails ends it.
@@ -47,13 +46,13 @@ Without COMMAND in a pipe: every line is a command, and the first one that fails
 \b
 quorate shell                           a prompt
 quorate shell ls -l /app                names, sizes, versions
-quorate shell get /app/greeting         its data, byte by byte
+quorate shell get /app/greeting         its raw data
 quorate shell create /app/x hello       a new znode
-quorate shell watch -r /app             whatever happens from now on, until Ctrl-C
+quorate shell watch -r /app             print changes until Ctrl-C
 quorate shell --json stat /app          for programs
 
 `quorate shell help` lists all commands, `quorate shell ls --help` explains one. Exit codes: 0 done,
-1 refused or unreachable: nothing happened, 2 the call is wrong, 3 nobody knows whether it happened.
+1 refused or unreachable: nothing happened, 2 usage error, 3 outcome unknown.
 """
 
 
@@ -68,14 +67,14 @@ quorate shell --json stat /app          for programs
     show_default=True,
     envvar="QUORATE_SERVERS",
     metavar="HOST:PORT,...[/PATH]",
-    help="Client addresses; a path behind them becomes / (QUORATE_SERVERS).",
+    help="Client addresses, with an optional chroot (QUORATE_SERVERS).",
 )
 @click.option(
     "--auth",
     callback=read_user,
     envvar="QUORATE_AUTH",
     metavar="USER:PASSWORD",
-    help="Who you are, for access control lists (QUORATE_AUTH).",
+    help="Credentials for access control lists (QUORATE_AUTH).",
 )
 @click.option("--json", "as_json", is_flag=True, help="One JSON object per answer.")
 @tls_options
@@ -89,7 +88,7 @@ def command(
     tls_key: Path | None,
     words: tuple[str, ...],
 ) -> None:
-    """Connect, and run what there is to run."""
+    """Connect, and run the command, script or prompt."""
     if words and words[0] in ("help", "--help", "-h"):
         click.echo(overview())
         return
@@ -99,7 +98,9 @@ def command(
     tls = client_tls(tls_ca, tls_cert, tls_key)
     is_terminal = sys.stdout.isatty()
     try:
-        with sync.connect(servers, auth=auth, tls=tls, request_timeout_ms=PATIENCE_MS) as client:
+        with sync.connect(
+            servers, auth=auth, tls=tls, request_timeout_ms=REQUEST_TIMEOUT_MS
+        ) as client:
             shell = Shell(
                 client,
                 as_json=as_json,
@@ -109,9 +110,9 @@ def command(
             if words:
                 run_words(shell, list(words))
             elif is_terminal and sys.stdin.isatty():
-                from quorate.cli.shell.prompt import converse  # noqa: PLC0415 - rarely needed
+                from quorate.cli.shell.prompt import run_prompt  # noqa: PLC0415 - rarely needed
 
-                converse(shell, COMMANDS, run_line)
+                run_prompt(shell, COMMANDS, run_line)
             else:
                 assert isinstance(sys.stdin, TextIOWrapper)
                 sys.stdin.reconfigure(errors="surrogateescape")  # data need not be text
@@ -125,10 +126,10 @@ def run_lines(shell: Shell, lines: Iterable[str]) -> None:
     """Run a script; the first error ends it, and so does ``exit``.
 
     Raises:
-        QuorateError: what went wrong; the line is told, and those before it were done.
+        QuorateError: a line failed; it is printed, and earlier lines have taken effect.
     """
     for number, line in enumerate(lines, 1):
-        if line.strip() in LEAVE:
+        if line.strip() in EXIT_COMMANDS:
             return
         try:
             run_line(shell, line)
@@ -139,11 +140,11 @@ def run_lines(shell: Shell, lines: Iterable[str]) -> None:
 
 
 def run_line(shell: Shell, line: str) -> None:
-    """Run one line as people type it; empty ones and comments do nothing.
+    """Parse and run one line; empty lines and comments do nothing.
 
     Raises:
-        UsageError: it is no command.
-        QuorateError: the service says no, or nothing.
+        UsageError: it is not a valid command.
+        QuorateError: the service refused or did not answer.
     """
     try:
         words = shlex.split(line, comments=True)
@@ -174,7 +175,7 @@ def run_words(shell: Shell | None, words: list[str]) -> None:
 
 
 def _with_dashes(words: list[str], option: str) -> str:
-    """How to say that what looks like an option is none, shown with the very words."""
+    """A hint to put ``--`` before an argument that looks like an option."""
     place = next((at for at, word in enumerate(words) if word.startswith(option)), len(words))
     line = shlex.join([*words[:place], "--", *words[place:]])
     shown = "" if may_hold_password(line) else f": {line}"
@@ -184,7 +185,7 @@ def _with_dashes(words: list[str], option: str) -> str:
 def overview() -> str:
     """All commands, a line each."""
     rows = [(name, (each.help or "").partition("\n")[0]) for name, each in COMMANDS.items()]
-    rows += [("help", "This list; `COMMAND --help` explains one."), ("exit", "Leave, as Ctrl-D.")]
+    rows += [("help", "This list; `COMMAND --help` explains one."), ("exit", "Quit (or Ctrl-D).")]
     formatter = click.HelpFormatter(width=100)
     formatter.write_dl(rows)
     return formatter.getvalue().rstrip()

@@ -1,4 +1,4 @@
-"""The prompt: reads lines, runs them, and survives whatever they do.
+"""The interactive prompt (REPL); a failed command does not end it.
 
 Python's ``readline`` edits the line, completes it and keeps a history; where Python was built
 without it the prompt still works. Lines with passwords are not kept.
@@ -16,17 +16,17 @@ import click
 
 from quorate.cli.shell.access import may_hold_password
 from quorate.cli.shell.completion import DELIMITERS, complete
-from quorate.cli.shell.shell import LEAVE, Shell
+from quorate.cli.shell.shell import EXIT_COMMANDS, Shell
 from quorate.client import State
 from quorate.errors import OutcomeUnknown, QuorateError
 
 HISTORY_LINES: Final = 1_000
 
 
-def converse(
+def run_prompt(
     shell: Shell, commands: Mapping[str, click.Command], run: Callable[[Shell, str], None]
 ) -> None:
-    """Talk with a person until they leave."""
+    """Read and run commands until the user exits."""
     with contextlib.suppress(ImportError):
         _prepare(shell, commands)
     click.echo(f"connected to {shell.client.server}; help lists the commands, Ctrl-D leaves")
@@ -36,10 +36,10 @@ def converse(
         except EOFError:
             click.echo()
             return
-        except KeyboardInterrupt:  # forgets the line, as everywhere
+        except KeyboardInterrupt:  # discard the line
             click.echo()
             continue
-        if line.strip() in LEAVE:
+        if line.strip() in EXIT_COMMANDS:
             return
         _run(shell, line, run)
 
@@ -56,16 +56,16 @@ def _run(shell: Shell, line: str, run: Callable[[Shell, str], None]) -> None:
 
 
 def _prompt(shell: Shell) -> str:
-    """Where we are; in red while there is no connection.
+    """The current path, in red while disconnected.
 
-    The marks around colours tell readline that they take no room.
+    The markers around the colour codes tell readline that they have no width.
     """
     colour = "32" if shell.client.state is State.CONNECTED else "31"
     return f"\001\033[{colour}m\002{shell.place}\001\033[0m\002> "
 
 
 def _prepare(shell: Shell, commands: Mapping[str, click.Command]) -> None:
-    """Set completion and history up.
+    """Set up completion and history.
 
     Raises:
         ImportError: this Python has no readline.

@@ -1,4 +1,4 @@
-"""Commands of the shell that change nothing."""
+"""Read-only shell commands."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ _WORDS = {
     EventKind.CREATED: "created",
     EventKind.DELETED: "deleted",
     EventKind.CHANGED: "changed",
-    EventKind.CHILDREN: "has other children",
-    EventKind.MISSED: "may have changed while nobody could tell: look again",
+    EventKind.CHILDREN: "children changed",
+    EventKind.MISSED: "may have changed (events were missed): read it again",
 }
 
 
@@ -29,7 +29,7 @@ def _known(path: str, stat: Stat | None) -> Stat:
 @click.argument("path", default=".")
 @click.pass_obj
 def ls(shell: Shell, is_long: bool, path: str) -> None:
-    """Names of a znode's children."""
+    """List a znode's children."""
     place = shell.path(path)
     names = shell.client.children(place)
     if not is_long:
@@ -58,15 +58,15 @@ def ls(shell: Shell, is_long: bool, path: str) -> None:
 @click.argument("path", default=".")
 @click.pass_obj
 def tree(shell: Shell, depth: int, path: str) -> None:
-    """What is below a znode, drawn."""
+    """Draw the subtree below a znode."""
     place = shell.path(path)
     found: dict[str, object] = {}
     lines = [place]
-    _grow(shell, place, "", depth, lines, found)
+    _draw_subtree(shell, place, "", depth, lines, found)
     shell.say("\n".join(lines), path=place, tree=found)
 
 
-def _grow(
+def _draw_subtree(
     shell: Shell, path: str, indent: str, depth: int, lines: list[str], found: dict[str, object]
 ) -> None:
     try:
@@ -82,7 +82,9 @@ def _grow(
         found[name] = below
         child = shell.path(f"{path}/{name}")
         if depth > 1:
-            _grow(shell, child, indent + ("    " if is_last else "│   "), depth - 1, lines, below)
+            _draw_subtree(
+                shell, child, indent + ("    " if is_last else "│   "), depth - 1, lines, below
+            )
         elif (stat := shell.client.exists(child)) is not None and stat.num_children:
             lines[-1] += f"  ({stat.num_children} more)"
 
@@ -92,29 +94,29 @@ def _grow(
 @click.argument("path")
 @click.pass_obj
 def get(shell: Shell, with_stat: bool, path: str) -> None:
-    """A znode's data; in a pipe exactly its bytes."""
+    """Print a znode's data; raw bytes in a pipe."""
     place = shell.path(path)
     data, stat = shell.client.get(place)
-    shell.give(place, data, stat, with_stat=with_stat)
+    shell.print_data(place, data, stat, with_stat=with_stat)
 
 
 @click.command("stat")
 @click.argument("path", default=".")
 @click.pass_obj
 def stat(shell: Shell, path: str) -> None:
-    """A znode's versions, times, size and owner."""
+    """Show a znode's versions, times, size and owner."""
     place = shell.path(path)
     found = _known(place, shell.client.exists(place))
     shell.say(describe(found), path=place, stat=found._asdict())
 
 
 @click.command("watch")
-@click.option("-r", "recursive", is_flag=True, help="Everything below it, too.")
-@click.option("--count", type=click.IntRange(min=1), help="End after so many events.")
+@click.option("-r", "recursive", is_flag=True, help="Include descendants.")
+@click.option("--count", type=click.IntRange(min=1), help="Exit after this many events.")
 @click.argument("path", default=".")
 @click.pass_obj
 def watch(shell: Shell, recursive: bool, count: int | None, path: str) -> None:
-    """Whatever happens to a znode from now on, until Ctrl-C."""
+    """Print changes to a znode until Ctrl-C."""
     place = shell.path(path)
     left = count
     with shell.client.watch(place, recursive=recursive) as events:
@@ -136,7 +138,7 @@ def watch(shell: Shell, recursive: bool, count: int | None, path: str) -> None:
 @click.argument("path", default=".")
 @click.pass_obj
 def acl(shell: Shell, path: str) -> None:
-    """Who may do what with a znode; `chacl` changes it."""
+    """Show a znode's access control list; `chacl` changes it."""
     place = shell.path(path)
     entries = [format_entry(entry) for entry in shell.client.get_acl(place).entries]
     shell.say("\n".join(entries), path=place, acl=entries)
@@ -146,7 +148,7 @@ def acl(shell: Shell, path: str) -> None:
 @click.argument("path", default="/")
 @click.pass_obj
 def cd(shell: Shell, path: str) -> None:
-    """Begin relative paths there."""
+    """Change the base of relative paths."""
     place = shell.path(path)
     _known(place, shell.client.exists(place))
     shell.place = place
@@ -155,15 +157,15 @@ def cd(shell: Shell, path: str) -> None:
 @click.command("sync")
 @click.pass_obj
 def sync(shell: Shell) -> None:
-    """Let what you read next be at least as new as this moment."""
+    """Make later reads see all writes acknowledged so far."""
     shell.client.sync()
 
 
 @click.command("whoami")
 @click.pass_obj
 def whoami(shell: Shell) -> None:
-    """What the service knows about you, and your session."""
+    """Show your identities and your session."""
     known = [f"{scheme}:{name}" for scheme, name in shell.client.whoami()]
     session, server = shell.client.session, shell.client.server
-    lines = [*known, f"session {session.id:#x} on {server}, lasts {session.timeout_ms} ms"]
+    lines = [*known, f"session {session.id:#x} on {server}, timeout {session.timeout_ms} ms"]
     shell.say("\n".join(lines), identities=known, session=session.id, server=server)

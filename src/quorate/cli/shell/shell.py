@@ -1,7 +1,7 @@
-"""What the shell's commands share: the client, the place in the tree, and how answers look.
+"""State shared by the shell's commands: the client, the current path and the output format.
 
-People get text and tables, programs (``--json``) one object per answer. Data is printed as it is
-where a program reads it, and as something readable on a terminal.
+Output is text and tables, or with ``--json`` one object per answer. Data is written raw to a pipe
+and escaped on a terminal.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ import click
 
 from quorate.client import Stat, sync
 
-LEAVE: Final = frozenset({"exit", "quit"})
+EXIT_COMMANDS: Final = frozenset({"exit", "quit"})
 """Lines that end a prompt or a script."""
 
 
 class Shell:
-    """One use of the shell.
+    """One shell session.
 
     Attributes:
         client: connected.
-        as_json: answers are for programs.
-        is_exact: data is written byte by byte, with nothing behind it.
+        as_json: print JSON.
+        is_exact: data is written raw, without a trailing newline.
         is_scripted: commands come from standard input, so data cannot.
-        place: where relative paths begin.
+        place: the base of relative paths.
     """
 
     def __init__(
@@ -47,19 +47,19 @@ class Shell:
         self.place = "/"
 
     def path(self, path: str) -> str:
-        """What a path means here: ``x`` and ``../y`` are relative to the place."""
+        """Resolve a path such as ``x`` or ``../y`` against the current one."""
         found = normpath(join(self.place, path))
         return found.replace("//", "/") if found.startswith("//") else found
 
     def say(self, words: str, **fields: Any) -> None:
-        """Answer: words for people, fields for programs."""
+        """Print ``words``, or ``fields`` with ``--json``."""
         if self.as_json:
             click.echo(json.dumps(fields))
         elif words:
             click.echo(words)
 
-    def give(self, path: str, data: bytes, stat: Stat, *, with_stat: bool) -> None:
-        """Answer with a znode's data, and its Stat if people want it."""
+    def print_data(self, path: str, data: bytes, stat: Stat, *, with_stat: bool) -> None:
+        """Print a znode's data, and its Stat if requested."""
         if self.as_json:
             self.say("", path=path, **_as_json(data), stat=stat._asdict())
             return
@@ -73,7 +73,7 @@ class Shell:
             click.echo(describe(stat), err=self.is_exact)
 
     def table(self, headings: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
-        """Columns under headings; all but the first to the right."""
+        """Print a table; all columns but the first are right-aligned."""
         lines = [tuple(headings), *map(tuple, rows)]
         widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
         for line in lines:
@@ -83,7 +83,7 @@ class Shell:
 
 
 def readable(data: bytes) -> str:
-    """Data on a terminal: text if it is any, else its bytes as Python writes them."""
+    """Format data for a terminal: as text if it is printable, else as a bytes literal."""
     try:
         text = data.decode()
     except UnicodeDecodeError:
@@ -92,7 +92,7 @@ def readable(data: bytes) -> str:
 
 
 def describe(stat: Stat) -> str:
-    """A Stat, a line for each thing that people ask about."""
+    """Format a Stat, one field per line."""
     lines = [
         ("created", f"{stat.created_at:%Y-%m-%d %H:%M:%S}Z by transaction {stat.czxid:#x}"),
         ("modified", f"{stat.modified_at:%Y-%m-%d %H:%M:%S}Z by transaction {stat.mzxid:#x}"),

@@ -1,4 +1,4 @@
-"""Commands of the shell that change something."""
+"""Shell commands that change znodes or credentials."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from quorate.client import OPEN_ACL
 from quorate.errors import UsageError
 
 _VERSION = click.option(
-    "--version", type=int, metavar="N", help="Only if this is its version now: see `stat`."
+    "--version", type=int, metavar="N", help="Require this version; see `stat`."
 )
 _ACL_HELP = "WHO:PERMISSIONS, as `acl` shows them; repeat it for several."
 
 
 def _data(shell: Shell, text: str) -> bytes:
-    """Data as it was typed, byte by byte; ``-`` is everything from standard input."""
+    """The bytes of a DATA argument; ``-`` reads all of standard input."""
     if text != "-":
         return text.encode(errors="surrogateescape")
     if shell.is_scripted or sys.stdin.isatty():
@@ -28,12 +28,12 @@ def _data(shell: Shell, text: str) -> bytes:
 
 
 @click.command("create")
-@click.option("-e", "ephemeral", is_flag=True, help="It goes when this shell ends.")
-@click.option("-s", "sequential", is_flag=True, help="Add a number that rises.")
-@click.option("-c", "container", is_flag=True, help="It goes after its last child went.")
-@click.option("-p", "make_parents", is_flag=True, help="Create what is missing above it.")
+@click.option("-e", "ephemeral", is_flag=True, help="Ephemeral: delete it when this shell exits.")
+@click.option("-s", "sequential", is_flag=True, help="Append a sequence number.")
+@click.option("-c", "container", is_flag=True, help="Container: delete it after its last child.")
+@click.option("-p", "make_parents", is_flag=True, help="Create missing ancestors.")
 @click.option("--ttl", "ttl_ms", type=click.IntRange(min=1), metavar="MS",
-              help="It goes when nobody changed it for so long.")  # fmt: skip
+              help="Delete it after this long without a change.")  # fmt: skip
 @click.option("--acl", "entries", multiple=True, metavar="ENTRY", help=_ACL_HELP)
 @click.argument("path")
 @click.argument("data", default="")
@@ -70,14 +70,14 @@ def create(
 @click.argument("data")
 @click.pass_obj
 def set_(shell: Shell, version: int | None, path: str, data: str) -> None:
-    """Replace a znode's data. DATA is what it is for create."""
+    """Replace a znode's data. DATA is as for create."""
     place = shell.path(path)
     stat = shell.client.set(place, _data(shell, data), version=version)
     shell.say(f"version {stat.version}", path=place, stat=stat._asdict())
 
 
 @click.command("rm")
-@click.option("-r", "recursive", is_flag=True, help="With everything below it.")
+@click.option("-r", "recursive", is_flag=True, help="Delete descendants too.")
 @_VERSION
 @click.argument("paths", nargs=-1, required=True)
 @click.pass_obj
@@ -89,14 +89,14 @@ def rm(shell: Shell, recursive: bool, version: int | None, paths: tuple[str, ...
         shell.say("", path=place)
 
 
-_CHACL_HELP = """Say who may do what with a znode.
+_CHACL_HELP = """Replace a znode's access control list.
 
 \b
-world:anyone:r                 everybody may read
-user:bob:secret:cdrwa          whoever logs in as bob, with this password, may do everything
+world:anyone:r                 any client may read
+user:bob:secret:cdrwa          user bob with this password has all permissions
 digest:bob:HASH:cdrwa          the same, as `acl` shows it
-ip:10.0.0.0/8:rw               who comes from there
-auth::cdrwa                    whoever you are now
+ip:10.0.0.0/8:rw               clients from this network may read and write
+auth::cdrwa                    your current identities have all permissions
 
 Permissions: c create and d delete children, r read, w write, a change this list.
 """
@@ -119,6 +119,6 @@ def chacl(shell: Shell, version: int | None, path: str, entries: tuple[str, ...]
 @click.argument("password", required=False)
 @click.pass_obj
 def auth(shell: Shell, user: str, password: str | None) -> None:
-    """Say who you are; asks for the password where you leave it out."""
+    """Authenticate as USER; prompts for the password if it is omitted."""
     secret = click.prompt("password", hide_input=True) if password is None else password
     shell.client.authenticate("digest", f"{user}:{secret}")

@@ -1,14 +1,11 @@
-"""``quorate simulate``: this very code on virtual clusters under faults, from seeds.
+"""``quorate simulate``: deterministic simulation of clusters under faults.
 
-    run          try seeds, on all cores                          run.py
-    replay       run a scenario file again, and tell what happens scenarios.py
-    shrink       make a failing scenario small                    scenarios.py
-    properties   what is checked                                  lists.py
-    faults       what can go wrong in a run                       lists.py
+    run                   run.py
+    replay, shrink        scenarios.py
+    mutants               mutants.py
+    properties, faults    lists.py
 
-A further subcommand is a file here and a line at the end.
-
-Exit codes: 0 no violation; 1 a violation; 2 the call or a file is wrong.
+Exit codes: 0 no violation; 1 a violation; 2 usage error or invalid file.
 """
 
 from __future__ import annotations
@@ -25,7 +22,7 @@ class _InOrder(click.Group):
         return list(self.commands)
 
 
-_HELP = """Run this very code on virtual clusters under faults, from seeds.
+_HELP = """Run quorate's own code on simulated clusters under faults, from seeds.
 
 A seed fixes everything: which faults a run has and when they strike, what clients ask, how long
 each message takes. The same seed gives the same run, bit for bit, on any machine.
@@ -34,8 +31,8 @@ each message takes. The same seed gives the same run, bit for bit, on any machin
 quorate simulate run --seeds 100         try a hundred seeds on all cores
 quorate simulate run --first-seed 7      try one
 quorate simulate replay FILE --trace     see what happens in a scenario
-quorate simulate shrink FILE             the same failure from as little as possible
-quorate simulate mutants                 take every rule away and see it missed
+quorate simulate shrink FILE             minimise a failing scenario
+quorate simulate mutants                 check that removing any safety rule is detected
 """
 
 

@@ -1,8 +1,10 @@
-"""``quorate simulate properties`` and ``faults``: what is checked, and what can go wrong."""
+"""``quorate simulate properties`` and ``faults``: list the checked properties and the faults."""
 
 from __future__ import annotations
 
 import json
+import re
+import textwrap
 
 import click
 
@@ -14,9 +16,11 @@ from quorate.simulation.plan import KINDS, PLOT_KINDS
 from quorate.simulation.plots import claim
 from quorate.simulation.properties import Kind, catalogue
 
+_WIDTH = 100
+_NAME_WIDTH = 32
 _KINDS = {
     Kind.SAFETY: "nothing bad ever happens; checked at each step.",
-    Kind.LIVENESS: "something good happens in the end; checked once the faults have stopped.",
+    Kind.LIVENESS: "something good eventually happens; checked once the faults have stopped.",
 }
 
 
@@ -29,7 +33,7 @@ def claim_of(action: str) -> str:
 @click.command("properties")
 @given.as_json
 def properties(as_json: bool) -> None:
-    """List every property that runs are judged by."""
+    """List the properties that runs are checked against."""
     known = catalogue()
     if as_json:
         click.echo(
@@ -43,10 +47,10 @@ def properties(as_json: bool) -> None:
         click.echo()
 
 
-@click.command("faults", short_help="List what can go wrong in a run.")
+@click.command("faults", short_help="List the faults that a run can inject.")
 @given.as_json
 def faults(as_json: bool) -> None:
-    """List what can go wrong: kinds that seeds draw from, actions that scenario files name.
+    """List the fault kinds that seeds draw from, and the actions of scenario files.
 
     Actions take nodes by number (NODE), or several with commas (NODES); DURATION is written 1.5s,
     20ms, 300us, 3h or 400d; QUALITY is `good`, or any of loss=0.1, duplication=0.1,
@@ -59,8 +63,27 @@ def faults(as_json: bool) -> None:
         described = {name: {"usage": use, "claim": claim} for name, (use, claim) in actions.items()}
         click.echo(json.dumps({"kinds": KINDS, "plots": plots, "actions": described}, indent=2))
         return
-    show_table(list(KINDS.items()), ("kind", "for --faults: what it does"))
+    _show_definitions([("kind", "for --faults: what it does"), *KINDS.items()])
     click.echo()
-    show_table(list(plots.items()), ("plot", "for --faults: an ambush, in every run"))
+    _show_definitions([("plot", "for --faults: a scripted sequence, in every run"), *plots.items()])
     click.echo()
-    show_table(list(actions.values()), ("action", "in scenario files, after `at TIME`"))
+    _show_definitions([("action", "in scenario files, after `at TIME`"), *actions.values()])
+
+
+def _show_definitions(rows: list[tuple[str, str]]) -> None:
+    """Print names and descriptions within ``_WIDTH`` columns; a long name gets its own lines."""
+    column = 2 + max(len(name) for name, _ in rows if len(name) <= _NAME_WIDTH)
+    indent = " " * column
+    for name, description in rows:
+        line = ""
+        for part in re.split(r"(?<=[ |])", name):  # break only between arguments or alternatives
+            if len(line + part) > _WIDTH:
+                click.echo(line.rstrip())
+                line = "    "
+            line += part
+        if len(name) > _NAME_WIDTH:
+            click.echo(line)
+            line = ""
+        click.echo(
+            textwrap.fill(line.ljust(column) + description, _WIDTH, subsequent_indent=indent)
+        )

@@ -1,8 +1,4 @@
-"""``quorate simulate mutants``: is a missing rule missed, by which property, after how many seeds?
-
-Removes the rules one by one from the real code and hunts each such mutant with seeds; see
-``simulation/mutants``. Exit code 0 only if every mutant was caught and the code as it is passed.
-"""
+"""``quorate simulate mutants``: mutation testing of the safety rules (``simulation/mutants``)."""
 
 from __future__ import annotations
 
@@ -22,13 +18,13 @@ from quorate.simulation.mutants.mutant import Mutant
 from quorate.sources import insist_on_sources
 
 
-@click.command("mutants", short_help="Take every rule away, once: is it missed?")
+@click.command("mutants", short_help="Check that removing any safety rule is detected.")
 @click.option(
     "--seeds",
     type=click.IntRange(1),
     default=500,
     show_default=True,
-    help="Seeds for each mutant, at most.",
+    help="Maximum number of seeds per mutant.",
 )
 @click.option(
     "--first-seed", type=click.IntRange(0), default=1, show_default=True, help="The first seed."
@@ -38,7 +34,7 @@ from quorate.sources import insist_on_sources
     type=given.Duration(),
     default="20s",
     show_default=True,
-    help="Virtual time in which faults strike; after it all must get well.",
+    help="Virtual time with faults; afterwards the cluster must recover.",
 )
 @click.option("--only", default="", metavar="NAME,...", help="Only these mutants.")
 @click.option("--jobs", type=click.IntRange(1), help="Processes [default: one for each core].")
@@ -46,12 +42,12 @@ from quorate.sources import insist_on_sources
 def command(
     seeds: int, first_seed: int, duration: int, only: str, jobs: int | None, as_json: bool
 ) -> None:
-    """Take every rule that keeps the cluster safe out of the code, one at a time; is it missed?
+    """Remove each safety rule from the code in turn, and check that the simulator detects it.
 
-    Each such mutant runs seeds until a property is broken. Then the code as it is runs the same
-    seeds. Exit with 0 only if every mutant was caught and the code as it is was not.
+    Each mutant runs seeds until a property is violated. Then the unmodified code runs the same
+    seeds. Exits with 0 only if every mutant was caught and the unmodified code passed.
     """
-    insist_on_sources()  # a rule cannot be taken out of what is compiled
+    insist_on_sources()  # compiled modules cannot be patched
     chosen = _chosen(only)
     effort = Effort(duration, seeds, first_seed, jobs or 0)
     with Line(quiet=as_json) as line:
@@ -110,7 +106,7 @@ def _show(chosen: list[Mutant], standing: Standing) -> None:
         click.echo(f"survived: {', '.join(standing.survivors)}")
     known = standing.unmutated
     if isinstance(known, Caught):
-        click.echo(f"the code as it is breaks a promise in seed {known.seed}: {known.detail}")
+        click.echo(f"the unmodified code violates a property in seed {known.seed}: {known.detail}")
 
 
 def _row(mutant: Mutant | None, found: Found) -> tuple[str, str, str, str]:

@@ -1,4 +1,4 @@
-"""The options that fix a run, shared by the subcommands that draw scenarios from seeds."""
+"""Options that determine a run, shared by the subcommands that generate scenarios from seeds."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from quorate.simulation.units import format_duration, parse_duration_us
 from quorate.simulation.workloads.catalogue import workload_names
 
 Command = Callable[..., None]
-_FIXING = ("nodes", "clients", "duration", "faults", "workload", "machine")
+_RUN_OPTION_NAMES = ("nodes", "clients", "duration", "faults", "workload", "machine")
 
 
 class Duration(click.ParamType[int]):
@@ -35,7 +35,7 @@ class Duration(click.ParamType[int]):
         except ValueError as error:
             self.fail(str(error), param, ctx)
         if duration_us <= 0:
-            self.fail(f"{value!r}: a run takes longer than nothing", param, ctx)
+            self.fail(f"{value!r}: the duration must be positive", param, ctx)
         return duration_us
 
 
@@ -45,21 +45,21 @@ machine = click.option(
     help="A state machine of your own: a MachineTest in a module, or FILE.py:NAME.",
 )
 as_json = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
-_wishes = [
+_run_options = [
     click.option("--nodes", type=click.IntRange(1, NODES_MAX), help="Voters [default: 3 or 5]."),
     click.option(
         "--clients",
         type=click.IntRange(0, CLIENTS_MAX),
         default=4,
         show_default=True,
-        help="Clients; each asks one thing after the other.",
+        help="Number of clients; each sends one request at a time.",
     ),
     click.option(
         "--duration",
         type=Duration(),
         default="60s",
         show_default=True,
-        help="Virtual time in which faults strike; after it all must get well.",
+        help="Virtual time with faults; afterwards the cluster must recover.",
     ),
     click.option(
         "--faults",
@@ -72,24 +72,24 @@ _wishes = [
     click.option(
         "--workload",
         type=click.Choice(list(workload_names())),
-        help="What runs on the nodes and what clients ask [default: drawn].",
+        help="State machine and client requests to run [default: chosen by the seed].",
     ),
     machine,
 ]
 
 
-def fixing(function: Command) -> Command:
-    """Add all options that fix a run."""
-    for option in reversed(_wishes):
+def run_options(function: Command) -> Command:
+    """Add all options that determine a run."""
+    for option in reversed(_run_options):
         function = option(function)
     return function
 
 
 def job_of(options: dict[str, Any]) -> Job:
-    """What the options ask for.
+    """Build the job from the options.
 
     Raises:
-        UsageError: options that do not fit together, unknown faults.
+        UsageError: conflicting options or unknown faults.
     """
     try:
         faults = parse_kinds(options["faults"])
@@ -108,29 +108,29 @@ def job_of(options: dict[str, Any]) -> Job:
     return Job(wishes, where)
 
 
-def words_of(options: dict[str, Any]) -> list[str]:
-    """The options as they are typed."""
+def arguments_of(options: dict[str, Any]) -> list[str]:
+    """The options as command-line arguments."""
     words: list[str] = []
-    for name in _FIXING:
+    for name in _RUN_OPTION_NAMES:
         value = options.get(name)
         if value is not None:
             words += [f"--{name}", format_duration(value) if name == "duration" else str(value)]
     return words
 
 
-def stand_here() -> None:
-    """Look for the user's modules where he stands, as ``python -m`` does."""
+def add_cwd_to_path() -> None:
+    """Make modules in the current directory importable, as ``python -m`` does."""
     if "" not in sys.path:
         sys.path.insert(0, "")
 
 
 def workload_of(machine: str | None) -> WorkloadOf:
-    """Makes workloads, or those of a user's machine.
+    """The factory for the built-in workloads, or for a user's machine.
 
     Raises:
         UsageError: there is no such machine.
     """
-    stand_here()
+    add_cwd_to_path()
     return Job(machine=machine or "").workload_of()
 
 
@@ -138,7 +138,7 @@ def read_scenario(path: Path, machine: str | None) -> Scenario:
     """Read a scenario file.
 
     Raises:
-        UsageError: it is none, or is of a machine that was not given.
+        UsageError: it is unreadable or invalid, or needs a machine that was not given.
     """
     try:
         text = path.read_text(encoding="utf-8")
@@ -147,8 +147,8 @@ def read_scenario(path: Path, machine: str | None) -> Scenario:
     scenario = parse_scenario(text, str(path))
     if machine is None and scenario.workload not in workload_names():
         raise UsageError(
-            f"{path}: its workload {scenario.workload!r} is none of ours "
+            f"{path}: its workload {scenario.workload!r} is not built in "
             f"({', '.join(workload_names())}); if it is a state machine of yours, "
-            f"say where its MachineTest is: --machine MODULE:NAME"
+            f"name its MachineTest with --machine MODULE:NAME"
         )
     return scenario

@@ -1,6 +1,6 @@
-"""What moves on a terminal while seeds are tried and scenarios shrink; nothing anywhere else.
+"""Progress display for runs and shrinking, shown only on a terminal.
 
-It goes to standard error, so that standard output holds the same with and without a terminal.
+It goes to standard error, so standard output is the same with and without a terminal.
 """
 
 from __future__ import annotations
@@ -10,16 +10,11 @@ import time
 from types import TracebackType
 from typing import Any, Self
 
-from quorate.cli.simulate.report import Tally, speed_words
+from quorate.cli.simulate.report import Tally, format_speed
 
 
 class Bar:
-    """How many seeds are done, and how fast; a context manager.
-
-    Args:
-        seeds: how many there are.
-        quiet: show nothing.
-    """
+    """A progress bar of finished seeds, with their rate; a context manager."""
 
     def __init__(self, seeds: int, *, quiet: bool) -> None:
         self._progress: Any = None
@@ -53,20 +48,16 @@ class Bar:
             self._progress.stop()
 
     def show(self, tally: Tally) -> None:
-        """One more is done."""
+        """Update the bar."""
         if self._progress is not None:
-            words = speed_words(tally, time.monotonic() - self._start)
+            words = format_speed(tally, time.monotonic() - self._start)
             if tally.failures:
                 words += f", {len(tally.failures)} violated"
             self._progress.update(self._task, completed=len(tally.digests), description=words)
 
 
 class Line:
-    """How far it is, in one line that is written over and over; a context manager.
-
-    Args:
-        quiet: show nothing.
-    """
+    """A status line that is overwritten in place; a context manager."""
 
     def __init__(self, *, quiet: bool) -> None:
         self._is_on = not quiet and sys.stderr.isatty()
@@ -78,7 +69,7 @@ class Line:
         self.say("")
 
     def say(self, words: str) -> None:
-        """Put these words in the place of the last ones."""
+        """Replace the line's text."""
         if self._is_on:
             sys.stderr.write(f"\r\x1b[K{words}")
             sys.stderr.flush()

@@ -1,7 +1,7 @@
-"""What ``quorate simulate`` prints: the line that reproduces, totals, violations.
+"""Output of ``quorate simulate``: the reproduction command, totals and violations.
 
-The line is a shell command with a comment behind it. The command fixes the runs; the comment says
-of which code, which scenario, and which digest they end with. Running it again prints it again.
+The reproduction line is a shell command followed by a comment with the version, scenario and
+digest. Running the command prints the same line again.
 """
 
 from __future__ import annotations
@@ -25,36 +25,36 @@ from quorate.simulation.trial import Failure, Verdict
 from quorate.simulation.units import format_duration
 
 _GIT_SECONDS = 5.0
-_WIDE = 500  # into a file or a pipe, a row is a line
-TROUBLE = {
+_WIDE = 500  # rows do not wrap in a file or a pipe
+CLUSTER_COUNTERS = {
     "crashes": "processes and machines that died",
-    "stops": "nodes that gave up because of their disk",
+    "stops": "nodes stopped by a disk failure",
     "retired": "nodes that could not be started again",
     "partitions": "partitions of any kind",
     "elections": "leaders elected",
-    "changes": "changes of members carried out",
+    "changes": "membership changes",
     "messages": "messages between nodes",
     "delivered": "entries agreed on",
     "events": "events",
 }
-FIGURES = {
-    "requests": "requests of clients",
+WORKLOAD_COUNTERS = {
+    "requests": "client requests",
     "acknowledged": "writes acknowledged",
     "reads": "reads answered",
-    "unknown": "requests whose outcome nobody was told",
+    "unknown": "requests with unknown outcome",
     "installs": "snapshots installed",
-    "undecided": "histories too hard to judge",
+    "undecided": "histories left undecided by the checker",
 }
 
 
 def commit() -> str:
-    """The commit of the source tree this runs from, "" when it is no checkout."""
+    """The commit of the source tree this runs from, "" when it is not a checkout."""
     tree = Path(quorate.__file__).resolve().parents[2]
     git = shutil.which("git")
     if git is None or not (tree / ".git").exists():
         return ""
     try:
-        done = subprocess.run(  # noqa: S603 - git itself, and no word of it from outside
+        done = subprocess.run(  # noqa: S603 - git, with no user input
             [git, "-C", str(tree), "describe", "--always", "--dirty"],
             capture_output=True,
             text=True,
@@ -67,7 +67,7 @@ def commit() -> str:
 
 
 class Identity:
-    """The line that a run begins and ends with."""
+    """The reproduction line that starts and ends a run's output."""
 
     def __init__(self, words: list[str]) -> None:
         self.command = shlex.join(["quorate", "simulate", *words])
@@ -75,13 +75,13 @@ class Identity:
         self.commit = commit()
 
     def line(self, *facts: str) -> str:
-        """The command, and what is known about it."""
+        """The command, with version, commit and ``facts`` as a shell comment."""
         about = [f"quorate {self.version}"]
         about += [f"commit {self.commit}"] if self.commit else []
         return f"{self.command}  # {', '.join([*about, *[fact for fact in facts if fact]])}"
 
     def as_dict(self) -> dict[str, str]:
-        """For programs."""
+        """The ``--json`` fields."""
         return {"version": self.version, "commit": self.commit, "command": self.command}
 
 
@@ -95,7 +95,7 @@ class Tally:
         self.virtual_us = self.events = 0
 
     def add(self, verdict: Verdict) -> None:
-        """One more."""
+        """Add one seed's verdict."""
         self.digests[verdict.seed] = verdict.digest
         self.events += verdict.events
         if isinstance(verdict, Failure):
@@ -107,26 +107,26 @@ class Tally:
 
     @property
     def digest(self) -> str:
-        """Over all digests, by seed; of a single run its own."""
+        """A checksum of all digests in seed order; for a single run, its own digest."""
         if len(self.digests) == 1:
             return next(iter(self.digests.values()))
         text = "".join(f"{seed} {digest}\n" for seed, digest in sorted(self.digests.items()))
         return f"{crc32(text.encode()):08x}"
 
     def totals(self) -> dict[str, int]:
-        """What happened in all runs that came to their end."""
-        return {name: sum(getattr(one, name) for one in self.outcomes) for name in TROUBLE}
+        """Cluster counters, summed over the completed runs."""
+        return {name: sum(getattr(one, name) for one in self.outcomes) for name in CLUSTER_COUNTERS}
 
     def figures(self) -> dict[str, int]:
-        """What clients did in them; known names first."""
+        """Workload counters, summed over the completed runs; known names first."""
         sums: dict[str, int] = {}
         for outcome in self.outcomes:
             for name, figure in outcome.figures.items():
                 sums[name] = sums.get(name, 0) + figure
-        return {name: sums[name] for name in (*FIGURES, *sums) if name in sums}
+        return {name: sums[name] for name in (*WORKLOAD_COUNTERS, *sums) if name in sums}
 
     def speed(self, seconds: float) -> dict[str, float]:
-        """How fast it went."""
+        """Elapsed time and rates."""
         seconds = max(seconds, 1e-9)
         return {
             "seconds": round(seconds, 3),
@@ -136,7 +136,7 @@ class Tally:
         }
 
     def as_dict(self) -> dict[str, Any]:
-        """For programs."""
+        """The ``--json`` fields."""
         return {
             "tried": len(self.digests),
             "digest": self.digest,
@@ -152,8 +152,8 @@ def by_seed(failures: list[Failure]) -> list[Failure]:
     return sorted(failures, key=lambda failure: failure.seed)
 
 
-def speed_words(tally: Tally, seconds: float) -> str:
-    """How fast, in words."""
+def format_speed(tally: Tally, seconds: float) -> str:
+    """Format the rates in one line."""
     speed = tally.speed(seconds)
     return (
         f"{speed['seeds_s']:g} seeds/s, {speed['times_real_time']:,.0f} times real time, "
@@ -167,7 +167,7 @@ def show_table(
     """Print a table; the columns named in ``right`` are numbers."""
     from rich.console import Console  # noqa: PLC0415 - not needed for --json
     from rich.table import Table  # noqa: PLC0415
-    from rich.text import Text  # noqa: PLC0415 - words are words, not markup
+    from rich.text import Text  # noqa: PLC0415 - cells are not markup
 
     table = Table(box=None, pad_edge=False)
     for heading in headings:
@@ -182,14 +182,16 @@ def show_table(
 
 
 def show_totals(tally: Tally) -> None:
-    """What happened, in all runs together."""
-    counts = [(f"{count:,}", TROUBLE[name]) for name, count in tally.totals().items()]
-    counts += [(f"{count:,}", FIGURES.get(name, name)) for name, count in tally.figures().items()]
+    """Print the counters summed over all runs."""
+    counts = [(f"{count:,}", CLUSTER_COUNTERS[name]) for name, count in tally.totals().items()]
+    counts += [
+        (f"{count:,}", WORKLOAD_COUNTERS.get(name, name)) for name, count in tally.figures().items()
+    ]
     show_table(counts, ("total", "of"), right="total")
 
 
-def violation_words(failure: Failure, again: str, file: str = "") -> str:
-    """What was broken, what was seen, and what to do next."""
+def format_violation(failure: Failure, again: str, file: str = "") -> str:
+    """Describe a violation, with the commands to reproduce and shrink it."""
     lines = [failure.describe()]
     lines += [f"  again    {again}"] if again else []
     if file:
@@ -201,7 +203,7 @@ def violation_words(failure: Failure, again: str, file: str = "") -> str:
 
 
 def write_scenario(path: Path, failure: Failure, identity: Identity) -> str:
-    """Write a failing scenario with what is known about it on top; its path as text."""
+    """Write a failing scenario, headed by its reproduction line; return its path."""
     line = identity.line(f"seed {failure.seed}", f"digest {failure.digest}")
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(failure.to_file(line), encoding="utf-8")

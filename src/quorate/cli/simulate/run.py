@@ -16,9 +16,9 @@ from quorate.cli.simulate.progress import Bar
 from quorate.cli.simulate.report import (
     Identity,
     Tally,
+    format_speed,
+    format_violation,
     show_totals,
-    speed_words,
-    violation_words,
     write_scenario,
 )
 from quorate.simulation.farm import Farm, Job, cores
@@ -26,7 +26,7 @@ from quorate.simulation.trial import Failure, Verdict, attempt
 
 
 class _Runs:
-    """Seeds being tried."""
+    """A range of seeds and their results so far."""
 
     def __init__(self, job: Job, first_seed: int, seeds: int, fixed: list[str]) -> None:
         self.job = job
@@ -40,12 +40,12 @@ class _Runs:
 
     @property
     def seconds(self) -> float:
-        """Of real time, so far."""
+        """Elapsed real time."""
         return time.monotonic() - self._start
 
     @property
     def is_whole(self) -> bool:
-        """Whether every seed gave a verdict; otherwise the digest is that of whoever was first."""
+        """Whether every seed finished; otherwise the digest depends on which finished first."""
         return len(self.tally.digests) == self.seeds
 
     def _identity(self, first_seed: int, seeds: int) -> Identity:
@@ -53,18 +53,18 @@ class _Runs:
         return Identity([*words, *self._fixed])
 
     def line(self, digest: str = "") -> str:
-        """What reproduces it all."""
+        """The reproduction line for all seeds."""
         return self.identity.line(*self.facts, f"digest {digest}" if digest else "")
 
     def alone(self) -> Iterator[Verdict]:
-        """The only seed, in this process."""
+        """Run the single seed in this process."""
         workload_of = self.job.workload_of()
         scenario = self.job.scenario(self.first_seed, workload_of)
         self.facts = [f"seed {scenario.seed}", scenario.summary()]
         yield attempt(scenario, workload_of=workload_of)
 
     def many(self, jobs: int, *, keep_going: bool) -> Iterator[Verdict]:
-        """All seeds, on a farm."""
+        """Run all seeds in worker processes."""
         seeds = range(self.first_seed, self.first_seed + self.seeds)
         with Farm(self.job, min(jobs, self.seeds)) as farm:
             for verdict in farm.run(seeds):
@@ -73,16 +73,16 @@ class _Runs:
                 yield verdict
 
     def broken(self, failure: Failure, out: Path) -> str:
-        """Keep the scenario of a violation; what to say about it."""
+        """Save the scenario of a violation; return its report."""
         path = out / f"quorate-{failure.seed}.scenario"
         again = self._identity(failure.seed, 1)
         file = shlex.quote(write_scenario(path, failure, again))
         if self.job.machine:
             file += f" --machine {shlex.quote(self.job.machine)}"
-        return violation_words(failure, again.command, file)
+        return format_violation(failure, again.command, file)
 
     def as_dict(self) -> dict[str, Any]:
-        """For programs."""
+        """The ``--json`` output."""
         return {
             **self.identity.as_dict(),
             "first_seed": self.first_seed,
@@ -101,9 +101,9 @@ class _Runs:
 @click.option(
     "--seeds", type=click.IntRange(1), default=1, show_default=True, help="How many seeds."
 )
-@given.fixing
+@given.run_options
 @click.option("--jobs", type=click.IntRange(1), help="Processes [default: one for each core].")
-@click.option("--keep-going", is_flag=True, help="Go on after a violation.")
+@click.option("--keep-going", is_flag=True, help="Continue after a violation.")
 @click.option(
     "--out",
     type=click.Path(file_okay=False, path_type=Path),
@@ -122,11 +122,11 @@ def command(
 ) -> None:
     """Try seeds; exit with 0 only if no property is violated.
 
-    The first and the last line are a command that does it all again, with what is known about it
-    behind a #: version, commit, scenario, digest. Equal digests mean equal runs, bit for bit.
+    The first and the last line are a command that reproduces the runs, followed by a comment with
+    version, commit, scenario and digest. Equal digests mean equal runs, bit for bit.
     """
-    given.stand_here()
-    runs = _Runs(given.job_of(options), first_seed, seeds, given.words_of(options))
+    given.add_cwd_to_path()
+    runs = _Runs(given.job_of(options), first_seed, seeds, given.arguments_of(options))
     verdicts = runs.alone() if seeds == 1 else runs.many(jobs or cores(), keep_going=keep_going)
     if seeds > 1 and not as_json:
         click.echo(runs.line())
@@ -160,7 +160,7 @@ def _report(runs: _Runs, notes: list[str], *, as_json: bool) -> None:
         click.echo()
     for note in notes:
         click.echo(f"{note}\n")
-    click.echo(f"{_verdict(runs)} in {runs.seconds:.1f} s: {speed_words(tally, runs.seconds)}")
+    click.echo(f"{_verdict(runs)} in {runs.seconds:.1f} s: {format_speed(tally, runs.seconds)}")
     click.echo(last)
 
 

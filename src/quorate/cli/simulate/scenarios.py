@@ -1,4 +1,4 @@
-"""``quorate simulate replay`` and ``shrink``: what is done with a scenario file."""
+"""``quorate simulate replay`` and ``shrink``: rerun or minimise a scenario file."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from quorate.cli.simulate.report import (
     Identity,
     Tally,
     counts,
+    format_violation,
     show_totals,
-    violation_words,
     write_scenario,
 )
 from quorate.errors import UsageError
@@ -28,13 +28,13 @@ from quorate.simulation.trial import Failure, attempt
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
 
-def _machine_words(machine: str | None) -> list[str]:
+def _machine_arguments(machine: str | None) -> list[str]:
     return ["--machine", machine] if machine else []
 
 
-@click.command("replay", short_help="Run a scenario file again; tell what happens.")
+@click.command("replay", short_help="Run a scenario file again.")
 @click.argument("file", type=_FILE)
-@click.option("--trace", is_flag=True, help="Tell what happens, line by line.")
+@click.option("--trace", is_flag=True, help="Print a timeline of events.")
 @given.machine
 @given.as_json
 def replay(file: Path, trace: bool, machine: str | None, as_json: bool) -> None:
@@ -43,7 +43,7 @@ def replay(file: Path, trace: bool, machine: str | None, as_json: bool) -> None:
     The first and the last line say what ran, and its digest: equal digests mean equal runs.
     """
     scenario = given.read_scenario(file, machine)
-    identity = Identity(["replay", str(file), *_machine_words(machine)])
+    identity = Identity(["replay", str(file), *_machine_arguments(machine)])
     facts = (f"seed {scenario.seed}", scenario.summary())
     happenings: list[Happening] = []
 
@@ -77,7 +77,7 @@ def _as_dict(verdict: Any) -> dict[str, Any]:
 
 def _show(verdict: Any) -> None:
     if isinstance(verdict, Failure):
-        click.echo(violation_words(verdict, ""))
+        click.echo(format_violation(verdict, ""))
     else:
         tally = Tally()
         tally.add(verdict)
@@ -85,21 +85,21 @@ def _show(verdict: Any) -> None:
         click.echo("\nno violation")
 
 
-@click.command("shrink", short_help="Make a failing scenario small.")
+@click.command("shrink", short_help="Minimise a failing scenario.")
 @click.argument("file", type=_FILE, required=False)
 @click.option("--seed", type=click.IntRange(0), help="Shrink this seed instead of a file.")
-@given.fixing
+@given.run_options
 @click.option(
     "--out",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Where the small scenario goes [default: beside FILE, or here].",
+    help="Output file [default: beside FILE, or here].",
 )
 @click.option(
     "--runs",
     type=click.IntRange(1),
     default=shrinking.RUNS_MAX,
     show_default=True,
-    help="Try at most so many scenarios.",
+    help="Maximum number of scenarios to try.",
 )
 @given.as_json
 def shrink(
@@ -110,9 +110,9 @@ def shrink(
     as_json: bool,
     **options: Any,
 ) -> None:
-    """Make a failing scenario small: the same property, broken by as little as possible.
+    """Minimise a failing scenario while it still violates the same property.
 
-    Takes FILE, or what --seed stands for under the same options as in `quorate simulate run`.
+    Takes FILE, or the scenario that `quorate simulate run` generates from --seed and these options.
     """
     machine = options["machine"]
     workload_of = given.workload_of(machine)
@@ -133,7 +133,7 @@ def shrink(
             line.say(f"run {state.runs}: {counts(state.scenario)}")
 
         small = shrinking.shrink(scenario, fails, runs_max=runs, progress=show)
-    identity = Identity(["replay", str(small_file), *_machine_words(machine)])
+    identity = Identity(["replay", str(small_file), *_machine_arguments(machine)])
     path = write_scenario(small_file, small.failure, identity)
     if as_json:
         found = {

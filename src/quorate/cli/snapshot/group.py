@@ -1,7 +1,7 @@
 """``quorate snapshot``: online backups, and new clusters from them.
 
 save         from a running cluster into a file     save.py
-status       what a file holds, and whether it is whole  status.py
+status       verify and describe a backup file      status.py
 restore      a member's data directory from a file  restore.py
 """
 

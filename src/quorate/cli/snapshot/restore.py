@@ -17,13 +17,12 @@ from quorate.storage.transplant import Source
 _HELP = """Make the data directory of a member of a NEW cluster from a backup.
 
 Run it once for each member, with the same FILE and --cluster; then start them all. The directory
-must not hold anything yet.
+must be empty.
 
-What was in the backup is there again, as of the moment of the backup, with its versions and
-transaction ids. Sessions of that time are there too: their clients may come back with them; those
-that do not expire after their timeout, and their ephemeral znodes go with them. Watches are gone.
-A client that saw a newer state of the old cluster is refused until it starts anew: it would see
-time run backwards.
+Znodes are restored as of the backup, with their versions and transaction ids. So are sessions:
+clients may resume them; otherwise they time out and their ephemeral znodes are deleted. Watches are
+not restored. A client that saw a newer state of the old cluster is refused until it starts afresh,
+because it would see the state go back in time.
 """
 
 
@@ -34,14 +33,14 @@ time run backwards.
     required=True,
     metavar="DIR",
     type=click.Path(path_type=Path, file_okay=False),
-    help="The directory that is made.",
+    help="The data directory to create.",
 )
 @member_options
 def command(file: Path, data: Path, node_id: int, cluster: str) -> None:
     """Check the backup and write the directory."""
     new = describe_member(node_id, cluster)
     try:
-        with file.open("rb") as checked:  # all of it, before anything is written
+        with file.open("rb") as checked:  # verify the whole file before writing anything
             _, pieces = read_backup(checked, str(file))
             pieces = with_data(pieces, file)
             incarnation = before_era_after(newest_in_snapshot(pieces))

@@ -1,7 +1,7 @@
 """``quorate snapshot save``: an online backup into a file.
 
-Asks the admin address of the node that has applied most to take a snapshot now, waits for it, and
-fetches it piece by piece. The file gets its name only when it is whole and on the disk.
+Asks the node with the highest applied index for a snapshot, waits for it, and downloads it in
+chunks. The file is renamed into place only when it is complete and synced.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _TRIES = 3
 
 
 class _Gone(Exception):
-    """A newer snapshot took the place of the one that is being fetched."""
+    """A newer snapshot replaced the one being downloaded."""
 
 
 @click.command("save", short_help="Save a running cluster into FILE.")
@@ -47,11 +47,11 @@ class _Gone(Exception):
     help="Longest wait for the node to take its snapshot.",
 )
 def command(file: Path, admin: str, wait_seconds: float) -> None:
-    """Save everything that a running cluster holds into FILE, while it goes on.
+    """Back up a running cluster into FILE.
 
-    The backup holds all writes that were acknowledged before the command was called, if the node
-    that is asked had applied them; name all nodes, and the furthest one is asked. It holds all
-    data whatever its ACL: keep it as safe as the cluster.
+    The backup holds all writes acknowledged before the command started, if the chosen node had
+    applied them; list all nodes in --admin, and the most up-to-date one is chosen. The backup holds
+    all data regardless of ACLs: protect it as you do the cluster.
     """
     if file.exists():
         raise UsageError(f"{file} exists; name a new file")
@@ -103,14 +103,14 @@ class _Node:
             raise DidNotHappen(f"{self.address} does not answer: {error}") from None
 
     def begin(self) -> int:
-        """Let it take a snapshot now; returns the index that this will hold at least."""
+        """Trigger a snapshot; return the index that it will at least cover."""
         code, body = self.ask("POST", "/snapshot")
         if code >= 300:
-            raise DidNotHappen(f"{self.address} takes no snapshot: {_text(body)}")
+            raise DidNotHappen(f"{self.address} refused to take a snapshot: {_text(body)}")
         return int(read_page(body)["index"])
 
     def wait_for(self, wanted: int, deadline: float) -> dict[str, Any]:
-        """What it says about its newest snapshot, once that holds this index."""
+        """Wait until the newest snapshot covers index ``wanted``; return its metadata."""
         while True:
             code, body = self.ask("GET", "/snapshot")
             if code == 200:
@@ -124,7 +124,7 @@ class _Node:
             time.sleep(_POLL_SECONDS)
 
     def pieces(self, meta: SnapshotMeta, size: int) -> Iterator[bytes]:
-        """The snapshot as it is stored there."""
+        """Download the snapshot in its stored form."""
         offset = 0
         while offset < size:
             target = f"/snapshot?index={meta.index}&epoch={meta.epoch}&offset={offset}"
@@ -142,7 +142,7 @@ def _text(body: bytes) -> str:
 
 
 def _furthest(cluster: Cluster) -> _Node:
-    """Whoever has applied most; one with a full disk, which takes no snapshots, comes last."""
+    """The node with the highest applied index; nodes with a full disk (no snapshots) rank last."""
     best: tuple[bool, int, Address] | None = None
     for address in cluster.addresses:
         page = status_page(address, _TIMEOUT_SECONDS, cluster.context)
@@ -170,11 +170,11 @@ def _fetch(node: _Node, page: dict[str, Any], part: Path) -> int:
 
 
 def _unfold(pieces: Iterator[bytes]) -> Iterator[bytes]:
-    """What the state machine wrote: a backup does not depend on how nodes store snapshots."""
-    return unfold(pieces, _ends_wrongly)
+    """Decompress a snapshot, so that a backup does not depend on how nodes store snapshots."""
+    return unfold(pieces, _damaged)
 
 
-def _ends_wrongly(offset: int, words: str) -> DidNotHappen:
+def _damaged(offset: int, words: str) -> DidNotHappen:
     return DidNotHappen(f"the snapshot is damaged at byte {offset}: {words}; nothing is saved")
 
 

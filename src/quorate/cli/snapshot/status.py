@@ -1,4 +1,4 @@
-"""``quorate snapshot status``: what a backup holds, and whether it is whole.
+"""``quorate snapshot status``: verify a backup and describe its contents.
 
 The file is read to its end and its tree is built, as a restored node would, so what this command
 accepts can be restored.
@@ -28,10 +28,10 @@ def command(file: Path, as_json: bool) -> None:
     """Check a backup byte by byte, and show what is in it.
 
     Shows cluster, node, time, index and epoch, znodes, sessions, size, digest and format version.
-    The digest is equal for equal trees, whichever node they were saved from; a running node tells
+    The digest is equal for equal trees, whichever node they were saved from; a running node shows
     its own with the four-letter word hash. Takes as much memory as a node with that tree.
 
-    Exits with 0 when the file can be restored, with 2 when it is damaged or no backup.
+    Exits with 0 when the file can be restored, with 2 when it is damaged or not a backup.
     """
     try:
         found = inspect_backup(file)
@@ -48,7 +48,7 @@ def command(file: Path, as_json: bool) -> None:
 
 
 def with_data(pieces: Iterable[bytes], file: Path) -> Iterator[bytes]:
-    """The same pieces of a backup.
+    """Pass a backup's chunks through, checking that they contain data.
 
     Raises:
         BadInput: a witness saved it.
@@ -64,7 +64,7 @@ def inspect_backup(file: Path) -> dict[str, Any]:
 
     Raises:
         OSError: the file cannot be read.
-        BadInput, CorruptData, RemoteProtocolError: it is no backup, or damaged.
+        BadInput, CorruptData, RemoteProtocolError: it is not a backup, or is damaged.
     """
     tree = Tree()
     with file.open("rb") as stream:

@@ -1,4 +1,4 @@
-"""How many failures are left, in words; the same words wherever they are said."""
+"""Status messages shared by ``quorate status`` and ``quorate cluster``."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ def tolerance(left: int) -> str:
 
 
 def verdict(leader: str, voters: int, left: int) -> str:
-    """The one sentence that matters about a cluster with a quorum."""
+    """The status of a cluster with a quorum, in one sentence."""
     if voters == 1:
         return f"{leader} serves alone; {tolerance(0)}"
     return f"{leader} leads {voters} voters; {tolerance(left)}"
@@ -39,7 +39,7 @@ def several_clusters(found: Mapping[str, str]) -> list[str]:
 
 
 def full_disks(names: list[str], *, is_too_many: bool) -> str:
-    """What full disks mean for the cluster."""
+    """The warning about full disks and their effect on the cluster."""
     words = f"the disk of {', '.join(names)} is full"
     if is_too_many:
         return f"{words}: no majority can store anything, so writes wait until there is space"

@@ -1,16 +1,13 @@
-"""What a leader's page says, in words and rows for people. Pure.
-
-A page is ``GET /cluster`` of the admin API. What it does not say is not guessed.
-"""
+"""The leader's view of the cluster, built for display from ``GET /cluster``. Pure."""
 
 from __future__ import annotations
 
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
-from quorate.cli.words import verdict
+from quorate.cli.messages import verdict
 
-_NEAR_ENTRIES = 1000  # this far behind under load is no news
+_NEAR_ENTRIES = 1000  # this much lag is normal under load
 
 Page = dict[str, Any]
 
@@ -21,13 +18,13 @@ class Member:
 
     Attributes:
         node_id: its id.
-        role: voter, witness, learner; or what a change makes of it: joining, leaving.
-        address: where other nodes dial it.
+        role: voter, witness, learner; during a change also joining or leaving.
+        address: its peer address.
         state: leads, in step, behind, catching up, no answer.
         match_index: how far its log agrees with the leader's, durably.
-        lag_entries: how many entries it misses.
+        lag_entries: how many entries it lacks.
         percent: how far a member that is catching up has come; None for others.
-        priority: how much it should lead rather than others.
+        priority: its leadership priority.
     """
 
     node_id: int
@@ -50,15 +47,15 @@ class Member:
 
 
 @dataclass(frozen=True, slots=True)
-class Picture:
-    """The cluster now.
+class ClusterView:
+    """The cluster as its leader sees it.
 
     Attributes:
         leader: node id of the leader.
         voters: how many vote.
         failures_tolerated: how many more of them may fail.
-        change: the change under way, in words; empty: none.
-        notes: sentences about what is not as it should be, most important first.
+        change: description of the change in progress; empty: none.
+        notes: warnings, most important first.
         settings_differ: settings that are not equal on all nodes: nodes by value.
         tolerated_when_whole: how many voters may fail when all are up.
     """
@@ -78,24 +75,24 @@ class Picture:
 
     @property
     def is_at_risk(self) -> bool:
-        """Whether the next failure ends it, although there are enough voters to survive one."""
+        """Whether one more failure loses the quorum, although the full cluster tolerates one."""
         return self.failures_tolerated == 0 and self.tolerated_when_whole > 0
 
     @property
     def verdict(self) -> str:
-        """The one sentence that matters."""
+        """The status in one sentence."""
         return verdict(f"node {self.leader}", self.voters, self.failures_tolerated)
 
     def to_json(self) -> dict[str, Any]:
-        """Everything, for programs."""
+        """The ``--json`` output."""
         return {**asdict(self), "verdict": self.verdict, "quorum": True}
 
 
-def describe(page: Page) -> Picture:
-    """Put a leader's page into words."""
+def describe(page: Page) -> ClusterView:
+    """Build the view from the leader's ``/cluster`` page."""
     members = [_member(page, node) for node in _ids(page)]
     left = int(page["failures_tolerated"] or 0)
-    picture = Picture(
+    view = ClusterView(
         cluster_id=str(page.get("cluster_id", "")),
         leader=int(page["leader"]),
         epoch=int(page["epoch"]),
@@ -107,8 +104,8 @@ def describe(page: Page) -> Picture:
         members=members,
         tolerated_when_whole=int(page["failures_tolerated_when_whole"]),
     )
-    picture.notes.extend(_notes(page, picture))
-    return picture
+    view.notes.extend(_notes(page, view))
+    return view
 
 
 def _ids(page: Page) -> list[int]:
@@ -160,32 +157,32 @@ def _state(page: Page, node: int, seen: Page | None) -> tuple[str, int | None]:
     return "in step", None
 
 
-def _notes(page: Page, picture: Picture) -> list[str]:
+def _notes(page: Page, view: ClusterView) -> list[str]:
     notes = []
     if page.get("disk_full"):
         notes.append(
-            f"the disk of node {picture.leader} is full and no other node can lead: writes are "
+            f"the disk of node {view.leader} is full and no other node can lead: writes are "
             "refused until there is space"
         )
-    for member in picture.members:
+    for member in view.members:
         if member.state == "no answer":
             notes.append(f"node {member.node_id} does not answer ({member.role})")
         elif member.state in ("catching up", "behind"):
             notes.append(f"node {member.node_id} is {member.words}")
-        elif member.role == "learner" and not picture.change:
+        elif member.role == "learner" and not view.change:
             notes.append(
                 f"node {member.node_id} is a learner and in step: it can be promoted at any time"
             )
-    if picture.change:
-        notes.append(f"a change is under way: {picture.change}")
-    elif picture.change_failed:
-        notes.append(f"a change was given up before: {picture.change_failed}")
+    if view.change:
+        notes.append(f"a change is in progress: {view.change}")
+    elif view.change_failed:
+        notes.append(f"an earlier change was aborted: {view.change_failed}")
     whole = int(page["failures_tolerated_when_whole"])
-    if picture.voters > 1 and picture.failures_tolerated < whole:
-        notes.append(f"with all {picture.voters} voters up it would tolerate {whole}")
-    if picture.voters % 2 == 0:
+    if view.voters > 1 and view.failures_tolerated < whole:
+        notes.append(f"with all {view.voters} voters up it would tolerate {whole}")
+    if view.voters % 2 == 0:
         notes.append(
-            f"{picture.voters} voters tolerate no more failures than {picture.voters - 1}: "
+            f"{view.voters} voters tolerate no more failures than {view.voters - 1}: "
             "an odd number is better"
         )
     return notes
