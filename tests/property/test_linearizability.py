@@ -7,7 +7,7 @@ from hypothesis import event, given, settings
 from hypothesis import strategies as st
 from linearizable_histories import POOLS, has_order, histories, is_linearizable, made
 
-from quorate.checking.counterexample import cut_down
+from quorate.checking.counterexample import shrink
 from quorate.checking.history import History, Operation
 from quorate.checking.linearizability import AUTO, SEARCHES, check
 from quorate.checking.model import ILLEGAL
@@ -53,7 +53,7 @@ def test_th_8_a_window_has_no_order_and_without_its_last_return_it_has(
     for key, found in objects.items():
         if has_order(model, found, [model.initial(key)]):
             continue
-        window, states = cut_down(model, key, found, 0)
+        window, states = shrink(model, key, found, 0)
         assert not has_order(model, window, states)
         last = max(
             operation.returned

@@ -1,22 +1,17 @@
-"""From "no order exists" to the few operations that show it.
+"""Counterexample shrinking: reduce a non-linearizable history to a small window of operations.
 
-Given an object without an order, in four steps:
+1. **End.** Find the first return that no order explains. Requiring more returns never makes a
+   search succeed, so exponential and binary search find the boundary.
+2. **Start.** Find the latest earlier return such that the operations open then or called later have
+   no valid order from any state possible then. An operation that took effect earlier in only some
+   orders becomes optional. This only allows more orders, so it causes no false violation.
+3. **Prune.** Drop a read if the rest has no valid order without it. Drop a write if the rest has
+   none even when the write may take effect at any time after its call, or never. (Simply removing a
+   write would prove nothing: a valid order may need it.) The rest must keep a valid order up to the
+   last return, so that the end does not move.
+4. **Report** the longest partial order of the window, and the operations that cannot follow it.
 
-1. **End.** The first return at which it became inexplicable: how far a search can get only shrinks
-   as more returns are demanded, so the border is found by doubling and halving.
-2. **Begin.** The latest earlier return such that what is open then or called later is inexplicable
-   already, from every state the object can be in then. What took effect before in some of the
-   orders only is demanded in none: more is allowed than was possible, so that nothing stays
-   inexplicable because of it.
-3. **Leave out.** An operation is left out when the rest is inexplicable whatever became of it: a
-   read, because the rest lacks an order without it; a change, because the rest lacks one although
-   it may take effect at any time after its call, or never. (To leave out a change and be left with
-   no order would prove nothing: the order may need it.) And only while the rest without the last
-   return has an order, so that the end stays the end.
-4. **Tell.** The longest order of a part of the window, and what could not come next.
-
-All searches here are bounded; where a bound is met the window stays larger than it had to be, and
-right. Knows nothing of pictures (``explain.py``, ``timeline.py``).
+All searches are bounded. At a bound the window stays larger than necessary, but correct.
 """
 
 from __future__ import annotations
@@ -29,22 +24,22 @@ from quorate.checking.model import ILLEGAL, Model
 from quorate.checking.search import Problem, depth_first, frontier, just_in_time
 from quorate.checking.verdict import Counterexample
 
-QUESTION_MAX: Final = 40_000
-"""Configurations for one question while cutting down."""
+SEARCH_MAX: Final = 40_000
+"""Maximum number of configurations for one search while shrinking."""
 
 TOTAL_MAX: Final = 50_000
-"""Configurations for all questions about one object together."""
+"""Maximum number of configurations for all searches on one object."""
 
 STATES_MAX: Final = 4
-"""A window that may begin in more states than this is hard to follow; a longer one is tried."""
+"""Maximum number of start states; a window with more is hard to read, so a longer one is tried."""
 
-Place = tuple[int, Any]  # which of the window are done, as a mask; the state
+Place = tuple[int, Any]  # bit mask of the window's linearized operations; the state
 
 SHORT: Final = 60
-"""Operations of a window that is made longer in order to tell more."""
+"""Maximum number of operations up to which a window is extended to show context."""
 
-TELL_MAX: Final = 20_000
-"""Configurations visited in search of the longest order."""
+LONGEST_ORDER_MAX: Final = 20_000
+"""Maximum number of configurations visited to find the longest order."""
 
 
 def counterexample(
@@ -54,29 +49,29 @@ def counterexample(
     reached: int,
     is_over: Callable[[], bool] | None = None,
 ) -> Counterexample:
-    """Cut an object that has no order down to a window.
+    """Shrink the non-linearizable history of one object to a window.
 
     Args:
         model: the model that cannot explain it.
         key: the object.
         operations: all of the object's operations.
         reached: how many returns a search got past; 0 when not known.
-        is_over: the budget's; when it says True the window found so far is the answer.
+        is_over: ``Budget.is_over``; once it returns True, the current window is the result.
     """
-    cutter = _cut(model, key, operations, reached, is_over)
-    window, states = cutter.sorted_window(), cutter.states
-    longest, stuck = _tell(model, window, states)
+    shrinker = _shrink(model, key, operations, reached, is_over)
+    window, states = shrinker.sorted_window(), shrinker.states
+    longest, stuck = _longest_order(model, window, states)
     return Counterexample(
         key=key,
         operations=window,
         before=" or ".join([model.describe_state(state) for state in states]),
         longest=longest,
         stuck=stuck,
-        last=cutter.last,
+        last=shrinker.last,
     )
 
 
-def cut_down(
+def shrink(
     model: Model,
     key: Hashable,
     operations: Sequence[Operation],
@@ -84,34 +79,36 @@ def cut_down(
     is_over: Callable[[], bool] | None = None,
 ) -> tuple[list[Operation], list[Hashable]]:
     """The window by the order of calls, and the states it may begin in."""
-    cutter = _cut(model, key, operations, reached, is_over)
-    return cutter.sorted_window(), cutter.states
+    shrinker = _shrink(model, key, operations, reached, is_over)
+    return shrinker.sorted_window(), shrinker.states
 
 
-def _cut(
+def _shrink(
     model: Model,
     key: Hashable,
     operations: Sequence[Operation],
     reached: int,
     is_over: Callable[[], bool] | None,
-) -> _Cutter:
-    cutter = _Cutter(model, key, operations, is_over)
-    cutter.find_end(reached)
-    cutter.find_beginning()
-    cutter.leave_out()
-    return cutter
+) -> _Shrinker:
+    shrinker = _Shrinker(model, key, operations, is_over)
+    shrinker.find_end(reached)
+    shrinker.find_start()
+    shrinker.prune()
+    return shrinker
 
 
-class _Beginning(NamedTuple):
-    """A window that could be shown."""
+class _Candidate(NamedTuple):
+    """A candidate window."""
 
     window: list[Operation]
     loose: list[Operation]
     states: list[Hashable]
 
 
-class _Cutter:
-    """The window while it is cut down; ``loose`` of it may have happened at any time, or never."""
+class _Shrinker:
+    """Shrinks a window. Operations in ``loose`` may take effect any time after the call, or
+    never.
+    """
 
     def __init__(
         self,
@@ -129,7 +126,6 @@ class _Cutter:
         self._is_over = is_over
 
     def sorted_window(self) -> list[Operation]:
-        """The window by the order of calls."""
         return sorted(self.window, key=lambda operation: operation.invoked)
 
     def find_end(self, reached: int) -> None:
@@ -152,16 +148,16 @@ class _Cutter:
         end = self.last.returned
         self.window = [operation for operation in self.window if operation.invoked < end]
 
-    def find_beginning(self) -> None:
-        """Go back from the end, twice as far each time, until the window is inexplicable.
+    def find_start(self) -> None:
+        """Extend the window backwards, doubling each step, until it has no valid order.
 
-        And while it is short, a little further: to where the last operation would have fitted, so
-        that the window shows what came between.
+        Extend a short window further, to a state in which the last operation is legal, so that it
+        shows what happened in between.
         """
         known = sorted(_known(self.window), key=lambda operation: operation.returned)
         last = known.index(self.last)
         back = 0
-        best: _Beginning | None = None
+        best: _Candidate | None = None
         while back < last and self._left > 0:
             begin = last - back
             back = back * 2 + 1
@@ -175,10 +171,10 @@ class _Cutter:
         if best is not None:
             self.window, self.loose, self.states = best
 
-    def _begin_at(self, begin: int) -> _Beginning | None:
-        """The window after so many returns, if it is inexplicable from every state then."""
+    def _begin_at(self, begin: int) -> _Candidate | None:
+        """The window after ``begin`` returns, if it has no valid order from any state then."""
         problem = Problem(self.model, self.window, self.states, begin, look_ahead=True)
-        ends = frontier(problem, min(QUESTION_MAX, self._left))
+        ends = frontier(problem, min(SEARCH_MAX, self._left))
         self._left -= problem.visited
         if not ends:
             return None
@@ -196,14 +192,14 @@ class _Cutter:
             return None
         if not self._has_order(firm, states, goal - 1):
             return None
-        return _Beginning(firm, loose, states)
+        return _Candidate(firm, loose, states)
 
     def _fits(self, states: Sequence[Hashable]) -> bool:
         step = self.model.step
         return any(step(state, self.last) is not ILLEGAL for state in states)
 
-    def leave_out(self) -> None:
-        """One after the other, reads first: whatever the rest is inexplicable without."""
+    def prune(self) -> None:
+        """Drop each operation that the violation does not depend on, reads first."""
         model = self.model
         order = sorted(self.window, key=lambda operation: operation.invoked)
         order.sort(key=lambda operation: not model.only_reads(operation))
@@ -228,7 +224,7 @@ class _Cutter:
     def _has_order(
         self, operations: Sequence[Operation], states: Sequence[Hashable], goal: int
     ) -> bool | None:
-        """Whether the first ``goal`` returns can be explained; None: not found out."""
+        """Whether the first ``goal`` returns have a valid order; None if undecided."""
         for search in (depth_first, just_in_time):
             if self._left <= 0:
                 return None
@@ -236,7 +232,7 @@ class _Cutter:
             running = search(problem)
             try:
                 next(running)
-                running.send(min(QUESTION_MAX, self._left))
+                running.send(min(SEARCH_MAX, self._left))
             except StopIteration as end:
                 self._left -= problem.visited
                 return bool(end.value)
@@ -249,11 +245,11 @@ def _known(operations: Sequence[Operation]) -> list[Operation]:
 
 
 def _loosened(operations: Sequence[Operation]) -> list[Operation]:
-    """The same operations as if nobody had been told what became of them."""
+    """The same operations with unknown outcomes."""
     return [operation._replace(returned=UNKNOWN_RETURN, result=None) for operation in operations]
 
 
-def _tell(
+def _longest_order(
     model: Model, window: list[Operation], states: Sequence[Hashable]
 ) -> tuple[list[tuple[Operation, str]], list[tuple[Operation, str]]]:
     """The longest order found, with the state after each, and what could not come next.
@@ -266,7 +262,7 @@ def _tell(
         origin[0, state] = None
         stack.append((0, state))
     best = stack[0]
-    while stack and len(origin) < TELL_MAX:
+    while stack and len(origin) < LONGEST_ORDER_MAX:
         place = stack.pop()
         done, state = place
         if done.bit_count() > best[0].bit_count():
@@ -295,7 +291,7 @@ def _tell(
 
 
 def _next(window: list[Operation], done: int) -> list[int]:
-    """Whose turn it can be: nobody still without a place returned before the call."""
+    """Indexes of the operations that real-time order allows next."""
     waiting = [index for index in range(len(window)) if not done >> index & 1]
     deadline = min([window[index].returned for index in waiting], default=UNKNOWN_RETURN)
     return [index for index in waiting if window[index].invoked < deadline]

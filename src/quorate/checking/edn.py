@@ -1,17 +1,15 @@
-"""EDN, as far as histories need it: Clojure's data notation, read into Python values.
+"""EDN parser for the subset of Clojure's data notation that histories use (see ``knossos.py``).
 
-Maps become dicts, vectors and lists tuples, sets frozensets, keywords and symbols strings without
-their colon, ``nil`` None, characters strings. A tagged value (``#jepsen.history.Op{...}``,
-``#inst "..."``) is the value alone. Commas are blanks; ``;`` begins a comment; ``#_`` drops the
-next value. It knows nothing of histories: ``knossos.py`` does.
+Maps become dicts, vectors and lists tuples, sets frozensets, and ``nil`` None. Keywords (without
+the colon), symbols and characters become strings. Tags (``#jepsen.history.Op{...}``, ``#inst``) are
+dropped. Commas are whitespace, ``;`` starts a comment, ``#_`` discards the next value. Ratios,
+metadata and namespaced maps are not supported. No library is used, because the checker depends only
+on the standard library.
 
 Invariants:
-    * nesting is a list here, not recursion: deeper than DEPTH_MAX is refused, never a crash
-    * every value read belongs to a place in the text, and every refusal names its line
-    * nothing is evaluated or looked up
-
-Rejected: a library (the checker stands on the standard library alone), and ratios, metadata and
-namespaced destructuring, which histories do not contain.
+    * the parser uses an explicit stack, and rejects nesting deeper than DEPTH_MAX
+    * every value and every error has a line number
+    * nothing is evaluated or resolved
 """
 
 from __future__ import annotations
@@ -23,7 +21,7 @@ from typing import Any, Final, NoReturn
 from quorate.errors import BadInput
 
 DEPTH_MAX: Final = 64
-"""Deepest nesting that is read."""
+"""Maximum nesting depth."""
 
 _TOKEN = re.compile(
     r"""[\s,]+ | ;[^\n]* | \#(?![_\#])[^\s,;"\[\](){}\\]+  # skipped: blanks, comments, tags
@@ -129,7 +127,7 @@ class _EdnReader:
         elif kind == "character":
             self._add(_CHARACTERS.get(token[1:], token[1:]), offset)
         else:
-            self._refuse(offset, f"{token} is no number that can be compared")
+            self._refuse(offset, f"{token} is not a comparable number")
 
     def _add(self, value: Any, offset: int) -> None:
         level = self._levels[-1]
@@ -178,7 +176,7 @@ class _EdnReader:
                     return int(token.rstrip("N"))
                 if _FLOAT.match(token):
                     return float(token.rstrip("M"))
-            self._refuse(offset, f"{token[:_SHOWN_CHARS]!r} is not a number that is understood")
+            self._refuse(offset, f"{token[:_SHOWN_CHARS]!r} is not a number in a supported format")
         return token
 
     def _string(self, token: str, offset: int) -> str:

@@ -1,16 +1,14 @@
-"""A counter-example as text: what a person needs to see that no order explains it.
+"""Text rendering of a counterexample.
 
-From top to bottom: one sentence; the operations drawn as bars, a row per process, time from left
-to right; the longest order found with the state after each operation; why nothing can come next.
-It knows nothing of the search, of files or of terminals: text comes out, at most ``width`` wide.
+The output has a summary sentence, the operations as bars (one row per process), the longest order
+found with the state after each operation, and the reasons why no operation can follow.
 
-Time is compressed to positions: every call and every return has a column of its own, so what is
-left of what is real-time order, and bars that overlap are concurrent. How long something took is
-not shown (``timeline.py`` tells it).
+Every call and return gets its own column, so left to right is real-time order and overlapping bars
+are concurrent. Durations appear only in the HTML report (``timeline.py``).
 
 Invariants:
-    * no line is wider than asked for; what is cut is cut in its middle, where values differ least
-    * nothing of the history reaches the terminal as a control character
+    * no line exceeds ``width``; long values are elided in the middle, where they differ least
+    * control characters in the history never reach the terminal
 """
 
 from __future__ import annotations
@@ -24,7 +22,7 @@ from quorate.checking.verdict import Counterexample
 
 WIDTH: Final = 100
 _WIDTH_MIN = 60
-_DRAWN_MAX = 60  # operations; of longer windows the end is drawn
+_DRAWN_MAX = 60  # operations; only the end of a longer window is drawn
 _LISTED_MAX = 24  # lines of a list
 _LABEL_CHARS_MAX = 36
 _ASCII: Final = str.maketrans(
@@ -39,7 +37,7 @@ def explain(
 
     Args:
         counterexample: what a checker found.
-        model: the model that it was checked against, for words.
+        model: the model it was checked against; describes the operations.
         width: columns, at least 60.
         ascii_only: use no box-drawing characters.
 
@@ -61,7 +59,7 @@ def explain(
 
 
 class Window:
-    """A counter-example with everything in words, for pictures of any kind.
+    """A counterexample prepared for rendering as text or HTML.
 
     Attributes:
         counterexample: as found.
@@ -84,7 +82,7 @@ class Window:
         self.sentence = self._sentence()
 
     def label(self, operation: Operation) -> str:
-        """What was called and what came back."""
+        """The call and its result as text."""
         return plain(self._model.describe_operation(operation))
 
     def object_name(self) -> str:
@@ -114,7 +112,7 @@ class Window:
 
 
 def plain(text: str) -> str:
-    """The text without what could move a cursor or cannot be encoded."""
+    """Replace control characters and surrogates with "?"."""
     return "".join(
         char if char.isprintable() and not "\ud800" <= char <= "\udfff" else "?" for char in text
     )
@@ -134,7 +132,7 @@ def _heading(window: Window, drawn: list[Operation], width: int) -> str:
     text = words + shorten(plain(window.counterexample.before), max(10, width - len(words)))
     left_out = len(window.operations) - len(drawn)
     if left_out:
-        text += f"\nDrawn are the last {len(drawn)}; {left_out} called earlier are left out."
+        text += f"\nShowing the last {len(drawn)}; {left_out} called earlier are left out."
     return text
 
 
@@ -145,7 +143,7 @@ def _drawing(window: Window, drawn: list[Operation], width: int) -> str:
     """Bars with full labels if they fit, else numbers with a legend, else several strips."""
     names = {it.process: plain(f"process {it.process}") for it in drawn}
     margin = min(24, max(len(name) for name in names.values())) + 2
-    room = width - margin
+    strip_width = width - margin
     full = {
         it.invoked: f"[{window.numbers[it.invoked]}] " + shorten(window.label(it), _LABEL_CHARS_MAX)
         for it in drawn
@@ -153,16 +151,16 @@ def _drawing(window: Window, drawn: list[Operation], width: int) -> str:
     columns, end = _columns(drawn, full)
     legend = ""
     labels = full
-    if end > room:
+    if end > strip_width:
         labels = {it.invoked: f"[{window.numbers[it.invoked]}]" for it in drawn}
         columns, end = _columns(drawn, labels)
         legend = _legend(window, drawn, width)
     strips = []
-    for start in range(0, end, room):
+    for start in range(0, end, strip_width):
         rows = []
         for process, name in names.items():
             mine = [it for it in drawn if it.process == process]
-            row = _row(window, mine, labels, columns, (start, min(start + room, end)))
+            row = _row(window, mine, labels, columns, (start, min(start + strip_width, end)))
             if row:
                 rows.append(f"{shorten(name, margin - 2):<{margin}}{row}".rstrip())
         strips.append("\n".join(rows))
@@ -176,7 +174,7 @@ def _drawing(window: Window, drawn: list[Operation], width: int) -> str:
 
 
 def _columns(drawn: list[Operation], labels: dict[int, str]) -> tuple[dict[int, int], int]:
-    """A column for each call and return, in order, so far apart that each label fits its bar."""
+    """Assign each call and return a column, spaced so that every label fits its bar."""
     calls = {it.invoked: it for it in drawn}
     returns = {it.returned: it for it in drawn if not it.is_unknown}
     columns: dict[int, int] = {}
@@ -229,7 +227,6 @@ def _row(
 
 
 def _legend(window: Window, drawn: list[Operation], width: int) -> str:
-    """What the numbers mean."""
     lines: list[str] = []
     rows = []
     for it in drawn:

@@ -1,18 +1,15 @@
-"""Histories: what clients asked, when, and what they were told.
+"""Histories: client operations with their calls, returns and results.
 
-A history is a list of operations, each with the moment of its call and of its return. It knows
-nothing of the system that was asked, of files (``jsonl.py``, ``edn.py``, ``porcupine.py`` read
-those) or of what an operation means (``models/``).
+A history is independent of the system under test, the file format (``reading.py``) and the meaning
+of operations (``models/``). An operation has one of three outcomes:
 
-Three things can become of an operation (the words of our JSONL; Jepsen says ``info`` for unknown):
-
-    ok        it happened and returned this result
-    fail      it certainly did not happen; such operations never reach a checker
-    unknown   nobody was told; it may take effect at any later time, or never
+    ok        it took effect and returned a result
+    fail      it definitely did not take effect; such operations never reach a checker
+    unknown   no reply arrived; it may take effect at any later time, or never (Jepsen: ``info``)
 
 Invariants:
     * ``invoked < returned``; positions are unique within a history, so real-time order is total
-    * a process has at most one operation open, and after an unknown one it never calls again
+    * a process has at most one operation open, and never calls again after an unknown outcome
 """
 
 from __future__ import annotations
@@ -20,21 +17,21 @@ from __future__ import annotations
 from typing import Any, Final, NamedTuple
 
 UNKNOWN_RETURN: Final = 1 << 62
-"""``Operation.returned`` of an operation whose outcome nobody was told: after everything else."""
+"""``Operation.returned`` for an unknown outcome; sorts after every other position."""
 
 
 class Operation(NamedTuple):
     """One call of one client.
 
     Attributes:
-        process: who called; a process makes one call after the other.
+        process: the caller; a process makes one call at a time.
         function: what was called: "read", "write", "cas" ...; the model knows the names.
         key: the object that was called; None when the history is about a single one.
-        argument: what was handed in (hashable: lists arrive as tuples).
-        result: what came back; meaningless when the outcome is unknown.
+        argument: must be hashable; lists arrive as tuples.
+        result: the return value; meaningless when the outcome is unknown.
         invoked: position of the call among all calls and returns of the history.
         returned: position of the return, or UNKNOWN_RETURN.
-        invoked_ns: time of the call as the history tells it, 0 when it does not; for pictures.
+        invoked_ns: time of the call, 0 if not recorded; for display only.
         returned_ns: the same for the return.
         line: line of the call in the file, from 1; 0 when it came from no file.
     """
@@ -52,7 +49,7 @@ class Operation(NamedTuple):
 
     @property
     def is_unknown(self) -> bool:
-        """Whether nobody was told what became of it."""
+        """Whether the outcome is unknown."""
         return self.returned == UNKNOWN_RETURN
 
 

@@ -1,18 +1,17 @@
-"""JSONL histories: one event a line, the format that quorate writes itself.
+"""JSONL histories: quorate's own format, one event per line.
 
     {"history": 1, "model": "cas-map"}
     {"type": "invoke", "process": 1, "function": "write", "key": "a", "value": 3, "time_ns": 123}
     {"type": "ok", "process": 1, "function": "write", "key": "a", "time_ns": 456}
 
 Jepsen's names mean the same: ``f`` for ``function``, ``info`` for ``unknown``, ``time`` for
-``time_ns``. The page ``docs/checking.md`` is the format's description for people. It knows
-nothing of models: which functions exist and what they take is asked later.
+``time_ns``. ``docs/checking.md`` describes the format. The model validates functions later.
 
 Invariants:
     * what is written here is read back as the same operations in the same order
-    * every refusal names the line
+    * every error names the line
     * values are numbers, strings, true, false, null and lists of them; maps are refused, because
-      their order means nothing and people would compare them by it
+      comparisons would depend on the order of their keys
 """
 
 from __future__ import annotations
@@ -79,13 +78,15 @@ class _Reader:
         else:
             self._refuse(
                 number,
-                f'an event has a "type" ({", ".join(KINDS)}); found only '
+                f'an event needs a "type" ({", ".join(KINDS)}); found only '
                 f"{', '.join(map(repr, fields)) or 'an empty object'}",
             )
 
     def _header(self, number: int, fields: dict[str, Any]) -> None:
         if self.has_header or self.pairing.events:
-            self._refuse(number, 'a "history" line stands first, and once; were two files joined?')
+            self._refuse(
+                number, 'a "history" line must come first, and only once; were two files joined?'
+            )
         if fields["history"] != FORMAT_VERSION:
             self._refuse(
                 number,
@@ -94,7 +95,7 @@ class _Reader:
             )
         model = fields.get("model", "")
         if not isinstance(model, str):
-            self._refuse(number, f'"model" is a name in quotes, not {model!r}')
+            self._refuse(number, f'"model" must be a name in quotes, not {model!r}')
         self.model = model
         self.has_header = True
 
@@ -103,26 +104,28 @@ class _Reader:
         if isinstance(kind, str):
             kind = _SYNONYMS.get(kind, kind)
         if kind not in KINDS:
-            self._refuse(number, f'"type" is one of {", ".join(KINDS)}; found {fields["type"]!r}')
+            self._refuse(
+                number, f'"type" must be one of {", ".join(KINDS)}; found {fields["type"]!r}'
+            )
         process = fields.get("process")
         if process == _NEMESIS:
-            return  # faults are no operations
+            return  # fault injections are not operations
         if isinstance(process, bool) or not isinstance(process, (int, str)):
             found = "none" if process is None else repr(process)
-            self._refuse(number, f'"process" says who calls: a number or a string; found {found}')
+            self._refuse(number, f'"process" must be a number or a string; found {found}')
         function = fields.get("function", fields.get("f"))
         if not isinstance(function, str):
             found = "none" if function is None else repr(function)
-            self._refuse(number, f'"function" says what is called, as "read"; found {found}')
+            self._refuse(number, f'"function" must be a name such as "read"; found {found}')
         time_ns = fields.get("time_ns", fields.get("time", 0))
         if not isinstance(time_ns, int):
-            self._refuse(number, f'"time_ns" is a whole number of nanoseconds; found {time_ns!r}')
+            self._refuse(number, f'"time_ns" must be an integer (nanoseconds); found {time_ns!r}')
         pairing = self.pairing
         if kind == "invoke":
             key = self._freeze(number, "key", fields.get("key"))
             value = self._freeze(number, "value", fields.get("value"))
             if function == "read" and "f" in fields:
-                value = None  # Jepsen: what a read is called with means nothing
+                value = None  # Jepsen: the argument of a read is meaningless
             pairing.invoke(number, process, function, key, value, time_ns)
             return
         if "key" in fields:
@@ -160,10 +163,7 @@ class _Reader:
 
 
 def result_of(pairing: Pairing, process: int | str, value: Any) -> Any:
-    """What a call returned, where Jepsen only repeats the argument.
-
-    ``ok cas [1 2]`` means that it was swapped: True. Other results are what they are.
-    """
+    """Normalize a result: Jepsen's ``ok cas [1 2]`` repeats the argument and means True."""
     called = pairing.open_call(process)
     if called is None or called.function != "cas":
         return value
@@ -189,11 +189,11 @@ def encode_event(
 
     Args:
         kind: "invoke", "ok", "fail" or "unknown".
-        process: who calls; one call after the other, none after an unknown one.
+        process: the caller; one call at a time, none after an unknown outcome.
         function: what is called.
         value: the argument of a call, or what it returned; left out when None.
         key: the object concerned; left out when None.
-        time_ns: when, for pictures; left out when 0.
+        time_ns: timestamp, for display only; left out when 0.
 
     Raises:
         UsageError: the kind does not exist, or a value cannot be written as JSON.
@@ -217,7 +217,7 @@ def encode_event(
 
 
 def encode_jsonl(history: History) -> str:
-    """A whole history as text; unknown outcomes stand at its end, failed operations are lost.
+    """Encode a history; unknown outcomes come last, and failed operations are omitted.
 
     Raises:
         UsageError: a value cannot be written as JSON.
@@ -250,7 +250,7 @@ def _shown(text: str) -> str:
 
 
 def _refuse_constant(name: str) -> None:
-    raise ValueError(f"{name} is no number")
+    raise ValueError(f"{name} is not a number")
 
 
 _PLAIN: Final = frozenset([int, str, bool, float, type(None)])

@@ -1,18 +1,16 @@
-"""Histories of Jepsen and Knossos: EDN, one map per event, in a vector, a list or one per line.
+"""Reader for Jepsen and Knossos histories: EDN maps, in a vector, a list or one per line.
 
     {:process 3, :type :invoke, :f :cas, :value [1 2], :time 99286665244}
     {:process 3, :type :info,   :f :cas, :value [1 2], :error :timed-out}
 
-Here ``:fail`` means that the operation certainly did not happen, and ``:info`` that nobody knows
-(a call without any return likewise). Events of ``:nemesis`` are faults, no operations. The lines
-that Porcupine's key-value tests use are the same with a ``:key``.
+``:fail`` means that the operation did not take effect; ``:info`` or a missing return means that the
+outcome is unknown. ``:nemesis`` events are skipped. Porcupine's key-value tests add a ``:key``.
 
-Jepsen's tests share a vocabulary, so the functions tell the model. What Jepsen writes differently
-from our own format is levelled here:
-    * a read takes no argument; what its ``:invoke`` carries is dropped
-    * an ``:ok`` of ``cas`` repeats the argument: the result is True
-    * of several independent objects, Jepsen writes each value as [key value]: taken apart when
-      every call has such a pair and every read is called with [key nil]
+The model is inferred from the function names. Jepsen's conventions are normalized:
+    * the value in the ``:invoke`` of a read is dropped
+    * an ``:ok`` of ``cas`` repeats the argument; its result becomes True
+    * for independent objects, Jepsen writes values as [key value]; they are split if every call has
+      such a pair and every read is called with [key nil]
 """
 
 from __future__ import annotations
@@ -59,11 +57,11 @@ def read_knossos(text: str, source: str) -> History:
 
 
 def _model(pairing: Pairing) -> str:
-    """Which model the functions are the vocabulary of; "" when they are of none, or of several."""
+    """Infer the model from the functions called; "" if none or several match."""
     called = pairing.functions.keys()
     acquired = [it for it in pairing.history().operations if it.function == "acquire"]
     if not called or any(it.result is not None for it in acquired):
-        return ""  # results of a lock are fences or permits; which is not said
+        return ""  # the results could be fences or permits
     return next((name for name, functions in _VOCABULARIES if called <= functions), "")
 
 
@@ -86,17 +84,17 @@ class _Reader:
         if process == _NEMESIS:
             return
         if isinstance(process, bool) or not isinstance(process, (int, str)):
-            self._refuse(line, f":process says who calls, as a number; found {_shown(process)}")
+            self._refuse(line, f":process must be a number or a string; found {_shown(process)}")
         kind = _KINDS.get(str(fields.get("type")))
         if kind is None:
             words = ", ".join(f":{name}" for name in _KINDS)
-            self._refuse(line, f":type is one of {words}; found {_shown(fields.get('type'))}")
+            self._refuse(line, f":type must be one of {words}; found {_shown(fields.get('type'))}")
         function = fields.get("f")
         if not isinstance(function, str):
-            self._refuse(line, f":f says what is called, as :read; found {_shown(function)}")
+            self._refuse(line, f":f must be a name such as :read; found {_shown(function)}")
         time_ns = fields.get("time", 0)
         if not isinstance(time_ns, int):
-            self._refuse(line, f":time is a whole number of nanoseconds; found {_shown(time_ns)}")
+            self._refuse(line, f":time must be an integer (nanoseconds); found {_shown(time_ns)}")
         pairing = self.pairing
         key, value = fields.get("key"), fields.get("value")
         if self.is_keyed and isinstance(value, tuple) and len(value) == 2:

@@ -1,18 +1,17 @@
-"""Is there an order of the operations that explains every result, and respects real time?
+"""Linearizability checker: finds an order that explains every result and respects real time.
 
-``check`` splits a history by object (linearizability is local: Herlihy & Wing 1990, theorem 1;
-Horn & Kroening 2015), searches each object alone (``search.py``), and lets two search orders race
-where one does not get there soon (Knossos calls it a competition; here they take turns in one
-thread, so the race has the same winner every time). What cannot be explained is cut down to what
-a person can follow (``counterexample.py``).
+``check`` partitions a history by object (linearizability is local: Herlihy & Wing 1990, theorem 1;
+Horn & Kroening 2015) and searches each partition (``search.py``). If depth-first search does not
+finish soon, a second search races it, like Knossos' "competition". They alternate in one thread, so
+the result is deterministic. ``counterexample.py`` shrinks a violation.
 
-It reads no clock: a budget counts configurations, and a caller with a deadline hands in
-``Budget.is_over``. When the budget ends first the verdict is *undecided*; an object without an
-order decides all, so a hard object never hides a broken one that was reached.
+The checker reads no clock: the budget counts configurations, and a caller with a deadline passes
+``Budget.is_over``. If the budget runs out, the verdict is *undecided*. A violation in any object
+decides the whole history, even while other objects are undecided.
 
-Cost: about 3 microseconds for each operation and 3 to 7 for each configuration visited; an object
-whose results pin their order needs about one configuration per operation. Memory: 100 to 200 bytes
-for each configuration remembered.
+Cost: about 3 microseconds per operation and 3 to 7 per configuration visited. An object whose
+results determine their order needs about one configuration per operation. Memory: 100 to 200 bytes
+per memoized configuration.
 """
 
 from __future__ import annotations
@@ -33,12 +32,12 @@ SEARCHES: Final = {DEPTH_FIRST: depth_first, JUST_IN_TIME: just_in_time}
 AUTO: Final = "auto"
 
 SLICE: Final = 4096
-"""Configurations between two looks at the budget."""
+"""Number of configurations between two budget checks."""
 
 DEFAULT_BUDGET: Final = Budget()
 
 HEAD_START: Final = 4 * SLICE
-"""What the depth-first search may visit on one object before the other search joins in."""
+"""Configurations that depth-first search visits on one object before the second search starts."""
 
 
 class _Racer:
@@ -51,7 +50,7 @@ class _Racer:
         self._is_started = False
 
     def run(self, configurations: int) -> Answer:
-        """Visit about so many more; UNDECIDED means that it is not at its end."""
+        """Visit about ``configurations`` more; UNDECIDED means that the search is not finished."""
         try:
             if not self._is_started:
                 self._is_started = True
@@ -63,7 +62,7 @@ class _Racer:
 
 
 class _Check:
-    """One call of ``check``: what is spent, and which objects are still open."""
+    """State of one ``check`` call."""
 
     def __init__(self, history: History, model: Model, budget: Budget, search: str) -> None:
         self.model = model
@@ -77,7 +76,7 @@ class _Check:
         self.decided_by = self.first
 
     def run(self) -> Verdict:
-        """A head start for the first search on every object, then turns on those still open."""
+        """Run the first search briefly on every object, then alternate both on undecided ones."""
         open_objects: list[tuple[Hashable, list[_Racer]]] = []
         undecided: list[Hashable] = []
         for key, operations in self.objects.items():
@@ -112,7 +111,7 @@ class _Check:
         return self._verdict(answer, undecided=undecided)
 
     def _advance(self, racer: _Racer, quota: int) -> Answer:
-        """Let it run in slices until its turn, or the budget, is over."""
+        """Run a search in slices until its quota or the budget runs out."""
         while quota > 0 and not self._is_spent():
             left = self.budget.configurations_max - self.visited
             before = racer.problem.visited
@@ -187,11 +186,11 @@ def check(
     """Decide whether the history is linearizable.
 
     Args:
-        history: what clients asked and were told.
-        model: what a correct object would do.
+        history: the clients' calls and results.
+        model: the sequential specification.
         budget: when to give up; the verdict is then undecided, never a guess.
         search: "depth-first", "just-in-time", or "auto": the first alone for a while, then both
-            by turns, each turn twice as long as the one before.
+            alternately, each turn twice as long as the one before.
 
     Returns:
         The verdict; with a counterexample when the history is not linearizable.

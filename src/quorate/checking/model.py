@@ -1,14 +1,13 @@
-"""Model: what a correct object would do, one operation after the other.
+"""The Model interface: a sequential specification of an object.
 
-A model is a sequential specification. The checker asks it one question, over and over: in this
-state, may this operation have returned what it returned, and which state follows? A model knows
-nothing of concurrency, histories or search.
+Given a state and an operation, a model decides whether the result is legal and which state follows.
+It is independent of concurrency, histories and search.
 
 Invariants that the checker relies on:
-    * states are hashable and never change; equal states behave equally
-    * ``step`` is a function: same state and operation, same answer
-    * ``step`` of an operation with unknown outcome accepts any result; that it may also never
-      happen is the checker's business
+    * states are hashable and immutable; equal states behave equally
+    * ``step`` is deterministic
+    * ``step`` accepts any result for an unknown outcome; the checker covers the case that the
+      operation never took effect
 """
 
 from __future__ import annotations
@@ -20,14 +19,14 @@ from quorate.checking.history import Operation
 
 
 class _Illegal:
-    """The one value that is no state."""
+    """A sentinel that differs from every state."""
 
     def __repr__(self) -> str:
         return "ILLEGAL"
 
 
 ILLEGAL: Final = _Illegal()
-"""What ``step`` returns when the operation cannot have returned that in this state."""
+"""Returned by ``step`` when the operation's result is impossible in this state."""
 
 
 class Model(Protocol):
@@ -35,7 +34,7 @@ class Model(Protocol):
 
     Attributes:
         name: as on the command line: "register", "cas-map", "lock" ...
-        functions: the functions it knows, with a word on argument and result each, for messages.
+        functions: help text on the argument and result of each supported function.
     """
 
     name: str
@@ -48,32 +47,31 @@ class Model(Protocol):
         """The state after the operation, or ILLEGAL."""
 
     def only_reads(self, operation: Operation) -> bool:
-        """Whether ``step`` answers the state itself or ILLEGAL, in *every* state.
+        """Whether ``step`` returns the same state or ILLEGAL, in *every* state.
 
-        Reads, and what certainly changed nothing, like a cas whose result is False. The search
-        takes such operations as early as it can and forgets those of unknown outcome; False is
-        always a right answer, only slower.
+        True for reads and no-ops such as a failed cas. The search linearizes these as early as
+        possible and drops those of unknown outcome. False is always safe, only slower.
         """
 
     def enables(self, change: Operation, waiting: Operation) -> bool:
         """Whether ``waiting`` can be legal right after ``change``, in some state.
 
-        Lets a search see early that an operation has missed its moment: where it is illegal and
-        nothing that enables it is left. True is always a right answer, only slower.
+        The search prunes a branch when an operation is illegal and no remaining operation enables
+        it. True is always safe, only slower.
         """
 
     def partition(self, operation: Operation) -> Hashable:
-        """The object that it concerns: operations on different objects are checked apart.
+        """The key of the operation's object; different objects are checked separately.
 
-        Right because linearizability is local (Herlihy & Wing 1990, theorem 1); never split
-        operations that touch several objects at once (Horn & Kroening 2015: P-compositionality).
+        Sound because linearizability is local (Herlihy & Wing 1990, theorem 1). Never separate
+        objects that one operation touches together (Horn & Kroening 2015: P-compositionality).
         """
 
     def check_operation(self, operation: Operation) -> str | None:
-        """What is wrong with the operation's shape ("cas wants [expected, new]"), or None."""
+        """An error message if the operation is malformed, else None."""
 
     def describe_operation(self, operation: Operation) -> str:
-        """The operation in few words: ``write 3``, ``cas 1 -> 2: failed``; for pictures."""
+        """A short label for reports: ``write 3``, ``cas 1 -> 2: refused``."""
 
     def describe_state(self, state: Any) -> str:
-        """The state in few words."""
+        """A short description of the state, for reports."""

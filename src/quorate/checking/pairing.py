@@ -1,26 +1,25 @@
-"""Calls and returns, one after the other, joined into operations.
+"""Pairs call and return events into operations, for the readers of all formats.
 
-What every reader does once it has understood a line. It knows nothing of formats and models. Each
-event takes the next position of the history, so the order of the lines is real-time order.
+Each event takes the next position in the history, so line order is real-time order.
 
-Invariants, each kept by refusing the event with file, line and what to do about it:
+Invariants (an event that breaks one raises BadInput):
     * a process has at most one call open
-    * a return belongs to an open call of the same process and, if it says so, the same function
+    * a return belongs to an open call of the same process and function
     * after an unknown outcome a process never calls again (it could still have a call in flight)
 """
 
 from __future__ import annotations
 
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, NoReturn
 
 from quorate.checking.history import UNKNOWN_RETURN, History, Operation
 from quorate.errors import BadInput
 
 KINDS: Final = ("invoke", "ok", "fail", "unknown")
-"""What an event can be: a call, or one of the three things that can become of it."""
+"""Event types: a call, or one of its three outcomes."""
 
 DEPTH_MAX: Final = 64
-"""Deepest nesting of lists that a value may have."""
+"""Maximum nesting depth of lists in a value."""
 
 
 class _Open(NamedTuple):
@@ -66,14 +65,14 @@ class Pairing:
         """A process calls a function.
 
         Raises:
-            BadInput: the process has a call open, or one whose outcome nobody knows.
+            BadInput: the process has a call open, or one of unknown outcome.
         """
         if process in self._open:
             opened = self._open[process]
             self._refuse(
                 line,
                 f"process {process} calls {function!r} while its {opened.function!r} of line "
-                f"{opened.line} has not returned; a process makes one call after the other: write "
+                f"{opened.line} has not returned; a process makes one call at a time: write "
                 "the missing return first, or give concurrent calls different processes",
             )
         if process in self._gone:
@@ -108,10 +107,10 @@ class Pairing:
 
         Args:
             line: line of the event, from 1.
-            process: who had called.
+            process: the caller.
             function: what the event says was called.
-            result: what came back.
-            time_ns: time of the return, 0 when not told.
+            result: the return value.
+            time_ns: time of the return, 0 if not recorded.
 
         Raises:
             BadInput: no call of the process is open, or it is one of another function.
@@ -135,7 +134,7 @@ class Pairing:
         self._position += 1
 
     def unknown(self, line: int, process: int | str, function: str) -> None:
-        """Nobody was told what became of the open call; the process calls no more.
+        """Record an unknown outcome for the open call; the process must not call again.
 
         Raises:
             BadInput: as for ``ok``.
@@ -150,7 +149,7 @@ class Pairing:
         return None if opened is None else self._operations[opened.place]
 
     def check_key(self, line: int, process: int | str, key: Any) -> None:
-        """Refuse a return about another object than its call.
+        """Reject a return whose key differs from its call's.
 
         Raises:
             BadInput: the open call of the process is about another key.
@@ -177,7 +176,6 @@ class Pairing:
                 f"{kind!r} for process {process}, which has no call open: {earlier}its 'invoke' "
                 "is missing above (a return written twice, or the beginning of the file cut off?)",
             )
-            raise AssertionError
         if function != opened.function:
             self._refuse(
                 line,
@@ -186,7 +184,7 @@ class Pairing:
             )
         return opened
 
-    def _refuse(self, line: int, reason: str) -> None:
+    def _refuse(self, line: int, reason: str) -> NoReturn:
         raise BadInput(self._source, line, reason)
 
 
@@ -194,7 +192,7 @@ def freeze(value: Any, depth: int = 0) -> Any:
     """The value with lists as tuples, so that it is hashable and never changes.
 
     Raises:
-        ValueError: a map or a set, or nesting deeper than DEPTH_MAX; in words for a message.
+        ValueError: a map or a set, or nesting deeper than DEPTH_MAX.
     """
     if isinstance(value, (list, tuple)):
         if depth >= DEPTH_MAX:

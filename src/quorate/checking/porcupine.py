@@ -1,17 +1,14 @@
-"""The text logs of Jepsen's etcd runs that Porcupine's tests use.
+"""Reader for the Jepsen etcd logs that Porcupine's tests use.
 
     INFO  jepsen.util - 0	:invoke	:cas	[1 2]
     INFO  jepsen.util - 0	:fail	:cas	[1 2]
     INFO  jepsen.util - 3	:info	:write	:timed-out
 
-An object with ``read``, ``write`` and ``cas``. What a line means differs from Jepsen's EDN in one
-point: a ``:fail`` of ``:cas`` with its values is an answer, "the value was another one", and so
-an operation like any other, with result False. A ``:fail`` of ``:read`` is no operation: a read
-changes nothing, so what became of it does not matter. Whatever ``:timed-out`` says of the others
-is unknown.
+The object is a register with ``read``, ``write`` and ``cas``. Unlike in Jepsen's EDN, a ``:fail``
+of ``:cas`` with its values is a completed operation with result False. A failed read is dropped,
+since it changes nothing. For other functions ``:timed-out`` means an unknown outcome.
 
-It knows nothing of models. Lines of a log that are no operations are passed over; a line that is
-one but says something unknown is refused.
+Lines that are not operations are skipped; a malformed operation is rejected.
 """
 
 from __future__ import annotations
@@ -89,8 +86,8 @@ def _value(text: str, source: str, number: int) -> Any:
     try:
         (value,) = read_edn(f"({text})", source)
         return freeze(value[1])
-    except ValueError:  # BadInput is one; so is more than one value
-        _refuse(source, number, f"expected one value, as 3, nil or [1 2]; found {text[:60]!r}")
+    except ValueError:  # BadInput, or more than one value
+        _refuse(source, number, f"expected one value such as 3, nil or [1 2]; found {text[:60]!r}")
 
 
 def _refuse(source: str, line: int, reason: str) -> NoReturn:

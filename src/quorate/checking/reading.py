@@ -1,11 +1,10 @@
-"""Any history file: which format it is, and which model it is about.
+"""Format detection and model inference for history files.
 
-The format is recognised by content, never by the name of the file. It knows nothing of files or
-terminals: bytes come in, a History goes out.
+The format is detected from the content, never from the file name. The caller does the I/O.
 
 Invariants:
-    * whatever the bytes are, the outcome is a History or BadInput
-    * the model is never guessed where two would judge differently
+    * any input yields a History or raises BadInput
+    * the model is never guessed if two candidates could give different verdicts
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from quorate.checking.porcupine import LOG_LINE, read_etcd_log
 from quorate.errors import BadInput, UsageError
 
 FILE_BYTES_MAX: Final = 256 << 20
-"""Largest file that is read: some two million operations."""
+"""Maximum file size: about two million operations."""
 
 _LEADING = re.compile(r"(?:[\s,]+|;[^\n]*(?:\n|\Z))*")
 _JSON_ARRAY = re.compile(r"\[\s*(?:\{\s*\"|\])")
@@ -63,7 +62,7 @@ def read_history(data: bytes, source: str) -> History:
     if _JSON_OBJECT.match(text, first):
         return read_jsonl(text, source)
     if _JSON_ARRAY.match(text, first):
-        reason = "a JSON array; expected one event a line. To convert it: jq -c '.[]' FILE"
+        reason = "a JSON array; expected one event per line. To convert it: jq -c '.[]' FILE"
         raise BadInput(source, _line(text, first), reason)
     if _EDN.match(text, first):
         return read_knossos(text, source)
@@ -74,7 +73,6 @@ def read_history(data: bytes, source: str) -> History:
 
 
 def _decoded(data: bytes, source: str) -> str:
-    """The bytes as text."""
     if len(data) > FILE_BYTES_MAX:
         raise BadInput(
             source,
@@ -110,7 +108,7 @@ def _line(text: str, offset: int) -> int:
 
 
 def model_for(history: History, name: str = "") -> Model:
-    """The model to check a history against; whether each operation fits is asked by the checker.
+    """Select the model for a history; the checker validates the operations later.
 
     Args:
         history: as read.
@@ -134,10 +132,10 @@ def model_for(history: History, name: str = "") -> Model:
 
 
 def _inferred(history: History) -> str:
-    """The name of the only model that has all the functions, or of the plainest of equal ones."""
+    """The name of the only model that has all the functions, or the simplest equivalent one."""
     functions = {operation.function: operation.line for operation in history.operations}
     if not functions:
-        return _PLAINEST[0][0]  # nothing happened: every model says so
+        return _PLAINEST[0][0]  # an empty history satisfies every model
     for name, required, allowed in _PLAINEST:
         if required & functions.keys() and functions.keys() <= allowed:
             return name
@@ -158,7 +156,7 @@ def _inferred(history: History) -> str:
 
 
 _REGISTER: Final = frozenset(["read", "write"])
-_PLAINEST: Final = (  # name, one of these has to occur, and nothing but these
+_PLAINEST: Final = (  # name, functions of which one must occur, functions allowed
     ("register", frozenset(["write"]), _REGISTER),
     ("cas-register", frozenset(["write", "cas"]), _REGISTER | {"cas"}),
     ("kv", frozenset(["put"]), frozenset(["get", "put", "append"])),

@@ -1,12 +1,8 @@
-"""Recorder: a history out of live calls, for simulations and tests.
+"""Recorder: builds a history from live calls, for simulations and tests.
 
-A client is whoever calls one operation after the other; a process is a client as the history names
-it. A client that is never told what became of a call goes on as another process: the lost call may
-take effect at any later time, beside whatever the client does next, and a history in which one
-process has two operations open says something impossible.
-
-It knows nothing of models. It keeps order, not time: positions count calls and returns, and what
-the caller says about nanoseconds is carried along for pictures.
+A client makes one call at a time and appears in the history as a process. After an unknown outcome
+it continues as a new process, because the lost call may take effect concurrently with its later
+calls. Only the order of calls and returns matters; timestamps are kept for display.
 
 Invariants:
     * a client has at most one call open
@@ -23,7 +19,7 @@ from quorate.checking.history import UNKNOWN_RETURN, History, Operation
 from quorate.errors import UsageError
 
 OPERATIONS_MAX: Final = 1_000_000
-"""Most calls that one recorder takes; some 300 bytes each."""
+"""Maximum number of calls per recorder; about 300 bytes each."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +36,7 @@ class Call:
 
 
 class Recorder:
-    """Takes down calls and what became of them; ``history`` may be asked at any time.
+    """Records calls and their outcomes; ``history`` may be called at any time.
 
     Args:
         model: name of the model to check against, when the history should say so.
@@ -63,7 +59,7 @@ class Recorder:
         argument: Any = None,
         time_ns: int = 0,
     ) -> Call:
-        """A client calls. Lists become tuples and dictionaries pairs, as models want them.
+        """Record a call. Lists become tuples and dictionaries pairs, as models require.
 
         Raises:
             UsageError: the client has a call open, or there are OPERATIONS_MAX calls already.
@@ -87,18 +83,18 @@ class Recorder:
         return call
 
     def ok(self, call: Call, result: Any = None, time_ns: int = 0) -> None:
-        """It happened and returned this."""
+        """Record that the call succeeded with this result."""
         self._close(call)
         self._keep(call, frozen(result), self._position, time_ns)
         self._position += 1
 
     def fail(self, call: Call) -> None:
-        """It certainly did not happen."""
+        """Record that the call definitely did not take effect."""
         self._close(call)
         self._failed += 1
 
     def unknown(self, call: Call, time_ns: int = 0) -> None:
-        """Nobody knows; the client goes on as a new process."""
+        """Record an unknown outcome; the client continues as a new process."""
         self._close(call)
         del self._processes[call.client]
         self._keep(call, None, UNKNOWN_RETURN, time_ns)
@@ -135,7 +131,7 @@ def _operation(call: Call, result: Any, returned: int, time_ns: int) -> Operatio
 
 
 def frozen(value: Any) -> Any:
-    """The same value so that it can be hashed: lists become tuples, dictionaries sorted pairs."""
+    """Make a value hashable: lists become tuples, dictionaries sorted pairs."""
     if isinstance(value, (list, tuple)):
         return tuple(frozen(item) for item in value)
     if isinstance(value, dict):

@@ -1,45 +1,39 @@
-"""The two searches for an order that explains every result, over one object.
+"""Linearization search over one object: depth-first and just-in-time.
 
-Knows nothing of partitions, budgets or words (``linearizability.py``, ``counterexample.py``).
+Backtracking follows Wing & Gong (1993): an operation may come next if no pending operation returned
+before it was called. Lowe (2017) adds memoization of (operations linearized, state).
 
-The idea is Wing & Gong's (1993): an operation may come next if no operation still without a place
-returned before it was called; try one, go on, come back when stuck. Lowe (2017) adds the memo:
-two ways to the same operations done and the same state are one. The operations with a known
-outcome are ranked by their returns, so what is done is a number and a mask: ranks below ``head``
-are done, ``mask`` says which of ``head``, ``head + 1`` ... are (its lowest bit is never set). The
-return of ``head`` is the deadline: whatever was called before it may come next. Both numbers stay
-small however long the history is.
+Operations of known outcome are ranked by return. Ranks below ``head`` are linearized, and ``mask``
+marks which of ``head``, ``head + 1`` ... are (its lowest bit is never set). The return of ``head``
+is the deadline: any operation called before it may come next. Both numbers stay small however long
+the history is. A configuration is (head, mask, state, used), where ``used`` marks the operations of
+unknown outcome that took effect. Both searches traverse the same graph of configurations:
 
-A configuration is (head, mask, state, used); ``used`` says which operations of unknown outcome
-took effect. The searches walk the same graph of configurations in different orders:
+    depth-first      newest first, by deadline; fast when a linearization exists
+    just-in-time     one return at a time (Lowe); discards earlier levels, and uses as few
+                     unknown outcomes as possible
 
-    depth-first      newest first, by deadline: soon at the end when there is one
-    just-in-time     everything before one return, then everything before the next (Lowe): forgets
-                     what lies behind, and uses as few unknown outcomes as it can
+Every pruning rule preserves this: *if a configuration can be completed, then one of its explored
+successors can, in no more steps, or one at least as good was explored before.* So an exhausted
+search proves that no linearization exists.
 
-Each rule that leaves out a part of the graph keeps this: *when a configuration can be completed,
-then one of the configurations followed from it can, in no more steps, or an at least as good one
-was followed before.* So an exhausted search has shown that no order exists.
-
-    Reads first.  An operation that never changes the state, may come next, and fits the state, is
-        taken at once. Proof: in any completion it stands somewhere; move it to the front. It fits
-        there, it was called early enough, and the others do not notice.
-    Reads of unknown outcome are left out: they may never have happened, and nobody noticed.
-    An unknown outcome must change the state.  Proof: in a completion in which it does not, strike
-        it out.
-    Twins in order.  Of two operations that are the same in function, argument and result, the one
-        that was both called and returned first goes first. Proof: let a be called before b and
-        return before b; where b stands before a, exchange them. a at b's place: later than its
-        call because b's place is later than b's call, and earlier than its return because a's
-        old place was. b at a's place: later still than b's call, and earlier than a's return,
-        so than b's. For unknown outcomes, which return never, the call alone decides.
-    Missed moments.  A configuration is given up when an operation that must still get its place
-        does not fit now and nothing that enables it is left. Proof: the state changes from one
-        where it does not fit to one where it does, and some operation makes that change; it has
-        no place yet, it was called before the waiting one returns, and the model says that it
-        enables it. Only operations that are open now are looked at, so both overlap.
-    More left is better.  Of two configurations that differ in ``used`` alone, the one that used a
-        part of what the other used can be completed in every way in which the other can.
+* Reads first. A read-only operation that may come next and is legal is taken at once. Proof: move
+  it to the front of any completion. It is legal there, was called early enough, and affects no
+  other operation.
+* Reads of unknown outcome are dropped: they may never have happened.
+* An operation of unknown outcome must change the state. Proof: otherwise remove it from the
+  completion.
+* Symmetry. Of two *twins* (equal in function, argument and result), the one that was both called
+  and returned first goes first. Proof: let a be called before b and return before b; if b precedes
+  a, swap them. a's new point is after b's call, hence after its own, and before its old point,
+  hence before its return. b's new point is after its old one, and before a's return, hence before
+  its own. Unknown outcomes never return, so the call alone decides.
+* Look-ahead. A configuration is abandoned if a pending operation is illegal now and no remaining
+  operation enables it. Proof: some operation must change the state to one in which it is legal.
+  That operation is pending, was called before the waiting one returns, and satisfies
+  ``Model.enables``. Only operations open now are examined, so the two overlap.
+* Dominance. If two configurations differ only in ``used``, the one that used a subset has every
+  completion that the other has.
 """
 
 from __future__ import annotations
@@ -53,7 +47,7 @@ from quorate.checking.model import ILLEGAL, Model
 
 Configuration = tuple[int, int, int, int]
 Search = Generator[None, int, bool]
-"""Yields when it has visited as many configurations as it was sent; returns whether it arrived."""
+"""Yields after visiting the number of configurations sent to it; returns whether it succeeded."""
 
 Level = tuple[dict[int, Any], list[Configuration]]
 
@@ -68,9 +62,8 @@ class Problem:
     Args:
         model: says what each operation does.
         operations: of one object, each known or unknown, in any order.
-        starts: the states to begin in, any of them.
-        goal: the search arrives when every operation returning among the first ``goal`` has its
-            place; None: all of them.
+        starts: the possible initial states.
+        goal: the search succeeds once the first ``goal`` returns are linearized; None means all.
     """
 
     def __init__(
@@ -104,7 +97,7 @@ class Problem:
         self._start_ids = [self._state_id(state) for state in starts]
 
     def _number(self, operations: Sequence[Operation]) -> None:
-        """Rank the operations by return, and give those that do the same the same kind."""
+        """Rank the operations by return, and give equal operations the same kind."""
         model = self._model
         numbers: dict[tuple[Any, ...], int] = {}
         readers: list[bool] = []
@@ -142,7 +135,7 @@ class Problem:
         self.unknown_kinds = [number for number, _, _ in unknown]
 
     def _open_at_each_deadline(self) -> None:
-        """For each head: who was called before it returned, as masks relative to the head."""
+        """For each head, compute masks (relative to it) of operations called before its return."""
         known = self.known
         readers = self.readers
         self.open_changers: list[int] = []
@@ -211,14 +204,14 @@ class Problem:
         return self._states[number]
 
     def _step(self, number: int, kind: int) -> int:
-        """Ask the model; -1 when it says ILLEGAL. The answer is kept in the state's row."""
+        """Run the model's step and cache the new state's number; -1 for ILLEGAL."""
         after = self._model.step(self._states[number], self._examples[kind])
         answer = -1 if after is ILLEGAL else self._state_id(after)
         self._rows[number][kind] = answer
         return answer
 
     def _find_enablers(self, rank: int) -> tuple[int, int, int]:
-        """Which operations can make the one of this rank fit, of those that overlap it.
+        """Find the overlapping operations that can make the one of this rank legal.
 
         Returns:
             A rank, the known ones as a mask relative to it, and the unknown ones as a mask.
@@ -245,7 +238,7 @@ class Problem:
         return answer
 
     def _is_lost(self, rank: int, head: int, mask: int, used: int) -> bool:
-        """Whether an operation that does not fit now can never fit again."""
+        """Whether an operation that is illegal now can never become legal."""
         first, known, unknown = self._enablers[rank] or self._find_enablers(rank)
         return not (known >> head - first & ~mask or unknown & ~used)
 
@@ -256,7 +249,7 @@ class Problem:
         return [configuration for configuration in settled if configuration is not LOST]
 
     def settler(self) -> Callable[[int, int, int, int], Configuration]:
-        """A function that takes every read that fits, and moves the head over what is done."""
+        """Return a function that takes every legal read and advances the head."""
         open_readers = self.open_readers
         kinds = self.kinds
         rows = self._rows
@@ -296,7 +289,7 @@ class Problem:
         return settle
 
     def expander(self) -> Callable[[int, int, int, int], list[Configuration]]:
-        """A function that answers what may follow a settled configuration, best one last."""
+        """Return a function that lists the successors of a settled configuration, best one last."""
         settle = self.settler()
         open_changers, open_unknown = self.open_changers, self.open_unknown
         kinds, twins, unknown_kinds = self.kinds, self.twins, self.unknown_kinds
@@ -403,7 +396,7 @@ def depth_first(problem: Problem) -> Search:
 
 
 def frontier(problem: Problem, visited_max: int) -> list[Configuration] | None:
-    """Every way to arrive, or None when that takes more than ``visited_max`` configurations."""
+    """The configurations that reach the goal; None after more than ``visited_max`` visits."""
     goal = problem.goal
     head_bits = len(problem.known).bit_length()
     expand = problem.expander()
@@ -426,7 +419,7 @@ def frontier(problem: Problem, visited_max: int) -> list[Configuration] | None:
 
 
 def just_in_time(problem: Problem) -> Search:
-    """All that is possible before one return, then before the next; keeps only what lies ahead."""
+    """Search level by level, one return at a time; the memo keeps no finished levels."""
     goal = problem.goal
     expand = problem.expander()
     levels: dict[int, Level] = {}

@@ -1,33 +1,26 @@
-"""What ZooKeeper promises about local reads: every session sees one history, and only forwards.
+"""Checker for ZooKeeper's session guarantees: linearizable writes and FIFO client order.
 
-A follower answers reads from its own state, so reads may be old; they need not be linearizable.
-What must hold (ZooKeeper, Hunt et al. 2010, section 2.3: linearizable writes, and FIFO order of
-each client) is this. There is one total order of all writes. Each session stands at a point of it,
-and its operations, in the order of its calls, never move it backwards:
+A follower serves reads from its own state, so they may be stale. The guarantee (Hunt et al. 2010,
+section 2.3) is one total order of writes, in which each session's position never moves backwards:
 
-    * a write moves its session to the write's own place, which lies after where the session stood
-      (read your writes, writes in the order of calls)
-    * a read sees the state at some point at or after where the session stands (monotonic reads,
-      over all keys together)
-    * a write that returned before another was called lies before it (writes are linearizable)
-    * a read does not see the future: whatever lies at or before its point was called before the
-      read returned
-    * a sync moves its session behind every write that had returned when the sync was called
+    * a write moves its session to the write's place, after the session's previous position (read
+      your writes, monotonic writes)
+    * a read sees the state at or after the session's position (monotonic reads, across all keys)
+    * a write that returned before another was called precedes it (writes are linearizable)
+    * every write up to a read's position was called before the read returned
+    * a sync moves its session past every write that had returned when the sync was called
 
-The order of the writes is not searched for: operations tell their places (a zxid, a log index, a
-position), so one pass decides. A session takes the earliest point that its read allows. That is
-always right: from an earlier point everything can be reached that can be from a later one.
-
-Operations are those of a history with these functions, where ``place`` is a whole number above 0:
+Operations report their *place* in the order (a positive integer: zxid or log index), so one pass
+suffices. A read moves its session to the earliest position it allows. This is sound: whatever is
+reachable from a later position is reachable from an earlier one. Each process is a session:
 
     write   argument: the new value (null: deleted); result: the place
-    read    result: [value, place of the write that left it]; [null, 0] when never written
+    read    result: [value, place of the write that stored it]; [null, 0] when never written
     sync    no argument, no result
 
-A process is a session. Of a write of unknown outcome nobody knows the place until somebody reads
-what it wrote; then the read tells it. A node that keeps no places for deleted keys answers a read
-with [null, 0]; it is taken for the earliest deletion that fits, and that may be one of unknown
-outcome, whose place stays unknown.
+A write of unknown outcome gets its place from a read that returns its value. A node that keeps no
+places for deleted keys returns [null, 0]. That counts as the earliest matching deletion, possibly
+one of unknown outcome, whose place then stays unknown.
 """
 
 from __future__ import annotations
@@ -48,14 +41,13 @@ NEVER_WRITTEN: Final = 0
 
 @dataclass(frozen=True, slots=True)
 class SessionVerdict:
-    """What was found about sessions.
+    """The result of ``check_sessions``.
 
     Attributes:
-        answer: LINEARIZABLE is read as "every session sees one history, and only forwards";
-            never UNDECIDED.
+        answer: LINEARIZABLE means that the session guarantees hold; never UNDECIDED.
         operations: how many were checked.
         sessions: how many sessions they belong to.
-        problem: what is wrong, in words; empty when nothing is.
+        problem: description of the violation; empty if there is none.
         pair: the two operations that contradict each other, the earlier one first; the earlier
             one is None when an operation is wrong by itself.
     """
@@ -77,7 +69,7 @@ class _ContradictionError(Exception):
 
 
 def check_sessions(history: History) -> SessionVerdict:
-    """Decide whether each session saw one history, and only forwards.
+    """Check the session guarantees.
 
     Raises:
         BadInput: an operation is none of read, write and sync as described above, named by line.
@@ -101,7 +93,7 @@ def check_sessions(history: History) -> SessionVerdict:
 
 
 class _Order:
-    """The writes by place; refuses two at one place, and an order that contradicts real time."""
+    """The writes by place; rejects duplicate places and violations of real-time order."""
 
     def __init__(self, operations: list[Operation]) -> None:
         self.writes: dict[int, Operation] = {}
@@ -144,15 +136,17 @@ class _Order:
         other = self.writes.get(place)
         if other is not None:
             raise _ContradictionError(
-                other, write, f"{_tell(write)} and {_tell(other)} have the same place {place}"
+                other,
+                write,
+                f"{_show(write)} and {_show(other)} have the same place {place}",
             )
         self.writes[place] = write
 
     def _learn(self, read: Operation) -> None:
-        """A read tells the place of a write of unknown outcome.
+        """Infer the place of a write of unknown outcome from a read.
 
-        Of several that wrote the same, the one called first gets the first place: it is the one
-        that contradicts least, for all of them may take effect at any time after their calls.
+        Among equal writes, the one called first gets the first place. That is the weakest
+        assumption, since each may take effect at any time after its call.
         """
         value, place = read.result
         if place == NEVER_WRITTEN or place in self.writes:
@@ -160,19 +154,19 @@ class _Order:
         candidates = self._lost.get((read.key, value), [])
         if not candidates:
             raise _ContradictionError(
-                None, read, f"{_tell(read)}, and nobody wrote that at place {place}"
+                None, read, f"{_show(read)}, but no client wrote that at place {place}"
             )
         self._put(place, candidates.pop(0))
 
     def _check_real_time(self) -> None:
-        """Going back from the last place: nobody before was called after the return of one here."""
+        """Check that no write returned before a write with an earlier place was called."""
         earliest: Operation | None = None
         for place in sorted(self.writes, reverse=True):
             write = self.writes[place]
             if earliest is not None and earliest.returned < write.invoked:
                 problem = (
-                    f"{_tell(earliest)} had returned when {_tell(write)} was called, "
-                    f"and has the later place all the same"
+                    f"{_show(earliest)} had returned when {_show(write)} was called, "
+                    f"but has the later place"
                 )
                 raise _ContradictionError(earliest, write, problem)
             if earliest is None or write.returned < earliest.returned:
@@ -185,11 +179,11 @@ class _Order:
         return places[index] if index < len(places) else None
 
     def called_last(self, point: int) -> Operation:
-        """Of the writes up to a place of one of them, the one that was called last."""
+        """The write called last among those up to ``point``, which must be a write's place."""
         return self._latest_calls[bisect_right(self._sorted, point) - 1]
 
     def may_be_deleted(self, key: Any, moment: int) -> bool:
-        """Whether a deletion whose place nobody knows had been called by then."""
+        """Whether a deletion with an unknown place was called before ``moment``."""
         return any(lost.invoked < moment for lost in self._lost.get((key, None), ()))
 
     def returned_before(self, moment: int) -> int:
@@ -203,7 +197,7 @@ def _walk(order: _Order, operations: list[Operation]) -> None:
     ordered = sorted(operations, key=lambda operation: operation.invoked)
     for earlier, later in pairwise(ordered):
         if earlier.returned > later.invoked and not earlier.is_unknown:
-            problem = f"{_tell(later)} was called before {_tell(earlier)} returned"
+            problem = f"{_show(later)} was called before {_show(earlier)} returned"
             raise _ContradictionError(earlier, later, f"one session, two calls at once: {problem}")
     point = 0
     mover: Operation | None = None
@@ -215,7 +209,7 @@ def _walk(order: _Order, operations: list[Operation]) -> None:
         elif operation.function == "write":
             reached = operation.result
             if reached <= point:
-                problem = f"{_tell(operation)}, but its session was at place {point} already"
+                problem = f"{_show(operation)}, but its session was at place {point} already"
                 raise _ContradictionError(mover, operation, problem + _because(mover))
         else:
             reached = _read(order, operation, point, mover)
@@ -224,27 +218,27 @@ def _walk(order: _Order, operations: list[Operation]) -> None:
 
 
 def _read(order: _Order, read: Operation, point: int, mover: Operation | None) -> int:
-    """Where a read takes its session."""
+    """Check a read and return the session's new position."""
     value = read.result[0]
     place: int = read.result[1]
     if place == NEVER_WRITTEN:
         return _read_nothing(order, read, point, mover)
     write = order.writes[place]
     if write.key != read.key or write.argument != value:
-        raise _ContradictionError(write, read, f"{_tell(read)}, but that is {_tell(write)}")
+        raise _ContradictionError(write, read, f"{_show(read)}, but that is {_show(write)}")
     overwritten = order.next_of(read.key, place)
     if overwritten is not None and overwritten <= point:
-        problem = f"{_tell(read)}, but its session had gone past {_tell(order.writes[overwritten])}"
+        problem = f"{_show(read)}, but its session had gone past {_show(order.writes[overwritten])}"
         raise _ContradictionError(mover, read, problem + _because(mover))
-    return _not_the_future(order, read, max(point, place))
+    return _reject_future_read(order, read, max(point, place))
 
 
-def _not_the_future(order: _Order, read: Operation, point: int) -> int:
-    """The point, unless it contains a write that nobody had called yet."""
+def _reject_future_read(order: _Order, read: Operation, point: int) -> int:
+    """Return ``point``; raise if it includes a write called after the read returned."""
     latest = order.called_last(point)
     if latest.invoked > read.returned:
         problem = (
-            f"{_tell(read)}, so it saw everything up to place {point}; but {_tell(latest)} was "
+            f"{_show(read)}, so it saw everything up to place {point}; but {_show(latest)} was "
             f"called only after it returned"
         )
         raise _ContradictionError(read, latest, problem)
@@ -262,9 +256,9 @@ def _read_nothing(order: _Order, read: Operation, point: int, mover: Operation |
     for place in places[index:]:
         write = order.writes[place]
         if write.argument is None and write.invoked < read.returned:
-            return _not_the_future(order, read, place)
+            return _reject_future_read(order, read, place)
     problem = (
-        f"{_tell(read)}, but its session had gone past {_tell(order.writes[places[index - 1]])}"
+        f"{_show(read)}, but its session had gone past {_show(order.writes[places[index - 1]])}"
     )
     raise _ContradictionError(mover, read, problem + _because(mover))
 
@@ -275,11 +269,10 @@ def _place_read(read: Operation) -> int:
 
 
 def _because(mover: Operation | None) -> str:
-    return "" if mover is None else f" (since {_tell(mover)})"
+    return "" if mover is None else f" (since {_show(mover)})"
 
 
-def _tell(operation: Operation) -> str:
-    """An operation in words."""
+def _show(operation: Operation) -> str:
     who = f"{operation.process}'s"
     if operation.function == "sync":
         return f"{who} sync"
@@ -295,7 +288,7 @@ def _wrong_shape(operation: Operation) -> str | None:
     """What is wrong with the operation, or None."""
     function, result = operation.function, operation.result
     if function not in FUNCTIONS:
-        return f"sessions know read, write and sync, not {function!r}"
+        return f"sessions support read, write and sync, not {function!r}"
     if operation.is_unknown or function == "sync":
         return None
     if function == "write":

@@ -1,10 +1,7 @@
-"""A verdict as one HTML page: the picture of the counter-example, and everything in words.
+"""HTML report of a verdict, with a timeline of the counterexample.
 
-The page stands alone: styles and drawing are inside, there is no script, and its own policy
-forbids it to load anything. It is light or dark as the reader's system is, and prints on paper. It
-knows nothing of the search or of files.
-
-Invariant: whatever a history contains is text on the page, never markup.
+The page is self-contained: styles and SVG are inline, there is no script, and its content security
+policy blocks all loading. It has light, dark and print styles. All history content is escaped.
 """
 
 from __future__ import annotations
@@ -27,7 +24,7 @@ _MEANING: Final = {
     Answer.NOT_LINEARIZABLE: ("bad", "No order of the operations explains every result."),
     Answer.UNDECIDED: (
         "open",
-        "The budget ended before the search did: more time or memory may decide these objects.",
+        "The search ran out of budget: more time or memory may decide these objects.",
     ),
 }
 
@@ -94,7 +91,7 @@ def render_timeline(verdict: Verdict, model: Model, source: str = "") -> str:
 
     Args:
         verdict: what a checker found.
-        model: the model that it was checked against, for words.
+        model: the model it was checked against; describes the operations.
         source: name of the history's file, or "".
 
     Returns:

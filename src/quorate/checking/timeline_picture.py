@@ -1,12 +1,8 @@
-"""The picture of a counter-example as SVG: a row per process, and the states below.
+"""SVG timeline of a counterexample: one row per process, with the states below.
 
-Time is compressed as in ``explain.py``: calls and returns stand in their order, just far enough
-apart for the words on the bars. The operations of the longest order carry their place in it as a
-numbered point, somewhere between call and return, so that the points from left to right are the
-order; the ribbon below shows the state after each. What could have come next and cannot is red.
-
-It knows nothing of pages: colours are classes that ``timeline.py`` gives a meaning. Everything
-from the history is escaped here.
+As in ``explain.py``, calls and returns are in order but not to scale. Each operation of the longest
+order has a numbered linearization point; the ribbon below shows the state after each. Operations
+that cannot come next are red. ``timeline.py`` defines the CSS. All history content is escaped.
 """
 
 from __future__ import annotations
@@ -34,11 +30,7 @@ _STRETCH_MAX: Final = 2.2
 
 
 class Picture:
-    """One drawing, computed once.
-
-    Args:
-        window: the counter-example in words.
-    """
+    """Layout and SVG of one counterexample."""
 
     def __init__(self, window: Window) -> None:
         self._window = window
@@ -79,10 +71,10 @@ class Picture:
         parts.append(self._ribbon())
         return self._svg(self._width, "".join(parts), "operations over time")
 
-    # ---- where things stand ---------------------------------------------------------------------
+    # ---- layout ---------------------------------------------------------------------------------
 
     def _place(self) -> None:
-        """Give every call and return its x, and every point of the longest order."""
+        """Compute x for every call, return and linearization point."""
         calls = {it.invoked: it for it in self._window.operations}
         returns = {it.returned: it for it in self._window.operations}
         counts, slots = self._slots()
@@ -106,14 +98,14 @@ class Picture:
         self._stretch()
 
     def _stretch(self) -> None:
-        """Use the page's width where the words need less."""
+        """Stretch a narrow drawing towards the page width."""
         factor = min(_STRETCH_MAX, max(1.0, _WIDTH_MIN_PX / self._width))
         self._x = {position: x * factor for position, x in self._x.items()}
         self._points = [(x * factor, it, state) for x, it, state in self._points]
         self._width *= factor
 
     def _slots(self) -> tuple[dict[int, float], list[int]]:
-        """Between which two events each point stands, and the width that each gap needs for it."""
+        """Return the width that each gap between events needs, and the gap of each point."""
         rank_of = {position: rank for rank, position in enumerate(self._events)}
         slot = 0
         slots = []
@@ -156,13 +148,13 @@ class Picture:
         return shorten(self._window.label(operation), _LABEL_CHARS_MAX)
 
     def _label_px(self, operation: Operation) -> float:
-        room_for_point = 2 * _POINT_PX + 8
-        return len(self._label(operation)) * _CHAR_PX + 2 * 9 + room_for_point
+        point_px = 2 * _POINT_PX + 8
+        return len(self._label(operation)) * _CHAR_PX + 2 * 9 + point_px
 
     def _state_px(self, state: str) -> float:
         return max(34.0, len(shorten(plain(state), _STATE_CHARS_MAX)) * _CHAR_PX + 20)
 
-    # ---- what is drawn --------------------------------------------------------------------------
+    # ---- drawing --------------------------------------------------------------------------------
 
     def _svg(self, width: float, body: str, label: str) -> str:
         return (
@@ -189,7 +181,7 @@ class Picture:
             names.append("done")
         if operation.is_unknown:
             names.append("unknown")
-        text_x, label = self._words(operation, left, right)
+        text_x, label = self._place_label(operation, left, right)
         return (
             f'<g class="{" ".join(names)}"><title>{escape(self._title(operation))}</title>'
             f'<rect x="{left:.1f}" y="{y:.1f}" width="{right - left:.1f}" height="{_BAR_PX}" '
@@ -197,8 +189,8 @@ class Picture:
             f"{escape(label)}</text></g>"
         )
 
-    def _words(self, operation: Operation, left: float, right: float) -> tuple[float, str]:
-        """Where on the bar its words go, and which: beside the point, if it carries one."""
+    def _place_label(self, operation: Operation, left: float, right: float) -> tuple[float, str]:
+        """Position and text of a bar's label, clear of its linearization point."""
         label = self._label(operation)
         sides = [(left + 9, right - 6)]
         for x, it, _ in self._points:
@@ -262,13 +254,13 @@ class Picture:
         parts = []
         for number, ((x, state), end) in enumerate(zip(states, ends, strict=True)):
             text = plain(state)
-            room = max(1, int((end - x - 10) / _CHAR_PX))
+            chars_max = max(1, int((end - x - 10) / _CHAR_PX))
             parts.append(
                 f'<g class="state{" odd" if number % 2 else ""}"><title>'
                 f"{escape(shorten(text, _TITLE_CHARS_MAX))}</title>"
                 f'<rect x="{x:.1f}" y="{y:.1f}" width="{max(1.0, end - x - 1):.1f}" '
                 f'height="{_RIBBON_PX}" rx="3"/><text x="{x + 7:.1f}" '
-                f'y="{y + _RIBBON_PX / 2 + 4:.1f}">{escape(shorten(text, room))}</text></g>'
+                f'y="{y + _RIBBON_PX / 2 + 4:.1f}">{escape(shorten(text, chars_max))}</text></g>'
             )
         if self._window.reasons:
             parts.append(

@@ -1,7 +1,7 @@
-"""Verdicts: linearizable, not, or undecided; and what a person needs to believe it.
+"""Result types of the checker: verdict, counterexample and search budget.
 
-Knows nothing of how the verdict was found (``linearizability.py``) or is shown
-(``explain.py``, ``timeline.py``).
+``linearizability.py`` produces verdicts.
+``explain.py`` and ``timeline.py`` render them as text and HTML.
 """
 
 from __future__ import annotations
@@ -18,19 +18,19 @@ class Answer(Enum):
 
     LINEARIZABLE = "linearizable"
     NOT_LINEARIZABLE = "not linearizable"
-    UNDECIDED = "undecided"  # the budget ended first; neither is known
+    UNDECIDED = "undecided"  # the budget ran out
 
 
 @dataclass(frozen=True, slots=True)
 class Budget:
-    """When to give up. A search that gives up says so; it never guesses.
+    """Limits of a search; reaching one makes the verdict undecided.
 
     Attributes:
-        configurations_max: most (operations done, state) pairs remembered over all partitions;
-            bounds time and memory alike, and, unlike seconds, gives the same verdict everywhere.
-            A million take some seconds and up to 200 MB.
-        is_over: asked now and then; True ends the search. How a caller bounds seconds or bytes
-            without the checker reading a clock. None: never asked.
+        configurations_max: maximum number of (operations done, state) pairs over all partitions.
+            Bounds both time and memory and, unlike a timeout, gives the same verdict everywhere. A
+            million take a few seconds and up to 200 MB.
+        is_over: optional callback, polled periodically; True ends the search. Lets the caller limit
+            time or memory without the checker reading a clock.
     """
 
     configurations_max: int = 5_000_000
@@ -45,10 +45,10 @@ class Counterexample:
         key: the object concerned.
         operations: the operations of the window: no order of them explains their results, and
             without the last return one exists. By order of calls.
-        before: state in which the window begins, in words.
+        before: state in which the window begins, as text.
         longest: the longest order found of a part of the window, with the state after each
-            operation, in words.
-        stuck: the operations that could have come next, and why none can, in words.
+            operation, as text.
+        stuck: the operations that could have come next, and why none can.
         last: the operation whose return made the window inexplicable; None when not known.
     """
 
@@ -72,7 +72,7 @@ class Verdict:
         configurations: how many (done, state) pairs the search visited.
         search: which search decided: "depth-first" or "just-in-time".
         counterexample: only when not linearizable.
-        undecided: keys of the objects for which the budget ended.
+        undecided: keys of the objects for which the budget ran out.
     """
 
     answer: Answer

@@ -50,7 +50,7 @@ def test_a_single_collection_is_opened_and_lines_are_known() -> None:
         ("{:a}", "key without value"),
         ('[1\n"abc', "h.edn:2: the string '\"abc'... is never closed"),
         (r'"\q"', "unknown escape"),
-        ("##NaN", "no number"),
+        ("##NaN", "not a comparable number"),
         ("[1 #_]", "nothing follows #_"),
         ("1 #_", "nothing follows #_"),
         ("12abc", "'12abc' is not a number"),

@@ -105,8 +105,8 @@ def test_jepsens_vocabulary_tells_the_model(events: list[tuple[str, str]], model
     [
         ("[]", "h.edn: no event in it"),
         ("[1]", "h.edn:1: expected a map"),
-        ("{:process 1, :type :invoke}", ":f says what is called"),
-        ("{:type :invoke, :f :read}", ":process says who calls"),
+        ("{:process 1, :type :invoke}", ":f must be a name"),
+        ("{:type :invoke, :f :read}", ":process must be a number"),
         ("{:process 1, :type :begin, :f :read}", "found 'begin'"),
         ("{:process 1, :type :invoke, :f :read, :time :now}", "nanoseconds"),
         ("{:process 1, :type :invoke, :f :write, :value {:a 1}}", ":value: a map cannot"),

@@ -58,7 +58,7 @@ def test_the_format_is_seen_from_the_content(data: bytes) -> None:
         (b"\xff\xfe{\0", "UTF-16; save it as UTF-8"),
         (b"ab\ncd\0", "h:2: a zero byte at offset 5: binary data"),
         (JSONL + b"\xff", "h:2: byte 0xff at offset 53 is not UTF-8"),
-        (b'\n[{"type": "invoke"}]', "h:2: a JSON array; expected one event a line"),
+        (b'\n[{"type": "invoke"}]', "h:2: a JSON array; expected one event per line"),
         (b"hello\n", "h:1: not a history: expected JSONL"),
         (b"hello\n", "found 'hello'"),
         (b"# A page\n", "h:1: not a history: expected JSONL"),

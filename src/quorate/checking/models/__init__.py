@@ -1,7 +1,7 @@
-"""The models by name: what correct registers, maps, locks, queues and trees would do.
+"""Sequential specifications of registers, maps, locks, queues and trees.
 
-Each file is one family, and knows nothing of searches and files.
-No model knows which server it describes: it says what any correct one would do.
+Each module holds one family of models; ``model_named`` finds one by name.
+A model specifies correct behaviour independently of any implementation.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What most models share: shapes, words and equality.
+"""Base class of the models: default validation and formatting.
 
 A model derives from ``BaseModel``, lists its functions, and writes ``step``. Values are compared
 as Python compares them, so 1, 1.0 and True are the same value.
@@ -15,7 +15,7 @@ FIELDS_OF_PAIR = 2
 
 
 class BaseModel:
-    """Defaults: one object for each key, None at first, nothing only reads but "read"."""
+    """Defaults: one object per key, initial state None, and only "read" is read-only."""
 
     name: str = ""
     functions: dict[str, str] = {}  # noqa: RUF012 - the protocol wants a plain attribute
@@ -31,7 +31,7 @@ class BaseModel:
         return operation.function in self.reading
 
     def enables(self, change: Operation, waiting: Operation) -> bool:  # noqa: ARG002
-        """Anything may make room for anything."""
+        """Assume that any operation may enable any other."""
         return True
 
     def partition(self, operation: Operation) -> Any:
@@ -39,7 +39,7 @@ class BaseModel:
         return operation[2]
 
     def check_operation(self, operation: Operation) -> str | None:
-        """Is the function known, and is the argument a pair where it has to be?"""
+        """Check that the function exists, and that its argument is a pair where required."""
         function = operation[1]
         if function not in self.functions:
             known = ", ".join(sorted(self.functions))
@@ -47,7 +47,7 @@ class BaseModel:
         if function in self.pairs:
             argument = operation[3]
             if not isinstance(argument, tuple) or len(argument) != FIELDS_OF_PAIR:
-                return f"{function} wants {self.pairs[function]}, not {argument!r}"
+                return f"{function} expects {self.pairs[function]}, not {argument!r}"
         return None
 
     def describe_operation(self, operation: Operation) -> str:
@@ -62,7 +62,7 @@ class BaseModel:
         return text + self.describe_result(operation)
 
     def describe_result(self, operation: Operation) -> str:
-        """What came back, with the mark that belongs before it."""
+        """The result as text, with its leading separator."""
         if operation.returned == UNKNOWN_RETURN:
             return ": outcome unknown"
         if operation.function in self.reading:
@@ -77,7 +77,7 @@ class BaseModel:
 
 
 def show(value: Any) -> str:
-    """A value as a person writes it."""
+    """Format a value for display."""
     if value is None:
         return "nothing"
     if isinstance(value, str):

@@ -1,4 +1,4 @@
-"""The list of models, by the names that the command line and histories use.
+"""Registry of models, by the names that the command line and histories use.
 
 Some take a parameter after a colon: ``semaphore:3`` has three permits, ``cas-register:0`` and
 ``multi-register:0`` begin with 0 where the plain names begin with nothing.
@@ -18,7 +18,7 @@ from quorate.checking.models.transactions import MultiRegister
 from quorate.checking.models.tree import Subtrees, Tree, Znode
 from quorate.errors import UsageError
 
-PERMITS_UNLESS_SAID: Final = 2
+DEFAULT_PERMITS: Final = 2
 
 _MODELS: Final[dict[str, Model]] = {
     model.name: model
@@ -29,7 +29,7 @@ _MODELS: Final[dict[str, Model]] = {
         StringMap(),
         Counter(),
         Lock(),
-        Semaphore(PERMITS_UNLESS_SAID),
+        Semaphore(DEFAULT_PERMITS),
         Mutex(),
         Queue(),
         AppendLog(),
@@ -48,8 +48,7 @@ def model_named(name: str) -> Model:
     """The model with this name, which may carry a parameter: ``semaphore:3``.
 
     Raises:
-        UsageError: there is none; the message lists the names there are. Or the parameter is
-            none that the model can take.
+        UsageError: unknown name (the message lists the known ones) or invalid parameter.
     """
     plain, colon, parameter = name.partition(":")
     if plain not in _MODELS:
@@ -59,7 +58,7 @@ def model_named(name: str) -> Model:
     value: Any = int(parameter) if parameter.removeprefix("-").isdecimal() else parameter
     if plain == Semaphore.name:
         if not isinstance(value, int) or value < 1:
-            raise UsageError(f"semaphore:N wants a whole number of permits, not {parameter!r}")
+            raise UsageError(f"semaphore:N expects a whole number of permits, not {parameter!r}")
         return Semaphore(value)
     if plain == Register.name:
         return Register(value)

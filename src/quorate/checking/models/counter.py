@@ -1,4 +1,4 @@
-"""A counter: numbers are added, and the sum comes back.
+"""Counter model: add a number, read the sum.
 
 It catches what registers cannot show: an addition that was applied twice, or lost.
 Each key is a counter of its own; sums have no bound.
@@ -15,7 +15,7 @@ from quorate.checking.models.base import BaseModel
 
 
 class Counter(BaseModel):
-    """A sum for each key; 0 at first. An addition whose result is null was not told the sum."""
+    """One sum per key, initially 0. An add whose result is null did not report the sum."""
 
     name = "counter"
     functions = {  # noqa: RUF012
@@ -24,13 +24,12 @@ class Counter(BaseModel):
     }
 
     def initial(self, key: Hashable) -> Hashable:  # noqa: ARG002
-        """Nothing was added."""
         return 0
 
     def check_operation(self, operation: Operation) -> str | None:
         """Only whole numbers are added."""
         if operation[1] == "add" and not isinstance(operation[3], int):
-            return f"add wants a whole number, not {operation[3]!r}"
+            return f"add expects a whole number, not {operation[3]!r}"
         return super().check_operation(operation)
 
     def step(self, state: Any, operation: Operation) -> Any:
@@ -42,7 +41,7 @@ class Counter(BaseModel):
         return after if result is None and function == "add" else ILLEGAL
 
     def describe_result(self, operation: Operation) -> str:
-        """Both functions tell the sum."""
+        """Both functions return the sum."""
         if operation.is_unknown or operation.result is None:
             return super().describe_result(operation)
         return f" -> {operation.result}"

@@ -1,16 +1,15 @@
-"""Locks and semaphores whose holders get a fence, and the bare mutex that Knossos knows.
+"""Models of locks and semaphores with fencing tokens, and Knossos' plain mutex.
 
-A fence is a number that grows with each acquisition. Whoever is fenced off by it (a disk, a
-database) refuses an older one, so a holder that was declared dead can do no harm. The model holds
-the service to both promises: no more holders than permits, and fences that only grow.
+A fence is a number that grows with each acquisition. The protected resource (a disk, a database)
+rejects older fences, so an expired holder can do no harm. The model checks that there are no more
+holders than permits, and that fences only grow.
 
-An acquisition of unknown outcome may have been given any fence above the last one. The state keeps
-such a holder as the least fence it can have, negated; whoever names a fence at least as large may
-release it. Of several the one with the largest least fence is taken, because what stays allows
-more then; so the model errs towards accepting.
+An acquisition of unknown outcome may have received any fence above the last. The state stores its
+lower bound, negated, and a release with a fence at least that large may free it. If several match,
+the largest bound is freed, which leaves the most possibilities: the model errs towards accepting.
 
-A service that takes a lock away from a lost session has ``expire``, an operation of its own: the
-recorder of a history adds it, mostly with unknown outcome, when a client can no longer be sure.
+``expire`` models the service revoking the lock of a lost session. The recorder adds it, usually
+with unknown outcome, when a client can no longer be sure that it holds the lock.
 """
 
 from __future__ import annotations
@@ -24,11 +23,11 @@ from quorate.checking.models.base import BaseModel
 
 
 class Holders(NamedTuple):
-    """Who holds permits.
+    """The state of a semaphore.
 
     Attributes:
-        last: the largest fence given so far, or the least that an unknown one can have been.
-        fences: one for each permit held, ascending; negative: the least that it can be.
+        last: the largest fence given so far, or its lower bound if unknown.
+        fences: one for each permit held, ascending; a negative one is a lower bound.
     """
 
     last: int
@@ -36,24 +35,23 @@ class Holders(NamedTuple):
 
 
 class Semaphore(BaseModel):
-    """So many permits for each key; all free at first, and no fence given."""
+    """A fixed number of permits per key, all free initially."""
 
     name = "semaphore"
     functions = {  # noqa: RUF012
         "acquire": "no argument; result: the fence, or false when no permit was free",
         "release": "argument: the fence; result: false when it held no permit",
-        "expire": "argument: the fence, or null when it was never told; no result",
+        "expire": "argument: the fence, or null if unknown; no result",
     }
 
     def __init__(self, permits: int) -> None:
         self.permits = permits
 
     def initial(self, key: Hashable) -> Hashable:  # noqa: ARG002
-        """All permits are free."""
         return Holders(0, ())
 
     def only_reads(self, operation: Operation) -> bool:
-        """What was refused changed nothing."""
+        """A refused operation changes nothing."""
         if operation.function == "expire" or operation.returned == UNKNOWN_RETURN:
             return False
         return operation.result is False
@@ -66,9 +64,9 @@ class Semaphore(BaseModel):
                 return None
             return f"acquire returns a fence (a whole number above 0) or false, not {result!r}"
         if function == "release" and not _is_fence(argument):
-            return f"release wants the fence of the holder, not {argument!r}"
+            return f"release expects the fence of the holder, not {argument!r}"
         if function == "expire" and argument is not None and not _is_fence(argument):
-            return f"expire wants the fence of the holder or null, not {argument!r}"
+            return f"expire expects the fence of the holder or null, not {argument!r}"
         return super().check_operation(operation)
 
     def step(self, state: Holders, operation: Operation) -> Any:
@@ -97,7 +95,7 @@ class Semaphore(BaseModel):
         return Holders(fence, tuple(sorted((*fences, fence))))
 
     def describe_result(self, operation: Operation) -> str:
-        """An acquisition tells the fence."""
+        """An acquisition returns the fence."""
         if operation.function == "acquire" and not operation.is_unknown and operation.result:
             return f" -> fence {operation.result}"
         return super().describe_result(operation)
@@ -140,11 +138,10 @@ class Mutex(BaseModel):
         return state if operation.is_unknown else ILLEGAL
 
     def enables(self, change: Operation, waiting: Operation) -> bool:
-        """Each makes room for the other."""
+        """Acquire enables release, and release enables acquire."""
         return change.function != waiting.function
 
     def describe_state(self, state: bool) -> str:
-        """Held or free."""
         return "held" if state else "free"
 
 
@@ -158,7 +155,7 @@ def _without(state: Holders, fence: int | None) -> Holders | None:
     if fence in fences:
         freed = fences.index(fence)
         return Holders(last, fences[:freed] + fences[freed + 1 :])
-    for position, held in enumerate(fences):  # ascending: the largest least fence first
+    for position, held in enumerate(fences):  # ascending: the largest lower bound first
         if held < 0 and (fence is None or -held <= fence):
             rest = fences[:position] + fences[position + 1 :]
             return Holders(max(last, fence or 0), rest)

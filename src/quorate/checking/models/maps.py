@@ -1,4 +1,4 @@
-"""Maps: a value for each key, and each key an object of its own.
+"""Key-value map models; each key is checked separately.
 
 ``cas-map`` has what a coordination service offers for one key; ``kv`` is the string map that
 Porcupine and the MIT course use, where a key that was never put is the empty string.
@@ -22,23 +22,23 @@ class CasMap(Register):
     functions = {  # noqa: RUF012
         **Register.functions,
         "delete": "no argument; result: false when there was nothing",
-        "append": "argument: text that is put behind the value",
+        "append": "argument: the text to append",
     }
 
     def only_reads(self, operation: Operation) -> bool:
-        """Reads, and what was refused."""
+        """Reads and refused operations."""
         if operation.function == "delete":
             return operation.result is False and operation.returned != UNKNOWN_RETURN
         return super().only_reads(operation)
 
     def check_operation(self, operation: Operation) -> str | None:
-        """As for registers; append wants text."""
+        """As for registers; append requires a string."""
         if operation[1] == "append" and not isinstance(operation[3], str):
-            return f"append wants text, not {operation[3]!r}"
+            return f"append expects text, not {operation[3]!r}"
         return super().check_operation(operation)
 
     def enables(self, change: Operation, waiting: Operation) -> bool:
-        """As for registers; what is left by delete is None, and by append ends with the text."""
+        """As for registers; delete leaves None, and append a value that ends with its text."""
         if change.function not in ("append", "delete"):
             return waiting.function in ("append", "delete") or super().enables(change, waiting)
         if waiting.function == "read":
@@ -70,25 +70,24 @@ class CasMap(Register):
 
 
 class StringMap(BaseModel):
-    """Porcupine's kv: get, put, append; the empty string at first."""
+    """Porcupine's kv: get, put, append; every value is initially the empty string."""
 
     name = "kv"
     functions = {  # noqa: RUF012
         "get": "no argument; result: the text, empty when nothing was put",
         "put": "argument: the new text",
-        "append": "argument: text that is put behind",
+        "append": "argument: the text to append",
     }
     reading = frozenset(["get"])
 
     def initial(self, key: Hashable) -> Hashable:  # noqa: ARG002
-        """Every key begins empty."""
         return ""
 
     def check_operation(self, operation: Operation) -> str | None:
         """Arguments are text."""
         wrong = super().check_operation(operation)
         if wrong is None and operation[1] != "get" and not isinstance(operation[3], str):
-            return f"{operation[1]} wants text, not {operation[3]!r}"
+            return f"{operation[1]} expects text, not {operation[3]!r}"
         return wrong
 
     def enables(self, change: Operation, waiting: Operation) -> bool:

@@ -1,8 +1,7 @@
-"""Registers: one value that is read, written, and exchanged for another when it is as expected.
+"""Register models: read, write and compare-and-set of one value.
 
-Jepsen's and Knossos' register and cas-register, and Porcupine's model of etcd's. A cas that
-returned False met another value than it expected and changed nothing; any other result means that
-it took effect.
+These match Knossos' register and cas-register, and Porcupine's etcd model. A cas that returned
+False found a different value and changed nothing; any other result means that it took effect.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ class Register(BaseModel):
     functions: dict[str, str] = {  # noqa: RUF012
         "read": "no argument; result: the value, or null when nothing was written",
         "write": "argument: the new value",
-        "cas": "argument: [expected, new]; result: false when the value was another",
+        "cas": "argument: [expected, new]; result: false when the value differed",
     }
     pairs: ClassVar[dict[str, str]] = {"cas": "[expected, new]"}
 
@@ -30,7 +29,6 @@ class Register(BaseModel):
         self.first = first
 
     def initial(self, key: Hashable) -> Hashable:  # noqa: ARG002
-        """None, or what the model was made with."""
         return self.first
 
     def only_reads(self, operation: Operation) -> bool:
@@ -41,7 +39,7 @@ class Register(BaseModel):
         return function == "read"
 
     def enables(self, change: Operation, waiting: Operation) -> bool:
-        """A read or a cas that waits for a value needs one that leaves it."""
+        """A read or a successful cas needs a change that stores the value it saw."""
         if waiting.result is False and waiting.function == "cas":
             return True
         wanted = waiting.argument[0] if waiting.function == "cas" else waiting.result

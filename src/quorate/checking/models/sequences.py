@@ -1,7 +1,7 @@
-"""Things in a row: a queue that gives out what came first, and a log that only grows.
+"""Models of a FIFO queue and an append-only log.
 
-The state is the row itself, as a tuple; both are meant for rows of some
-thousands of items: each step copies the row.
+The state is a tuple of the items. Each step copies it, so both models suit sequences of up to a few
+thousand items.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from quorate.checking.models.base import BaseModel, show
 
 
 class Queue(BaseModel):
-    """First in, first out, for each key; empty at first. It holds anything but null."""
+    """One FIFO queue per key, initially empty. Items must not be null."""
 
     name = "queue"
     functions = {  # noqa: RUF012
@@ -24,11 +24,10 @@ class Queue(BaseModel):
     }
 
     def initial(self, key: Hashable) -> Hashable:  # noqa: ARG002
-        """Empty."""
         return ()
 
     def only_reads(self, operation: Operation) -> bool:
-        """Whoever found it empty changed nothing."""
+        """A dequeue that found the queue empty changes nothing."""
         if operation.function != "dequeue" or operation.returned == UNKNOWN_RETURN:
             return False
         return operation.result is None
@@ -36,7 +35,7 @@ class Queue(BaseModel):
     def check_operation(self, operation: Operation) -> str | None:
         """Null is what an empty queue answers, so it cannot be an item."""
         if operation[1] == "enqueue" and operation[3] is None:
-            return "enqueue wants an item; null means that the queue is empty"
+            return "enqueue expects an item; null means that the queue is empty"
         return super().check_operation(operation)
 
     def enables(self, change: Operation, waiting: Operation) -> bool:
@@ -46,7 +45,6 @@ class Queue(BaseModel):
         return waiting.result is not None and bool(change.argument == waiting.result)
 
     def step(self, state: tuple[Any, ...], operation: Operation) -> Any:
-        """Join at the end, leave from the front."""
         _, function, _, argument, result, _, returned, *_ = operation
         if function == "enqueue":
             return (*state, argument)
@@ -57,23 +55,22 @@ class Queue(BaseModel):
         return state[1:] if result is not None and result == state[0] else ILLEGAL
 
     def describe_result(self, operation: Operation) -> str:
-        """A dequeue tells what it got."""
+        """A dequeue returns the item."""
         if operation.function == "dequeue" and not operation.is_unknown:
             return f" -> {show(operation.result)}"
         return super().describe_result(operation)
 
 
 class AppendLog(BaseModel):
-    """A log for each key; empty at first. Positions begin at 1."""
+    """One log per key, initially empty. Positions start at 1."""
 
     name = "append-log"
     functions = {  # noqa: RUF012
-        "append": "argument: the entry; result: its position from 1, or null when not told",
+        "append": "argument: the entry; result: its position from 1, or null if unknown",
         "read": "no argument; result: all entries, or how many there are",
     }
 
     def initial(self, key: Hashable) -> Hashable:  # noqa: ARG002
-        """Empty."""
         return ()
 
     def enables(self, change: Operation, waiting: Operation) -> bool:
@@ -112,7 +109,7 @@ class AppendLog(BaseModel):
         return state if result == seen else ILLEGAL
 
     def describe_result(self, operation: Operation) -> str:
-        """An append tells the position."""
+        """An append returns the position."""
         known = operation.function == "append" and not operation.is_unknown
         if known and operation.result is not None:
             return f" -> position {operation.result}"

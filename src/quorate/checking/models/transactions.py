@@ -1,7 +1,7 @@
-"""Several registers that are read and written together, as one object.
+"""Multi-register model: transactions over several registers, as in Knossos.
 
-A transaction takes effect at one instant or not at all: what it read and what it wrote belong
-together. Knossos has the same model under the same name.
+A transaction is atomic: all of its reads and writes take effect at one instant, or none of them
+takes effect.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ FIELDS: Final = 3
 class MultiRegister(BaseModel):
     """Knossos' multi-register: a transaction is a list of [read or write, register, value].
 
-    The whole map is one object: transactions join their registers, and objects that are joined
-    must not be checked apart. A read whose value is null in the result was not told the value.
+    Transactions span registers, so the whole map is one partition. A null in the result of a read
+    means that the value was not reported.
     """
 
     name = "multi-register"
@@ -52,38 +52,37 @@ class MultiRegister(BaseModel):
         if wrong is not None:
             return wrong
         if not _is_transaction(operation.argument):
-            return f"txn wants a list of [read or write, key, value], not {operation.argument!r}"
+            return f"txn expects a list of [read or write, key, value], not {operation.argument!r}"
         if operation.is_unknown or operation.result is None:
             return None
         if not _is_transaction(operation.result):
             return f"txn returns a list of [read or write, key, value], not {operation.result!r}"
         asked = [step[:2] for step in operation.argument]
         if asked != [step[:2] for step in operation.result]:
-            return f"the result {operation.result!r} is not about what was asked"
+            return f"the result {operation.result!r} does not match the request"
         return None
 
     def step(self, state: tuple[tuple[Any, Any], ...], operation: Operation) -> Any:
         """One step after the other; a later one sees what an earlier one wrote."""
         registers = dict(state)
-        is_told = operation.returned != UNKNOWN_RETURN and operation.result is not None
-        steps = operation.result if is_told else operation.argument
+        has_result = operation.returned != UNKNOWN_RETURN and operation.result is not None
+        steps = operation.result if has_result else operation.argument
         changed = False
         for (function, key, value), asked in zip(steps, operation.argument, strict=True):
             if function in WRITE:
                 registers[key] = asked[2]
                 changed = True
-            elif is_told and value is not None and registers.get(key, self.first) != value:
+            elif has_result and value is not None and registers.get(key, self.first) != value:
                 return ILLEGAL
         return tuple(sorted(registers.items(), key=_by_name)) if changed else state
 
     def describe_operation(self, operation: Operation) -> str:
-        """Each step in two or three words."""
-        is_told = not operation.is_unknown and operation.result is not None
+        has_result = not operation.is_unknown and operation.result is not None
         words = []
-        for function, key, value in operation.result if is_told else operation.argument:
+        for function, key, value in operation.result if has_result else operation.argument:
             if function in WRITE:
                 words.append(f"write {show(key)} = {show(value)}")
-            elif is_told:
+            elif has_result:
                 words.append(f"read {show(key)} -> {show(value)}")
             else:
                 words.append(f"read {show(key)}")

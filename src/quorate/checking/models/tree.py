@@ -1,15 +1,14 @@
-"""A tree of nodes with data and versions, as ZooKeeper has it, and a single node of one.
+"""Models of ZooKeeper's tree of versioned znodes.
 
-``tree`` takes the whole tree as one object: a create concerns the parent's list of children, a
-delete asks whether there are any, so paths must not be checked apart. ``subtrees`` checks each
-top-level node with all below it apart; they have nothing in common but the root, so operations on
-the root are refused. ``znode`` checks each path alone: it does not know parents and children, and
-takes their refusals on trust; what it loses in rules it wins in speed. In all three, versions pin
-the order of the changes, so the search is nearly straight.
+``tree`` checks the whole tree as one object, because create and delete depend on parents and
+children. ``subtrees`` checks each top-level subtree separately and rejects operations on the root,
+which they share. ``znode`` checks each path separately: it is faster, but accepts errors about
+parents and children unchecked. Versions determine the order of writes, so the search rarely
+backtracks.
 
 Errors are results: "no-node", "node-exists", "bad-version", "not-empty". A refused operation
-changed nothing. Versions begin at 0 with the create and count the sets; an expected version of -1
-or null fits all. Sequential and ephemeral nodes are not modelled.
+changes nothing. Versions start at 0 and count the sets; an expected version of -1 or null matches
+any. Sequential and ephemeral nodes are not modelled.
 """
 
 from __future__ import annotations
@@ -30,14 +29,14 @@ READS: Final = frozenset(["get", "exists", "children"])
 
 
 class Node(NamedTuple):
-    """What a node holds, and how often it was set."""
+    """The state of one znode."""
 
     data: Any
     version: int
 
 
 class Znode(BaseModel):
-    """Each path alone."""
+    """Checks each path separately."""
 
     name = "znode"
     functions = {  # noqa: RUF012
@@ -68,9 +67,9 @@ class Znode(BaseModel):
         ):
             return f"the key is a path like /a/b, not {path!r}"
         if function == "set" and not _is_pair(argument):
-            return f"set wants [data, expected version], not {argument!r}"
-        is_told = returned != UNKNOWN_RETURN
-        if is_told and function == "get" and result != NO_NODE and not _is_pair(result):
+            return f"set expects [data, expected version], not {argument!r}"
+        has_result = returned != UNKNOWN_RETURN
+        if has_result and function == "get" and result != NO_NODE and not _is_pair(result):
             return f"get returns [data, version] or no-node, not {result!r}"
         return None
 
@@ -88,7 +87,7 @@ class Znode(BaseModel):
         return change.is_unknown or change.result is None or bool(change.result == version)
 
     def step(self, state: Any, operation: Operation) -> Any:
-        """Ask the node."""
+        """Apply the operation to one znode."""
         result = operation.result
         is_unknown = operation.returned == UNKNOWN_RETURN
         if not is_unknown:
@@ -142,8 +141,8 @@ class Tree(Znode):
     def check_operation(self, operation: Operation) -> str | None:
         """As for single nodes; names of children are text."""
         result = operation.result
-        is_told = operation.function == "children" and not operation.is_unknown
-        if is_told and result != NO_NODE and not _is_names(result):
+        has_result = operation.function == "children" and not operation.is_unknown
+        if has_result and result != NO_NODE and not _is_names(result):
             return f"children returns the names, or no-node, not {result!r}"
         return super().check_operation(operation)
 
@@ -152,7 +151,7 @@ class Tree(Znode):
         return None
 
     def step(self, state: Any, operation: Operation) -> Any:
-        """Ask the node, its parent and its children."""
+        """Apply the operation, checking parent and children too."""
         nodes: dict[str, Node] = dict(state)
         _, function, path, _, result, _, returned, *_ = operation
         is_unknown = returned == UNKNOWN_RETURN
@@ -189,7 +188,7 @@ class Tree(Znode):
 
 
 class Subtrees(Tree):
-    """Each top-level node with all below it apart; the root is nobody's."""
+    """Checks each top-level subtree separately; operations on the root are rejected."""
 
     name = "subtrees"
 
@@ -201,12 +200,12 @@ class Subtrees(Tree):
         """The root joins all subtrees, so it must not be touched."""
         wrong = super().check_operation(operation)
         if wrong is None and operation.key == "/":
-            return "subtrees are checked apart, so the root cannot be used; choose model tree"
+            return "subtrees are checked separately, so the root cannot be used; choose model tree"
         return wrong
 
 
 def _change(node: Node | None, operation: Operation) -> tuple[Node | None, Any]:
-    """The node after an operation that parents and children have nothing against; its answer."""
+    """Return the new node and the result of an operation, ignoring parent and children."""
     function, argument = operation.function, operation.argument
     if function == "create":
         return (Node(argument, 0), None) if node is None else (node, NODE_EXISTS)
@@ -225,7 +224,7 @@ def _change(node: Node | None, operation: Operation) -> tuple[Node | None, Any]:
 
 
 def _agrees(operation: Operation, answer: Any) -> bool:
-    """Whether the operation was told this answer, or nothing that contradicts it."""
+    """Whether the recorded result is consistent with ``answer``."""
     function, result = operation.function, operation.result
     is_refused = _is_refusal(answer) or _is_refusal(result)
     if is_refused and function != "exists":
