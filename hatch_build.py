@@ -1,13 +1,12 @@
-"""What is added to a distribution when it is built: the commit, and compiled modules if wanted.
+"""Hatch build hook: adds the commit hash and, optionally, compiled modules to a distribution.
 
-The commit is for ``quorate --version``, the log and the metrics (``src/quorate/build_info.py``).
-Modules are compiled when this is in the environment:
+The commit appears in ``quorate --version``, the log and the metrics (``quorate.build_info``). To
+compile the modules with mypyc:
 
     HATCH_BUILD_HOOK_ENABLE_CUSTOM=true pip install '.[fast]'
 
-mypyc makes C of the very sources that run without it, and the wheel has both;
-``src/quorate/sources.py`` says which of them runs. It needs a C compiler and Python's headers, and
-about a minute. ``make compiled`` does it for a checkout.
+This needs a C compiler, Python's headers and about a minute. The wheel also contains the sources;
+``src/quorate/sources.py`` selects which run. In a checkout, use ``make compiled``.
 """
 
 from __future__ import annotations
@@ -24,19 +23,19 @@ from typing import Any
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 PACKAGES = ("consensus", "protocol", "replication", "service", "storage", "tree")
-"""Compiled whole."""
+"""Packages whose modules are all compiled."""
 
 NODE = (
     *("client_listener", "driver", "admin/measures", "disk/latency_watch", "disk/log_thread"),
     *("peers/link", "peers/network", "peers/write_now"),
 )
-"""Modules of ``node/`` that every request passes; the others run at the start, or now and then."""
+"""Modules of ``node/`` on the request path; the others run rarely."""
 
 COMPILE_VARIABLE = "HATCH_BUILD_HOOK_ENABLE_CUSTOM"
 COMPILERS = ["mypy>=2.0", "setuptools>=70"]
 
 OPTIMISATION = "1"
-"""Of the C compiler. 2 takes half as long again, and what it makes is larger and no faster."""
+"""C optimisation level. Level 2 compiles 50 % longer, and its code is larger and no faster."""
 
 
 class BuildHook(BuildHookInterface[Any]):
@@ -82,7 +81,7 @@ def _modules(source: Path) -> list[str]:
 
 
 def _note_commit(source: Path, place: Path) -> list[Path]:
-    """Write down the commit, if it is known here and not written down already."""
+    """Write the commit file, if the commit is known and the file does not exist yet."""
     sys.path.insert(0, str(source))
     from quorate.build_info import COMMIT_FILE, newest_commit  # noqa: PLC0415 - not installed yet
 
@@ -96,7 +95,7 @@ def _note_commit(source: Path, place: Path) -> list[Path]:
 
 
 def _note_sources(source: Path, place: Path) -> Path:
-    """Write down what is compiled, before anybody can change it."""
+    """Write the manifest of sources before compiling, so that concurrent edits are detected."""
     from quorate.sources import MADE_OF, describe_source  # noqa: PLC0415 - not installed yet
 
     note = place / "lib" / "quorate" / MADE_OF
@@ -116,7 +115,7 @@ def _compile(source: Path, place: Path) -> list[Path]:
             ["--config-file=", f"--cache-dir={place / 'cache'}", *_modules(source)],
             opt_level=OPTIMISATION,
             debug_level="0",
-            multi_file=True,  # so that all cores have something to do
+            multi_file=True,  # allows compiling in parallel
             target_dir=str(place / "c"),
             group_name="quorate",
         )

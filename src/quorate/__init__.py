@@ -1,10 +1,10 @@
 """quorate: consensus for Python.
 
-A replicated log that tolerates failures, and on it a coordination service that any ZooKeeper
-client can use. ARCHITECTURE.md walks through the house; start there.
+A fault-tolerant replicated log, and a ZooKeeper-compatible coordination service built on it.
+ARCHITECTURE.md describes the design.
 
-Applications begin with ``connect`` (asyncio) or ``connect_sync``: docs/client.md. What is needed
-for that is loaded when it is asked for, so that nodes do not carry it.
+Applications start with ``connect`` (asyncio) or ``connect_sync``; see docs/client.md. The client is
+imported lazily, so nodes do not load it.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -65,7 +65,7 @@ __all__ = [
 
 
 def __getattr__(name: str) -> Any:
-    """Load the client when somebody wants it."""
+    """Import the client on first use."""
     from importlib import import_module  # noqa: PLC0415 - nodes never get here
 
     if name == "client":

@@ -1,8 +1,7 @@
-"""Which quorate this is: its version, the commit it was made from, and whether it is compiled.
+"""Build information: the source commit, and whether compiled modules are in use.
 
-A wheel holds the commit in ``COMMIT_FILE``, written by ``hatch_build.py``. In a checkout it is read
-from git's own files, without running git, so it is the newest commit and says nothing of changes
-that are not committed. Anywhere else it is not known, and left out.
+``hatch_build.py`` stores a wheel's commit in ``COMMIT_FILE``. In a checkout, HEAD is read from
+git's files without running git, so uncommitted changes do not show. Elsewhere it is unknown.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ _SHORT = 10
 def commit() -> str:
     """The full hash of the commit that this process runs; empty when it is not known.
 
-    Remembered, because a checkout may be updated while the process runs.
+    Cached, because a checkout may be updated while the process runs.
     """
     return find_commit(_PACKAGE)
 
@@ -36,14 +35,14 @@ def find_commit(package: Path) -> str:
     if _HASH.fullmatch(written):
         return written
     checkout = package.parent.parent
-    # Without this file it is somebody else's work tree, into which quorate was copied.
+    # Without this file, quorate is vendored in another project's work tree.
     return newest_commit(checkout) if (checkout / "hatch_build.py").is_file() else ""
 
 
 def newest_commit(checkout: Path) -> str:
-    """The newest commit of a git work tree; empty when this is none, or stored in another way."""
+    """HEAD of a git work tree; empty if there is none or its format is not supported."""
     git = checkout / ".git"
-    if git.is_file():  # of a linked work tree or a submodule: it names the place
+    if git.is_file():  # a linked work tree or submodule: the file names the git directory
         git = checkout / _read(git).removeprefix("gitdir:").strip()
     head = _read(git / "HEAD")
     if head.startswith("ref:"):
@@ -76,6 +75,6 @@ def short_commit() -> str:
 
 
 def details() -> str:
-    """What to say behind the version: ``commit 0123456789, compiled``."""
+    """The suffix of the version string: ``commit 0123456789, compiled``."""
     known = short_commit()
     return f"{f'commit {known}, ' if known else ''}{'' if is_compiled() else 'not '}compiled"

@@ -1,29 +1,29 @@
-"""Every error that quorate raises on purpose, as one tree.
+"""The exception hierarchy.
 
 The branch answers the question that callers of a distributed system ask first: *did it happen?*
 
     QuorateError
-    ├── UsageError                 you called it wrongly; nothing happened; fix the call or setting
-    │   ├── SettingsError          a flag, variable or file says something impossible
-    │   └── BadInput               a file you handed in cannot be used; names file and line
+    ├── UsageError                 invalid use; nothing happened; fix the call or setting
+    │   ├── SettingsError          a flag, variable or file has an invalid value
+    │   └── BadInput               an input file is invalid; names file and line
     ├── DidNotHappen               the operation did not happen; trying again is safe
-    │   ├── NotLeader              this node does not lead; carries who does, if known
+    │   ├── NotLeader              this node is not the leader; names the leader, if known
     │   ├── NoQuorum               too few members can be reached
     │   └── Overloaded             a bound was reached; try again later
     ├── OutcomeUnknown             may or may not have happened; retry only with the same identity
     ├── RemoteProtocolError        the other side broke the protocol; its connection is closed
     ├── StorageError               this node cannot trust or use its disk; it stops
     │   ├── DiskFailed             a write or fsync failed; what was in flight is unknown
-    │   │   ├── DiskFull           there was no space for it; other files are as they were
-    │   │   └── OutOfResources     no descriptors or memory left; says nothing of the disk
+    │   │   ├── DiskFull           no space left; other files are unaffected
+    │   │   └── OutOfResources     no descriptors or memory left; not a disk fault
     │   ├── CorruptData            a checksum is wrong where a torn write cannot explain it
     │   │   └── UnknownFormat      written by another version of quorate; not damaged
-    │   ├── Unreadable             the disk does not give stored bytes back: both of the above
+    │   ├── Unreadable             a read failed with EIO; both DiskFailed and CorruptData
     │   └── WrongDirectory         foreign, copied or wiped data directory
-    │       └── ReleaseTooOld      its cluster has gone on to something this release does not know
+    │       └── ReleaseTooOld      the cluster's feature level is too high for this release
     └── InvariantBroken            our bug: the node stops rather than give a wrong answer
 
-What only clients meet (``NoNode``, ``ConnectionLost`` ...) is in ``client/errors.py``.
+Client errors (``NoNode``, ``ConnectionLost`` ...) are in ``client/errors.py``.
 
 Invariant: no error of this tree is ever swallowed; the node answers, closes a connection or stops.
 """
@@ -36,12 +36,12 @@ from typing import Any
 class QuorateError(Exception):
     """Root of the tree; never raised itself.
 
-    Errors can be copied and pickled, so they come through as they are from a pool of processes.
+    Errors can be copied and pickled, so they pass unchanged through a process pool.
     """
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """What is said is all there is to it: ``__init__`` wants the parts that it was made of."""
-        return _say_again, (type(self), self.args), vars(self)
+        """Bypass ``__init__``, whose parameters differ from ``args`` in subclasses."""
+        return _rebuild, (type(self), self.args), vars(self)
 
 
 class UsageError(QuorateError, ValueError):
@@ -53,7 +53,7 @@ class SettingsError(UsageError):
 
 
 class BadInput(UsageError):
-    """A file that a person handed in cannot be used; nothing was done.
+    """An input file is invalid; nothing was done.
 
     Args:
         source: file name.
@@ -98,7 +98,7 @@ class RemoteProtocolError(QuorateError):
 
 
 class StorageError(QuorateError):
-    """This node cannot go on with its disk. It stops; the others carry on."""
+    """This node cannot use its disk. It stops; the other nodes continue."""
 
 
 class DiskFailed(StorageError):
@@ -109,18 +109,17 @@ class DiskFailed(StorageError):
 
 
 class DiskFull(DiskFailed):
-    """There is no space, or no quota, left. The file may have been written in part.
+    """No space or quota is left. The file may be partly written.
 
-    Whoever can give that file up (a snapshot that is being written) may go on and try again later.
-    Of the log it is a failure like any other; so it asks for room first (``Store.has_capacity``).
+    A caller that can discard the file (an unfinished snapshot) may retry later. For the WAL it is
+    fatal, so the node checks free space first (``Store.has_capacity``).
     """
 
 
 class OutOfResources(DiskFailed):
-    """The process, or the machine, has no descriptors or no memory left for it.
+    """The process or machine is out of file descriptors or memory.
 
-    Nothing was read or written, and it says nothing of the disk: whoever only looked may do it
-    later.
+    Nothing was read or written, and the disk is not at fault: a reader may retry later.
     """
 
 
@@ -140,12 +139,12 @@ class CorruptData(StorageError):
 
 
 class Unreadable(CorruptData, DiskFailed):
-    """The disk does not give stored bytes back (EIO): lost, where others have them; else a failure.
+    """A read failed with EIO: treated as corruption if peers have the data, else as a failure.
 
     Args:
         path: file name inside the data directory.
-        offset: where reading was tried.
-        reason: what to know beside that.
+        offset: byte offset of the failed read.
+        reason: additional detail.
     """
 
     def __init__(self, path: str, offset: int, reason: str = "") -> None:
@@ -157,11 +156,11 @@ class Unreadable(CorruptData, DiskFailed):
 
 
 class UnknownFormat(CorruptData):
-    """A file in a format that this version does not know. It is whole: never repair it."""
+    """A file in a format that this version does not know. It is intact: never repair it."""
 
 
 class WrongDirectory(StorageError):
-    """The data directory belongs to somebody else, was copied, or was wiped."""
+    """The data directory belongs to another node or cluster, was copied, or was wiped."""
 
 
 class WasRemoved(WrongDirectory):
@@ -173,9 +172,9 @@ class ReleaseTooOld(WrongDirectory):
 
 
 class InvariantBroken(QuorateError, AssertionError):
-    """A rule that can never break was broken: a bug of quorate. The node stops."""
+    """An internal invariant was violated: a bug in quorate. The node stops."""
 
 
-def _say_again(kind: type[QuorateError], args: tuple[Any, ...]) -> QuorateError:
-    """An error of this kind, without its ``__init__``."""
+def _rebuild(kind: type[QuorateError], args: tuple[Any, ...]) -> QuorateError:
+    """Create an error without calling its ``__init__``."""
     return kind.__new__(kind, *args)

@@ -1,17 +1,13 @@
-"""Sources or compiled modules: which of the two runs.
+"""Import hooks that select compiled modules or Python sources.
 
-``hatch_build.py`` makes C of the modules that every request passes, out of the very sources that
-run without it. Two places have both:
+``hatch_build.py`` compiles the modules on the request path with mypyc. Both forms exist in:
 
-* an installed wheel: Python prefers a compiled module to the source beside it;
-* a checkout: ``make`` puts compiled modules into ``build/compiled``, the first time beside a
-  running cluster (``deploy/compile_modules.py``). They are used as long as they fit the sources,
-  as ``__pycache__`` is, so an edited file runs as it is. A process decides once, at its start.
+* an installed wheel, where Python prefers a compiled module to the source beside it;
+* a checkout, where ``deploy/compile_modules.py`` puts them in ``build/compiled``. They are used
+  only while they match the sources, so edits take effect. A process decides once, at start-up.
 
-With ``QUORATE_PURE=1`` in the environment the sources run in any case: to profile or debug them, or
-to replace a part of them, which compiled classes do not allow.
-
-Everybody who imports anything of quorate passes here, so it imports next to nothing itself.
+``QUORATE_PURE=1`` forces the sources: for profiling, debugging, or monkeypatching, which compiled
+classes do not allow. Every import of quorate loads this module, so it imports very little.
 """
 
 from __future__ import annotations
@@ -31,9 +27,9 @@ from types import ModuleType
 
 VARIABLE = "QUORATE_PURE"
 LIBRARY = "quorate__mypyc"
-"""Holds the code of all compiled modules; these are only doors to it."""
+"""The shared library with all compiled code; the individual modules are shims."""
 MADE_OF = "made-of.txt"
-"""Lies beside compiled modules: size, time of change and name of each source."""
+"""Manifest beside the compiled modules: size, mtime and name of each source."""
 
 _HERE = os.path.dirname(__file__)
 COMPILED = os.path.join(os.path.dirname(os.path.dirname(_HERE)), "build", "compiled")
@@ -41,7 +37,7 @@ COMPILED = os.path.join(os.path.dirname(os.path.dirname(_HERE)), "build", "compi
 
 
 def choose() -> None:
-    """Decide for this process; called when the package is imported, before all of its modules."""
+    """Install the import hook; called on package import, before any other submodule loads."""
     if os.environ.get(VARIABLE):
         use_sources()
     elif fits():
@@ -61,10 +57,10 @@ def is_compiled() -> bool:
 
 
 def insist_on_sources() -> None:
-    """Begin this process again with the sources, if it runs compiled modules."""
+    """Re-execute this process with the sources if it runs compiled modules."""
     if is_compiled():
         os.environ[VARIABLE] = "1"
-        os.execv(sys.executable, sys.orig_argv)  # noqa: S606 - the very command line that it had
+        os.execv(sys.executable, sys.orig_argv)  # noqa: S606 - its own command line
 
 
 def describe_source(name: str) -> str:
@@ -74,7 +70,7 @@ def describe_source(name: str) -> str:
 
 
 def fits() -> bool:
-    """Whether this checkout has compiled modules, made of the sources as they are now."""
+    """Whether this checkout has compiled modules that match the current sources."""
     try:
         with open(os.path.join(COMPILED, "quorate", MADE_OF), encoding="utf-8") as lines:
             return all(line == describe_source(line.split(" ", 2)[2].rstrip()) for line in lines)
@@ -88,7 +84,6 @@ class _SourceFinder:
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        """Look for ``fullname`` in the directories of its package."""
         for place in path or () if fullname.startswith("quorate.") else ():
             finder = FileFinder(place, (SourceFileLoader, SOURCE_SUFFIXES))
             if (found := finder.find_spec(fullname, target)) is not None:
@@ -97,7 +92,7 @@ class _SourceFinder:
 
 
 class _CompiledFinder:
-    """Finds compiled modules in a directory of their own; packages and others are not its task."""
+    """Finds compiled modules in a separate directory; ignores packages and other modules."""
 
     def __init__(self, place: str) -> None:
         self._place = place
@@ -108,10 +103,9 @@ class _CompiledFinder:
         path: Sequence[str] | None,  # noqa: ARG002 - importlib's signature
         target: ModuleType | None = None,
     ) -> ModuleSpec | None:
-        """Look for ``fullname`` where it would lie."""
         if fullname != LIBRARY and not fullname.startswith("quorate."):
             return None
         place = os.path.join(self._place, *fullname.split(".")[:-1])
         finder = FileFinder(place, (ExtensionFileLoader, EXTENSION_SUFFIXES))
         found = finder.find_spec(fullname, target)
-        return found if found is not None and found.loader is not None else None  # no directory
+        return found if found is not None and found.loader is not None else None  # skip packages

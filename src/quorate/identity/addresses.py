@@ -1,31 +1,27 @@
-"""Where other nodes may be found: which address to dial next, and when the log names a wrong one.
+"""Peer addresses: which one to dial next, and when the one in the log is outdated.
 
-An address says where to look, never who somebody is. Whoever answers is judged by its cluster, node
-and directory id (``peer_checks.py``); a wrong node there means "try the next address".
+An address (``HOST:PORT``) locates a node but never identifies it. ``peer_checks.py`` verifies the
+cluster, node and directory id of the node that answers. This module does no I/O or name resolution.
 
-One ``AddressBook`` for each other node; its user dials, and says what came of it::
+The caller keeps one ``AddressBook`` per peer, dials, and reports the outcome::
 
-    book.know(Source.SETTINGS, ["10.0.0.2:2281"])         whenever a source says something else
+    book.know(Source.SETTINGS, ["10.0.0.2:2281"])         whenever a source changes
     book.know(Source.LOG, ["10.0.0.2:2281"])
-    book.know(Source.HELLO, ["10.0.9.2:2281"])            whenever the node itself has linked to us
+    book.know(Source.HELLO, ["10.0.9.2:2281"])            whenever the peer connects to us
     address = book.next                                   dial it
     book.worked(address)                                  the right node answered
-    if book.failed(address): wait, then dial ``next``     no answer, or a wrong node's
+    if book.failed(address): wait, then dial ``next``     no answer, or the wrong node
     else: dial ``next`` at once
 
-Nobody asks for ``next`` while a link stands: two good addresses must not make it change for ever.
-
-``outdated`` says which addresses in the log are to be replaced, from where the members were found.
-
-Addresses are text, ``HOST:PORT``. Refuses to know: sockets, time, names and what they stand for.
+The caller must not use ``next`` while a link is up, or it could flap between two good addresses.
 
 Invariants:
-    * each address that is known is dialled once before any is dialled again; then there is a pause
-    * news from the node itself comes first, then what worked last
-    * an address that an operator wrote into the log ahead of a move stays there while the node runs
-      where it was: only who began with that address in its log, and is elsewhere, has moved. So the
-      address of a node is replaced at most once for each of its starts
-    * so many addresses are kept from each source, whatever it says
+    * every known address is dialled once before any is retried; a pause separates the rounds
+    * a new address from the peer itself comes first, then the one that worked last
+    * an address that an operator puts in the log ahead of a move stays while the node runs at the
+      old one. A node counts as moved only if it started with that address in its log and is found
+      elsewhere, so its address is replaced at most once per start
+    * the number of addresses kept per source is bounded
 """
 
 from __future__ import annotations
@@ -36,14 +32,14 @@ from typing import NamedTuple
 from zlib import crc32
 
 ADDRESSES_MAX = 8
-"""From one source."""
+"""Maximum number of addresses taken from one source."""
 
 WORKED_MS_MIN = 10_000
-"""How long a link must have stood before its address is written into the log."""
+"""How long a link must be up before its address is written to the log."""
 
 
 class Source(IntEnum):
-    """Who says that a node is at an address, in the order in which they are tried."""
+    """Sources of a peer's addresses, in the order in which they are tried."""
 
     HELLO = 0
     """The node itself."""
@@ -61,48 +57,48 @@ class AddressBook:
     def __init__(self) -> None:
         self._known: dict[Source, tuple[str, ...]] = dict.fromkeys(Source, ())
         self._worked = ""
-        self._tried: list[str] = []  # in vain, since the last pause
+        self._tried: list[str] = []  # failed since the last pause
 
     def know(self, source: Source, addresses: Iterable[str]) -> None:
-        """Take what a source says now instead of what it said before."""
+        """Update the addresses from one source."""
         former = self._known[source]
         known = tuple(dict.fromkeys(addresses))[:ADDRESSES_MAX]
         if source is Source.LOG and former:
-            # A move may be prepared there: until it is made the node is where it was.
+            # The log may announce a planned move; keep the old address until it happens.
             known = former if known == former[:1] else (*known, former[0])
-        if source is Source.OTHERS:  # several may say different things
+        if source is Source.OTHERS:  # members may report different addresses
             known = tuple(dict.fromkeys((*known, *former)))[:ADDRESSES_MAX]
         if source is Source.HELLO:
-            self._tried.clear()  # it runs, so each address is worth another try
+            self._tried.clear()  # the peer is up, so retry every address
             if known != former:
                 self._worked = ""
         self._known[source] = known
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """All that are known, in the order in which they are tried."""
+        """All known addresses, in dialling order."""
         said = [address for source in Source for address in self._known[source]]
         return tuple(dict.fromkeys([self._worked, *said] if self._worked else said))
 
     @property
     def vouched(self) -> tuple[str, ...]:
-        """Those that settings or log name: a certificate for one of their hosts is the node's."""
+        """Addresses from settings or log; a certificate for one of these hosts is accepted."""
         return tuple(dict.fromkeys(self._known[Source.SETTINGS] + self._known[Source.LOG]))
 
     @property
     def next(self) -> str:
-        """Which to dial now; empty: none is known."""
+        """The address to dial now; empty if none is known."""
         addresses = self.addresses
         untried = [address for address in addresses if address not in self._tried]
         return (untried or addresses or ("",))[0]
 
     def worked(self, address: str) -> None:
-        """The right node answered there."""
+        """Record that the right node answered at this address."""
         self._worked = address
         self._tried.clear()
 
     def failed(self, address: str) -> bool:
-        """Nobody answered there, or a wrong node; True: all were tried, so wait a while."""
+        """Record a failed dial; return True if all addresses have failed, so a pause is due."""
         if address == self._worked:
             self._worked = ""
         self._tried.append(address)
@@ -112,18 +108,18 @@ class AddressBook:
         return False
 
 
-# ---- what the log says ---------------------------------------------------------------------------
+# ---- addresses in the log -----------------------------------------------------------------------
 
 
 class Found(NamedTuple):
-    """A member to which a link stands.
+    """A connected member.
 
     Attributes:
         node_id: the member.
         address: where it was dialled.
-        standing_ms: for how long the link has stood.
+        standing_ms: how long the link has been up.
         began_with: ``fingerprint`` of the address that its log had for it when it started, as its
-            hello says; 0: it does not say.
+            hello reports; 0 if not reported.
     """
 
     node_id: int
@@ -133,7 +129,7 @@ class Found(NamedTuple):
 
 
 def fingerprint(address: str) -> int:
-    """What a hello says of an address in the log, in four bytes."""
+    """The four-byte checksum of an address, as sent in a hello."""
     return crc32(address.encode())
 
 
@@ -142,13 +138,13 @@ def outdated(
 ) -> dict[int, str]:
     """The members that moved, and where they are now, to be written into the log.
 
-    Before that the address in the log is to be dialled once more: if the member answers there too,
-    it stays (a host name is not replaced by the address that it stands for).
+    The caller first dials the address in the log once more: if the member answers there too,
+    it stays (a host name is not replaced by the address it resolves to).
 
     Args:
         logged: the members' addresses in the log.
         found: where members were found.
-        worked_ms_min: for how long a link must have stood.
+        worked_ms_min: how long a link must have been up.
     """
     moved = {}
     for node, address, standing_ms, began_with in found:
@@ -157,7 +153,7 @@ def outdated(
             continue
         others = [each for other, each in logged.items() if other != node]
         if is_loopback(address) and not all(map(is_loopback, others)):
-            continue  # those on other machines would find themselves there
+            continue  # unreachable for members on other machines
         moved[node] = address
     return moved
 

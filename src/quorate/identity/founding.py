@@ -1,19 +1,19 @@
-"""How the founders of a cluster agree that it begins, and on its id.
+"""Cluster bootstrap: the founding nodes agree on a cluster id.
 
-Every founder has the same list of founders (``--cluster``) and a data directory that has not begun.
+Every founder has the same list of founders (``--cluster``) and a directory without a cluster id.
 One of them proposes 16 random bytes as the cluster's id; the id is chosen once a quorum of founders
-has accepted it (single-decree Paxos: Lamport, "Paxos Made Simple", 2001, section 2.2). Whoever
-learns it writes it into its directory, and has begun: for ever.
+has accepted it (single-decree Paxos: Lamport, "Paxos Made Simple", 2001, section 2.2). A founder
+that learns the id stores it in its directory; from then on its state is *begun*, permanently.
 
 The quorum:
     * **empty directories: all founders.** A founder that has begun answers "begun" and never
-      promises anything again. So as long as the directory of one founder that has begun is in its
-      place, the same list founds nothing else, whichever other disks were lost or not mounted.
+      promises anything again. So while one such founder keeps its directory, the same list cannot
+      found a second cluster, even if all other disks are lost or not mounted.
     * **directories made from the same source** (``quorate cluster recover``, ``snapshot restore``):
       a majority. They hold the data already, and the founders that are missing may be the reason
       for the recovery.
 
-Requests and answers are objects for JSON (``node/peers/requests.py`` carries them)::
+Requests and answers are JSON objects (``node/peers/requests.py`` carries them)::
 
     {"ask": "found", "step": "look" | "prepare" | "accept" | "begun", "node_id": 1,
      "directory_id": "...", "founders": "1=a:2281,2=b:2281", "source": "", "ballot": [3, 1],
@@ -24,7 +24,7 @@ Requests and answers are objects for JSON (``node/peers/requests.py`` carries th
         -> {"code": 200, "state": "begun", "cluster_id": "...", "yours": "...", ...}
         -> {"code": 409, "words": "..."}
 
-Refuses to know: sockets, files, time, and how often to ask.
+The caller handles I/O, timing and retries.
 
 Invariants:
     * ``votes`` are durable before anything that a method returned is sent
@@ -60,7 +60,7 @@ _NO_BALLOT = Ballot()
 
 @dataclass(frozen=True, slots=True)
 class Votes:
-    """What a founder must not forget while its cluster has not begun.
+    """A founder's durable Paxos acceptor state, kept until the cluster is founded.
 
     Attributes:
         promised: it takes part in no lower ballot than this.
@@ -73,7 +73,6 @@ class Votes:
     cluster_id: bytes = b""
 
     def encode(self) -> bytes:
-        """The contents of a small file."""
         return _VOTES.pack(_MAGIC, *self.promised, *self.accepted, self.cluster_id)
 
     @classmethod
@@ -81,11 +80,11 @@ class Votes:
         """Inverse of ``encode``.
 
         Raises:
-            CorruptData: these bytes are no votes.
+            CorruptData: these bytes are not a votes file.
         """
         if len(data) != _VOTES.size or not data.startswith(_MAGIC):
             raise CorruptData(
-                name, 0, "wrong size or magic; make this directory again, it holds nothing else yet"
+                name, 0, "wrong size or magic; recreate this directory, it holds nothing else yet"
             )
         _, promised, promised_by, accepted, accepted_by, cluster_id = _VOTES.unpack(data)
         return cls(
@@ -96,7 +95,7 @@ class Votes:
 
 
 class Begun(NamedTuple):
-    """The cluster exists.
+    """The result of founding.
 
     Attributes:
         cluster_id: 16 bytes.
@@ -108,14 +107,14 @@ class Begun(NamedTuple):
 
 
 class Founding:
-    """One founder's part.
+    """One founder's proposer, acceptor and learner.
 
     Args:
         node_id: this founder.
         directory_id: of its data directory.
         founders: addresses by node id, its own among them.
-        source: what the directory was made from (``Identity.files_id``); empty: it is empty.
-        votes: as they were last made durable, if they ever were.
+        source: what the directory was made from (``Identity.files_id``); empty for a fresh one.
+        votes: the last durable votes, if any.
     """
 
     def __init__(
@@ -132,7 +131,7 @@ class Founding:
         self.votes = votes or Votes()
         self.begun: Begun | None = None
         self.refusal = ""
-        """Why this directory must not found or enter the cluster; empty: it may."""
+        """Why this directory must not found or join the cluster; empty if it may."""
         self._directory_id = directory_id
         self._founders = dict(founders)
         self._list = ",".join(f"{node}={founders[node]}" for node in sorted(founders))
@@ -156,11 +155,11 @@ class Founding:
     # ---- proposing -----------------------------------------------------------------------------
 
     def look(self) -> Message:
-        """The question whether the cluster has begun, for all others; ``learn`` takes answers."""
+        """A request that asks the others whether the cluster exists; pass replies to ``learn``."""
         return self._message("look")
 
     def prepare(self, new_id: bytes) -> Message:
-        """Begin a ballot; the question is for all others.
+        """Start a ballot; return the request to send to all other founders.
 
         Args:
             new_id: 16 random bytes, to be proposed if no other id may have been chosen.
@@ -172,7 +171,7 @@ class Founding:
         return self._message("prepare")
 
     def propose(self, answers: Mapping[int, Message]) -> Message | None:
-        """Take in the answers to ``prepare``; with enough promises, ask to accept an id."""
+        """Process replies to ``prepare``; with a quorum of promises, return the accept request."""
         self.learn(answers)
         promises = self._of_this_ballot(answers, "promised")
         if self.begun or self.refusal or len(promises) + 1 < self.quorum:
@@ -191,9 +190,9 @@ class Founding:
         return self._message("accept")
 
     def choose(self, answers: Mapping[int, Message]) -> Message | None:
-        """Take in the answers to ``propose``; if the id is chosen, what the others are to be told.
+        """Process replies to ``propose``; if the id is chosen, return the announcement.
 
-        They are told once ``begun`` is written into this founder's directory.
+        The caller sends it only after storing ``begun`` in this founder's directory.
         """
         self.learn(answers)
         if self.begun or self.refusal:
@@ -204,9 +203,9 @@ class Founding:
         return self._message("begun")
 
     def learn(self, answers: Mapping[int, Message]) -> None:
-        """See whether the cluster has begun, and whether with this directory."""
+        """Learn from replies whether the cluster exists, and whether it includes this directory."""
         heard = [node for node, answer in answers.items() if answer.get("node_id") == node]
-        strangers: set[bytes] = set()  # clusters that never met a directory of this node
+        joinable: set[bytes] = set()  # clusters that never met a directory of this node
         for node, answer in answers.items():
             if answer.get("state") in ("promised", "behind"):
                 self._highest_round = max(self._highest_round, _ballot(answer.get("ballot")).round)
@@ -218,20 +217,20 @@ class Founding:
                 self._begin(cluster_id, _directories(answer))
                 return
             if is_same and self._source and not yours:
-                strangers.add(cluster_id)
+                joinable.add(cluster_id)
                 continue
             what = _ANOTHER_DIRECTORY if is_same and yours else _WITHOUT_THIS_NODE
             self.refusal = what.format(
                 node=self.node_id, cluster=cluster_id.hex()[:8], other=node, at=self._founders[node]
             )
             return
-        # A directory made from the same source may come late, if no founder has ever met another
-        # one of this node: that would have voted. So every founder must have answered.
-        if len(strangers) == 1 and len(heard) == len(self._founders) - 1:
-            self._begin(min(strangers), {})
+        # A directory made from the same source may join late, unless a founder has seen another
+        # directory of this node, which could have voted. So every founder must have answered.
+        if len(joinable) == 1 and len(heard) == len(self._founders) - 1:
+            self._begin(min(joinable), {})
 
     def missing(self, answers: Mapping[int, Message]) -> str:
-        """For whom this founder waits, and why, in words."""
+        """Describe which founders this one is waiting for, and why."""
         return "; ".join(
             f"node {node} at {address}: {answers.get(node, {}).get('words') or 'no answer'}"
             for node, address in sorted(self.others.items())
@@ -242,7 +241,7 @@ class Founding:
     # ---- answering -----------------------------------------------------------------------------
 
     def answer(self, request: Message) -> Message:
-        """Answer another founder; ``votes`` may change by it.
+        """Answer another founder; this may change ``votes``.
 
         Raises:
             RemoteProtocolError: the request is malformed.
@@ -258,35 +257,35 @@ class Founding:
         if request.get("source") != self._source.hex():
             return _refused(_OTHER_SOURCE)
         if self.begun is not None:
-            return self._say("begun", yours=self.begun.peers.get(node, b"").hex())
+            return self._reply("begun", yours=self.begun.peers.get(node, b"").hex())
         if step == "look":
-            return self._say("new")
+            return self._reply("new")
         if step == "begun":
-            return self._told(request)
+            return self._on_chosen(request)
         ballot = _ballot(request.get("ballot"))
         if ballot < self.votes.promised:
-            return self._say("behind", ballot=list(self.votes.promised), words="another ballot")
+            return self._reply("behind", ballot=list(self.votes.promised), words="another ballot")
         if step == "prepare":
             self.votes = replace(self.votes, promised=ballot)
-            return self._say("promised", ballot=list(ballot))
+            return self._reply("promised", ballot=list(ballot))
         if step != "accept":
             raise RemoteProtocolError("a question about founding that this release does not know")
         if _directories(request).get(self.node_id, b"") not in (self._directory_id, self._late):
             return _refused(f"node {self.node_id} has another data directory now")
         self.votes = Votes(ballot, ballot, _id(request.get("cluster_id")))
-        return self._say("accepted", ballot=list(ballot))
+        return self._reply("accepted", ballot=list(ballot))
 
-    def _told(self, request: Message) -> Message:
-        """Another founder says that the id is chosen."""
+    def _on_chosen(self, request: Message) -> Message:
+        """Handle the announcement that the id is chosen."""
         directories = _directories(request)
         if directories.get(self.node_id) == self._directory_id:
             self._begin(_id(request.get("cluster_id")), directories)
-            return self._say("begun")
+            return self._reply("begun")
         return _refused("the cluster has begun without this directory")
 
     @property
     def _late(self) -> bytes | None:
-        """What a proposal names as this directory if it was made after the promises: nothing."""
+        """This directory's id in a proposal made without its promise; None if that is invalid."""
         return b"" if self._source else None
 
     # ---- inside --------------------------------------------------------------------------------
@@ -317,7 +316,7 @@ class Founding:
             "directories": {str(node): value.hex() for node, value in self._directories.items()},
         }
 
-    def _say(self, state: str, **more: Any) -> Message:
+    def _reply(self, state: str, **more: Any) -> Message:
         begun = self.begun
         cluster_id = begun.cluster_id if begun is not None else self.votes.cluster_id
         directories = {} if begun is None else {**begun.peers, self.node_id: self._directory_id}
@@ -335,7 +334,7 @@ class Founding:
 
 
 def answer_begun(identity: Identity, request: Message) -> Message:
-    """The answer of a node that has begun, to whatever a founder asks, for ever."""
+    """The reply to any founding request, from a node that already belongs to a cluster."""
     node = request.get("node_id")
     known = {**dict(identity.peers), identity.node_id: identity.directory_id}
     asked = str(request.get("founders")).split(",")

@@ -1,23 +1,19 @@
-"""Incarnations: the numbers by which the log names one start of one data directory.
+"""Incarnation numbers: each identifies one start of one data directory.
 
-Entries and the table of applied batches name a node by its id and its incarnation, and both outlive
-the node. So a number that was used under an id must never be used there again, by no other
-directory and in no cluster that goes on with the same log:
+Log entries and the table of applied batches identify a node by id and incarnation, and outlive the
+node. So an incarnation must never be reused under the same node id, whether by another directory or
+in a cluster that continues the same log:
 
     incarnation = era (13 bits) | directory (16 bits) | start (24 bits)
 
-* The *era* counts recoveries. A directory made by ``quorate cluster recover`` or ``quorate snapshot
-  restore`` begins the era after the highest one in what it was made from, so all ids are free again
-  in the new cluster. Directories of releases that knew no eras are of era 0: their incarnations
-  were small, or the time of day in seconds.
-* The *directory* is 0 for the first members of a cluster. A node that joins gets a number that
-  depends on its directory id: two machines that were given one node id by mistake, and asked for
-  permission at the same moment, have different incarnations, so the log can tell them apart.
+* The *era* counts recoveries. ``quorate cluster recover`` and ``quorate snapshot restore`` start
+  the era after the highest one in their source, which frees all node ids. Directories of releases
+  without eras are in era 0: their incarnations are small, or wall-clock seconds.
+* The *directory* is 0 for founders. A joining node derives it from its directory id, so the log can
+  distinguish two machines that join at the same time with the same node id by mistake.
 * The *start* counts from 1.
 
-Numbers of 53 bits are exact in JSON wherever it is read.
-
-Refuses to know: which incarnations are in use; ``node_ids.py`` judges that.
+53-bit numbers are exact in every JSON parser. ``node_ids.py`` tracks which ones are in use.
 """
 
 from __future__ import annotations
@@ -38,7 +34,7 @@ def era_of(incarnation: int) -> int:
 
 
 def start_of(incarnation: int) -> int:
-    """Which start of its directory this is, as people count."""
+    """The start count of the directory, from 1."""
     return incarnation & (1 << _START_BITS) - 1
 
 
@@ -73,7 +69,7 @@ def first_incarnation(era: int, directory_id: bytes) -> int:
 
 
 def closing_incarnation(era: int) -> int:
-    """The highest incarnation of an era: with it in the log, nothing under that id follows."""
+    """The highest incarnation of an era; writing it to the log retires the node id."""
     return (era + 1 << _ERA_SHIFT) - 1
 
 

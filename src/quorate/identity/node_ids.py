@@ -1,18 +1,16 @@
-"""Which node ids may be used: a node id belongs to one data directory for a whole era.
+"""Node id ownership: an id belongs to one data directory for a whole era.
 
-The log knows. The table of applied batches (``replication/origins.py``) has a row for each node:
-its newest incarnation. It is replicated and in every snapshot, so every leader decides alike, also
-about nodes that it never met:
+The table of applied batches (``replication/origins.py``) has one row per node, with its newest
+incarnation. It is replicated and part of every snapshot, so all leaders decide alike, even about
+nodes they have never seen:
 
     no row, or a row of an earlier era    the id is free
     a row of this era                     used by the directory that the incarnation names
     the highest incarnation of the era    closed: the member was removed
 
-Rows are written with empty batches in a node's name. The leader writes the incarnation before a
-directory's first one before it adds the node; from then on the id is used, whether the node ever
-sends a batch or not. After a removal it writes the highest one (``MemberRows``).
-
-Refuses to know: how a row gets into the log, and who asks.
+The leader writes a row as an empty batch on the node's behalf. Before adding a node it writes the
+directory's first incarnation minus one, which reserves the id even if the node never sends a batch.
+After a removal it writes the highest incarnation (``MemberRows``).
 """
 
 from __future__ import annotations
@@ -30,7 +28,7 @@ from quorate.identity.incarnations import (
 
 
 class Claim(Enum):
-    """What becomes of a data directory that wants to be a member under a node id."""
+    """The outcome of a data directory's request for a node id."""
 
     GRANTED = "granted"
     USED = "used"  # by another directory, or by a later start of this one
@@ -38,7 +36,7 @@ class Claim(Enum):
 
 
 def is_free(row: int, era: int) -> bool:
-    """Whether nobody used a node id in this era.
+    """Whether a node id is unused in this era.
 
     Args:
         row: the newest incarnation under this id that the log knows; 0: none.
@@ -60,10 +58,10 @@ def judge_claim(
     Args:
         row: the newest incarnation under this id that the log knows; 0: none.
         era: the cluster's.
-        incarnation: the directory's; 0: it does not exist yet, and will begin where it is told.
-            None: its release does not say, and begins at 1.
+        incarnation: the directory's; 0: it does not exist yet, and will be assigned one.
+            None: its release does not report one, and starts at 1.
         is_known: whether the directory that was linked under this id is this one; None: none was.
-            Releases that write no rows leave only this memory.
+            Releases that write no rows leave no other evidence.
         has_left: a member with this id was removed, and the log does not say so yet.
     """
     if has_left or (is_closing(row) and not is_free(row, era)):
@@ -79,15 +77,14 @@ def judge_claim(
 
 
 class MemberRows:
-    """The rows that the log should have for members, and for those who were removed.
+    """Tracks the rows that the log should have for current and removed members.
 
-    Every node follows who belongs and who starts: when a leader dies before it has written a row,
-    the next one does it. New members of a change that was given up leave no trace here: their ids
-    are not closed, because they may ask again.
+    Every node tracks membership and restarts, so a new leader can write rows that its predecessor
+    missed. The ids of nodes in an aborted change are not closed, because those nodes may retry.
 
     Args:
         era: the cluster's.
-        node_id: this node; its own batches speak for it.
+        node_id: this node; its own batches update its row.
         configuration: in force at the start.
     """
 
@@ -99,12 +96,12 @@ class MemberRows:
         self._left: frozenset[int] = frozenset()
 
     def configured(self, configuration: Configuration) -> None:
-        """Follow the configuration in force, also back when an entry was taken back."""
+        """Track the current configuration, including a rollback after log truncation."""
         self._left = (self._left | self._members) - set(configuration.members)
         self._members = _belonging(configuration)
 
     def started(self, node: int, incarnation: int) -> None:
-        """A node is linked, in this incarnation."""
+        """Record the incarnation of a connected node."""
         self._starts[node] = incarnation
 
     def has_left(self, node: int) -> bool:
@@ -114,8 +111,8 @@ class MemberRows:
     def missing(self, row_of: Callable[[int], int]) -> dict[int, int]:
         """Rows that the log lacks, by node.
 
-        Of a member that runs it is the start before the present one: from then on an older copy of
-        its directory is known for what it is, although no client ever wrote through that node.
+        A running member's row is its previous start. This detects an older copy of its directory
+        even if no client ever wrote through that node.
 
         Args:
             row_of: the newest incarnation under an id that the log knows.
@@ -131,12 +128,12 @@ class MemberRows:
         }
 
     def writable(self, missing: Mapping[int, int], informed: Collection[int]) -> dict[int, int]:
-        """Those of the missing rows that a leader writes now, if its configuration is committed.
+        """The missing rows that a leader with a committed configuration may write now.
 
         Args:
-            missing: as above.
-            informed: nodes that the leader still sends the log to. Who was removed is among them
-                until it knows: with its id closed before, its clients would wait in vain.
+            missing: the result of ``missing``.
+            informed: nodes that the leader still replicates to. A removed node is one until it
+                learns of its removal; closing its id earlier would leave its clients hanging.
         """
         return {
             node: incarnation

@@ -1,23 +1,22 @@
-"""Who may take part: the checks on a hello, and the words in which a refusal is told.
+"""Peer handshake validation: checks a hello and encodes the verdict.
 
-Both sides of a link send a hello; the side that was dialled then answers, on the control channel,
-``welcome`` or a refusal with a reason. A node that is told that its data directory is the wrong
-one stops with that reason: going on could make it vote twice, or forget what it acknowledged.
+Both sides of a link send a hello; the accepting side then sends its verdict on the control channel.
+A node told that it has the wrong data directory stops, because it could otherwise vote twice or
+lose acknowledged entries.
 
     welcome                   | 1
-    refused                   | 2 | reason, utf-8      the dialler logs it and tries again later
-    wrong directory           | 3 | reason, utf-8      the dialler stops, if it accepts who says so
+    refused                   | 2 | reason, utf-8      the dialler logs it and retries later
+    wrong directory           | 3 | reason, utf-8      the dialler stops, if it trusts the sender
 
-Addresses change, and so do the nodes that answer there. So the dialler first judges who answered:
-words of a node that it would refuse itself (of another cluster, an old copy of a directory) stop
-nobody, and it goes on with the next address.
+Addresses get reused, so the dialler first validates the node that answered. If it would refuse that
+node (another cluster, an old copy of a directory), it ignores the verdict and tries the next
+address.
 
-A node that is no member of the configuration known here may still link, if it is of this cluster
-and says where it can be dialled: members change, and whoever was away meanwhile hears of it from
-nodes it does not know yet (Raft dissertation §4.2.2: requests are answered whoever sends them).
+A node outside the local configuration may connect if it belongs to this cluster and announces an
+address: a lagging member learns of membership changes from nodes it does not know yet (Raft
+dissertation §4.2.2).
 
-Refuses to know: sockets, and who is a member. The memory of incarnations is this process's own and
-the log's; the memory of directory ids is on disk (``Store.check_peer``).
+Known incarnations come from memory and the log; directory ids are on disk (``Store.check_peer``).
 """
 
 from __future__ import annotations
@@ -35,13 +34,14 @@ _WELCOME, _REFUSED, _WRONG_DIRECTORY = 1, 2, 3
 _REASON_BYTES_MAX = 1000
 _DIRECTORY_ID_BYTES = 16
 OLD_COPY = "the directory is an old copy or a restored backup"
-"""Part of the reason. The refused node notes that its directory must never be opened again: each
-start has a higher number than the last, so in the end the copy would pass for the original."""
+"""Marker in a reason. The refused node disables its directory permanently: each start raises the
+incarnation, so the copy would eventually pass for the original.
+"""
 _WRONG_NODE, _REFUSES = "the wrong node answers", "refuses this node"
 
 
 class Refusal(NamedTuple):
-    """Why a link must not stand.
+    """Why a link is refused.
 
     ``is_final``: the refused node's data directory is the wrong one; it must stop.
     """
@@ -51,11 +51,11 @@ class Refusal(NamedTuple):
 
 
 class Answered(Enum):
-    """What came of dialling a node."""
+    """The outcome of dialling a node."""
 
     LINKED = "linked"
-    REFUSED = "refused"  # the node that was meant, but it cannot be linked now
-    ANOTHER = "another"  # not the node that was meant: it must be somewhere else
+    REFUSED = "refused"  # the expected node, but no link is possible now
+    ANOTHER = "another"  # not the expected node; try another address
     STOP = "stop"  # this node's data directory is the wrong one
 
 
@@ -71,7 +71,7 @@ def decode_verdict(payload: bytes) -> Refusal | None:
     """Inverse of ``encode_verdict``.
 
     Raises:
-        RemoteProtocolError: these bytes are no verdict.
+        RemoteProtocolError: these bytes are not a verdict.
     """
     kind = payload[0] if payload else 0
     if kind == _WELCOME:
@@ -82,17 +82,16 @@ def decode_verdict(payload: bytes) -> Refusal | None:
 
 
 class PeerChecks:
-    """Judges hellos by cluster, node id, data directory, incarnation and process.
+    """Validates hellos by cluster, node id, data directory, incarnation and process.
 
     Args:
-        own: what this node says about itself.
-        check_directory: remembers a peer's directory id durably; raises WrongDirectory when
-            another one was remembered for that node.
-        incarnation_of: the newest incarnation of a node that the log names; 0: none. So an old copy
-            is found out although all others were started again since.
-        started: hears which incarnation of a node may link.
-        why_not: says why a node that can apply this feature level at most cannot take part; empty:
-            it can.
+        own: this node's hello.
+        check_directory: stores a peer's directory id durably; raises WrongDirectory if a different
+            one is stored for that node.
+        incarnation_of: a node's newest incarnation in the log, or 0. Detects an old copy even after
+            all other nodes have restarted.
+        started: called with the node id and incarnation of a peer whose identity is valid.
+        why_not: why a node with this maximum feature level cannot take part; empty if it can.
     """
 
     def __init__(
@@ -111,13 +110,13 @@ class PeerChecks:
         self._newest: dict[int, tuple[int, int]] = {}  # node -> (incarnation, boot nonce)
 
     def judge(self, hello: Hello, linked: Hello | None) -> Refusal | None:
-        """Whether a link with whoever said this may stand; remembers it if so.
+        """Validate a peer's hello and remember the peer; return None if it may connect.
 
         Args:
-            hello: what was said.
-            linked: the hello on the link that stands from the same node, if any. While it stands
-                its process lives, and a later start of the same directory must be a copy of it
-                (or its end has not been noticed yet, which a retry a moment later finds out).
+            hello: the peer's hello.
+            linked: the hello of an existing link from the same node, if any. Its process is still
+                alive, so a later start must come from a copied directory (or the old link's failure
+                is not detected yet, which a retry resolves).
 
         Raises:
             RemoteProtocolError: the hello is malformed.
@@ -156,10 +155,10 @@ class PeerChecks:
     def judge_answer(
         self, node_id: int, hello: Hello, refusal: Refusal | None, linked: Hello | None
     ) -> tuple[Answered, str]:
-        """What the answer of a node that was dialled means, and why.
+        """Classify the reply of a dialled node; return the outcome and its reason.
 
         Args:
-            node_id: the node that was meant.
+            node_id: the expected node.
             hello: of the node that answered.
             refusal: its verdict on this node; None: welcome.
             linked: as for ``judge``.
@@ -169,7 +168,7 @@ class PeerChecks:
         """
         if hello.node_id != node_id:
             return Answered.ANOTHER, f"{_WRONG_NODE}: it is node {hello.node_id}, not {node_id}"
-        if refusal is not None and not hello.cluster_id:  # it has not begun, and says why
+        if refusal is not None and not hello.cluster_id:  # it has no cluster yet
             return Answered.ANOTHER, f"{_REFUSES}: {refusal.reason}"
         objection = self._judge_who(hello, linked)
         if objection is not None and (
