@@ -1,9 +1,9 @@
-"""Read barriers that wait until their read point has been applied here.
+"""Read barriers waiting for their read index to be applied on this node.
 
-A barrier is asked of the engine, which answers with an index, or not at all because leadership has
-changed: then it is asked again as soon as somebody leads.
+The engine answers a barrier with an index. If leadership changes first, the replica retries the
+barrier as soon as a leader is known.
 
-Invariant: every token that came in leaves once, by ``release``, unless the process ends.
+Invariant: ``release`` returns every token exactly once, unless the process ends.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ class ReadBarriers:
 
     Attributes:
         waiting: a heap of (index, number, token).
-        unanswered: what must be asked again.
+        unanswered: tokens to retry.
     """
 
     __slots__ = ("_count", "unanswered", "waiting")
@@ -28,12 +28,12 @@ class ReadBarriers:
         self._count = 0
 
     def add(self, token: Hashable, index: int) -> None:
-        """The engine has answered: this may be read when ``index`` is applied."""
+        """Hold a token until ``index`` is applied."""
         self._count += 1  # so that tokens are never compared
         heapq.heappush(self.waiting, (index, self._count, token))
 
     def release(self, applied_index: int) -> list[Hashable]:
-        """Take out what need not wait any more, oldest first."""
+        """Remove and return the tokens whose index is applied, oldest first."""
         waiting = self.waiting
         released: list[Hashable] = []
         while waiting and waiting[0][0] <= applied_index:
@@ -41,6 +41,6 @@ class ReadBarriers:
         return released
 
     def take_unanswered(self) -> list[Hashable]:
-        """Take out what is to be asked again."""
+        """Remove and return the tokens to retry."""
         unanswered, self.unanswered = self.unanswered, []
         return unanswered

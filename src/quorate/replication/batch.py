@@ -1,20 +1,20 @@
-"""What a BATCH entry holds: the leader's time and numbered sub-batches of client requests.
+"""Encoding of BATCH entries: the leader's time and numbered sub-batches of client requests.
 
 A *sub-batch* is what the clients of one node sent in one turn of that node. Its origin encodes it
-once; the leader joins sub-batches into an entry without looking inside; every node takes them
-apart at apply. So the bytes a client sent are the bytes in the peer message, in the write-ahead
+once; the leader joins sub-batches into an entry without decoding them; every node splits them
+at apply. So the bytes a client sent are the bytes in the peer message, in the write-ahead
 log and at apply: they are never re-encoded.
 
     entry payload = time_ms u64, then sub-batches to the end
     sub-batch     = node u32, incarnation u64, number u64, length u32, payload
 
 Instead of sub-batches an entry may hold one *note* of the leader (``log_state.py``). It is shorter
-than any sub-batch, which tells the two apart. Releases without notes stop at one: passing over what
-changes the meaning of all that follows would be worse.
+than any sub-batch, which tells the two apart. Releases without notes stop at one, because skipping
+it would change the meaning of all later entries.
 
 Invariants:
     * ``number`` counts 1, 2, 3 ... within one incarnation of one node
-    * an entry's time never lies before that of an earlier entry (see Replica)
+    * entry times never decrease (see Replica)
 """
 
 from __future__ import annotations
@@ -47,10 +47,10 @@ def encode_sub_batch(node: int, incarnation: int, number: int, payload: bytes) -
 
 
 def iterate_sub_batches(data: bytes, offset: int = 0) -> Iterator[SubBatch]:
-    """Take concatenated sub-batches apart.
+    """Decode concatenated sub-batches.
 
     Raises:
-        RemoteProtocolError: the lengths do not add up. Sub-batches yielded before were whole.
+        RemoteProtocolError: the lengths do not add up. Sub-batches yielded earlier are intact.
     """
     end = len(data)
     while offset < end:
@@ -66,7 +66,7 @@ def iterate_sub_batches(data: bytes, offset: int = 0) -> Iterator[SubBatch]:
 
 
 def origins_of(payload: bytes) -> Iterator[tuple[int, int]]:
-    """Node and incarnation of each sub-batch of an entry, without a look at what they hold.
+    """Node and incarnation of each sub-batch of an entry, without decoding the payloads.
 
     Raises:
         RemoteProtocolError: the lengths do not add up.
@@ -96,7 +96,7 @@ def encode_note(time_ms: int, note: bytes) -> bytes:
 def decode_entry(payload: bytes) -> tuple[int, Iterator[SubBatch]]:
     """Return the leader's time in ms and the sub-batches of an entry.
 
-    A note comes as a batch of node 0, which no node sends and nobody may apply.
+    A note is returned as a batch of the reserved node id 0; it must not reach the state machine.
 
     Raises:
         RemoteProtocolError: too short to be an entry's payload.
@@ -111,5 +111,5 @@ def decode_entry(payload: bytes) -> tuple[int, Iterator[SubBatch]]:
 
 
 def note_in(payload: bytes) -> bytes:
-    """The note that an entry's payload holds; empty: it holds none."""
+    """The note in an entry's payload; empty if there is none."""
     return payload[_TIME.size :] if len(payload) < _ENTRY_BYTES_MIN else b""

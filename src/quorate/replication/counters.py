@@ -1,9 +1,7 @@
-"""What a replica counts, and the picture that status pages and metrics are made from.
+"""Replica statistics for status pages and metrics.
 
-Counted once per batch, entry or snapshot, never per request. Local to a node and to this start of
-it; no part of the replicated state, and nothing is decided by it.
-
-Invariant: counters only rise while the process lives.
+Counters are updated per batch, entry or snapshot, never per request. They are local to this process
+and only increase. They are not replicated, and no decision depends on them.
 """
 
 from __future__ import annotations
@@ -22,7 +20,7 @@ class ReplicaStatistics(NamedTuple):
         batches_submitted: of this node's clients.
         batches_applied: of all nodes' clients, since this start.
         bytes_applied: payload of the entries that were applied, since this start.
-        leader_changes: how often somebody else than before was seen to lead.
+        leader_changes: how often this node saw a different node become leader.
     """
 
     engine: EngineStatistics
@@ -46,7 +44,7 @@ class ReplicaStatistics(NamedTuple):
 
 
 class ReplicaCounters:
-    """The counters behind some of these numbers."""
+    """The mutable counters behind ``ReplicaStatistics``."""
 
     __slots__ = (
         "_last_leader",
@@ -68,7 +66,7 @@ class ReplicaCounters:
         self._last_leader = NO_LEADER
 
     def leads(self, leader: int) -> None:
-        """Somebody, or nobody, leads; nobody in between makes no change."""
+        """Record the current leader; a period without a leader does not count as a change."""
         if leader not in (NO_LEADER, self._last_leader):
             self.leader_changes += 1
             self._last_leader = leader

@@ -1,9 +1,8 @@
-"""Digest agreement: replicas compare a digest of their state at the same log index.
+"""Divergence detection: replicas compare a digest of their state at the same log index.
 
-Every ``interval`` entries each replica computes its state's digest and tells the others. A replica
-whose digest differs from one that a majority of voters reported is the odd one out: it must stop,
-because its state machine went another way (a bug, bad memory, bad disk). Paxos Made Live §6.2
-calls this the checksum request; acceptance PL-8, TH-10 (c).
+Every ``interval`` entries each replica broadcasts its digest. A replica that disagrees with a
+majority of voters must stop, because its state has diverged (a bug, bad memory, a bad disk). Paxos
+Made Live §6.2 calls this the checksum request.
 
 Invariants:
     * only reports about the same index are compared
@@ -28,8 +27,8 @@ class DigestAgreement:
 
     Args:
         node_id: this node.
-        interval: of indexes at which replicas compare; 0: never.
-        may_compare: whether our digest can be had quickly now; if not, we leave one out.
+        interval: number of entries between comparisons; 0 disables them.
+        may_compare: whether the digest is cheap to compute now; if not, the comparison is skipped.
     """
 
     __slots__ = ("_interval", "_may_compare", "_node_id", "_reports", "agreed_index")
@@ -59,7 +58,7 @@ class DigestAgreement:
         """Record another node's digest.
 
         Raises:
-            RemoteProtocolError: these bytes are no report.
+            RemoteProtocolError: these bytes are not a report.
         """
         if len(data) != _REPORT.size:
             raise RemoteProtocolError("a digest report has a wrong length")

@@ -1,9 +1,8 @@
-"""Which incarnations a log and its snapshot name, as they are on disk.
+"""Finds the highest incarnations in a stored log and snapshot.
 
-Both outlive the cluster that wrote them, and what a recovered one uses must be above: a new node
-whose incarnation was used under its id before would take old batches for its own, and its own for
-repeats. And a node that has just started knows from its log who was started since, before it knows
-what of it is committed.
+A recovered cluster must use higher ones: a node that reused an incarnation would mistake old
+batches for its own, and its own for duplicates. A node that has just started also reads its peers'
+incarnations from its log, before it knows which entries are committed.
 """
 
 from __future__ import annotations
@@ -17,14 +16,14 @@ from quorate.replication.snapshots import split_header, split_withheld
 
 
 def newest_in_snapshot(pieces: Iterable[bytes]) -> int:
-    """The highest incarnation of any node that a snapshot names; 0: none. Reads its beginning.
+    """The highest incarnation in a snapshot, or 0. Reads only the header.
 
     Raises:
-        CorruptData: these bytes are no snapshot of ours.
+        CorruptData: these bytes are not a quorate snapshot.
     """
     is_withheld, pieces = split_withheld(pieces)
     if is_withheld:
-        return 0  # a witness's: it holds no data
+        return 0  # a witness's snapshot holds no data
     _, applied, _ = split_header(pieces)
     return applied.newest_incarnation()
 
@@ -49,7 +48,7 @@ def newest_used(own: int, snapshot: Iterable[bytes], entries: Iterable[Entry]) -
 
     Args:
         own: of the directory itself.
-        snapshot: pieces of its newest snapshot; none: there is no snapshot.
+        snapshot: chunks of its newest snapshot; empty if there is none.
         entries: of its log.
 
     Raises:

@@ -1,17 +1,16 @@
-"""The time of the log: a stopwatch on every node, and what the members' wall clocks agree on.
+"""The log's monotonic clock, and majority agreement on wall-clock time.
 
-The time of an entry is that of the last one and what the leader's monotonic clock has counted
-since. So no wall clock can end a duration early or prolong it, and a change of leader moves the
-time by no more than a message takes. The *date* is another matter: it follows the wall clocks, as
-far as a majority of the voters agree (``agreed_clock``), and only when it has been wrong for a
-while (``Correction``), so that a clock that is set wrongly for a moment moves nothing.
+An entry's *time* is the previous entry's plus what elapsed on the leader's monotonic clock. So no
+wall clock can shorten or extend a duration, and a leader change shifts the time by at most one
+message delay. The *date* follows the wall clocks of a majority of voters (``agreed_clock``). It is
+corrected only after a sustained error (``Correction``), so a brief clock jump has no effect.
 
-Pure: the time is told, and nobody is asked. What members say comes in by ``timekeeper.py``.
+The caller supplies clock readings; ``timekeeper.py`` collects those of other members.
 
 Invariants:
-    * the stopwatch never falls below the time of an entry that was applied here
-    * a wrong minority never moves the date: if a majority of the voters' clocks lie within the
-      tolerance, the median of any answers that are enough to decide is one that a majority supports
+    * the log time is never below the time of an entry applied on this node
+    * a wrong minority never moves the date: the median of the reported clocks counts only if a
+      majority of all voters are within the tolerance of it
 """
 
 from __future__ import annotations
@@ -20,20 +19,20 @@ from collections.abc import Iterable
 from typing import Final
 
 TOLERANCE_MS: Final = 500
-"""Clocks that differ by less agree; what is answered late is off by up to half of this."""
+"""Clocks within this distance agree. Message delay skews a reading by up to half of it."""
 
 HOLD_MS: Final = 10_000
-"""A date that is wrong for less than this stays as it is."""
+"""How long the date must be wrong before it is corrected."""
 
 
 class LogClock:
-    """The log's time as this node would tell it now.
+    """This node's estimate of the current log time.
 
     Attributes:
-        now_ms: monotonic time of this node, as told last.
-        wall_ms: its wall clock, as told last.
-        time_ms: the stopwatch.
-        is_slow: it runs at nine tenths of the speed.
+        now_ms: this node's monotonic clock at the last tick.
+        wall_ms: its wall clock at the last tick.
+        time_ms: the log time.
+        is_slow: whether the log time is slewed to 90 % speed.
     """
 
     __slots__ = ("_is_running", "_slowed_ms", "is_slow", "now_ms", "time_ms", "wall_ms")
@@ -41,11 +40,11 @@ class LogClock:
     def __init__(self) -> None:
         self.now_ms = self.wall_ms = self.time_ms = 0
         self.is_slow = False
-        self._slowed_ms = 0  # passed slowly, without what was left out for it
+        self._slowed_ms = 0  # slewed time not yet accounted for, below 10 ms
         self._is_running = False
 
     def tick(self, now_ms: int, wall_ms: int, applied_ms: int) -> None:
-        """Time passed; the last entry applied here has the time ``applied_ms``."""
+        """Advance the clock; ``applied_ms`` is the time of the last applied entry."""
         passed_ms = now_ms - self.now_ms if self._is_running else 0
         self._is_running = True
         self.now_ms, self.wall_ms = now_ms, wall_ms
@@ -55,14 +54,14 @@ class LogClock:
         self.set(self.time_ms + passed_ms, applied_ms)
 
     def set(self, time_ms: int, applied_ms: int) -> None:
-        """It is that late: said by the leader, or decided by this node as the leader."""
+        """Set the log time to the leader's value, but not below ``applied_ms``."""
         self.time_ms = max(time_ms, applied_ms)
 
 
 def agreed_clock(clocks: Iterable[int], voters: int) -> int | None:
-    """What a majority of all ``voters`` agree on, of the clocks that were told; None: nothing.
+    """The median of ``clocks`` if a majority of all ``voters`` agree with it, else None.
 
-    Any numbers that run alike will do: here, how far each wall clock is ahead of one stopwatch.
+    The values need a common reference: here, each wall clock's offset from one monotonic clock.
     """
     told = sorted(clocks)
     if not told:
@@ -73,10 +72,10 @@ def agreed_clock(clocks: Iterable[int], voters: int) -> int | None:
 
 
 class Correction:
-    """Decides when a wrong date is to be corrected.
+    """Decides when to correct the date.
 
-    Soon, by a leader that has just begun or an upgrade that has just ended: whoever led before may
-    not have been able to. Later only what has been wrong for ``HOLD_MS``.
+    Just after an election or upgrade it is corrected at once, because the previous leader may have
+    been unable to. Otherwise the error must last for ``HOLD_MS``.
     """
 
     __slots__ = ("_soon_until_ms", "_wrong_since_ms")
@@ -85,7 +84,7 @@ class Correction:
         self.begin(0)
 
     def begin(self, now_ms: int) -> None:
-        """Nobody has looked at the date for a while."""
+        """Start a period in which a correction needs no waiting."""
         self._soon_until_ms = now_ms + HOLD_MS
         self._wrong_since_ms: int | None = None
 
@@ -93,9 +92,9 @@ class Correction:
         """Whether to correct the date now.
 
         Args:
-            error_ms: how far it is off what the clocks agree on; None: they do not agree.
+            error_ms: the date's distance from the agreed clock; None if the clocks disagree.
             now_ms: monotonic time.
-            may_be_soon: whether this is good enough for a correction without waiting.
+            may_be_soon: whether the reading is reliable enough for an immediate correction.
         """
         if error_ms is None:
             self._wrong_since_ms = None

@@ -1,23 +1,21 @@
-"""What the log itself comes to, beside the state machine: its time, the date, the feature level.
+"""Replicated log metadata: the log time, the date and the feature level.
 
-Replicated: every node has the same at the same index, snapshots carry it and digests cover it. It
-changes by the times of entries and by *notes*, which leaders put into entries of their own:
+It is equal on all nodes at the same index, and is part of snapshots and digests. It changes through
+entry times and through *notes*, control entries that the leader proposes:
 
     note = kind u8, then  1: level u16, release that raised it, UTF-8     2: offset i64
 
-The *feature level* says what applying an entry may mean: code asks ``level >= N`` where it applies
-one, never its release and never a setting (docs/compatibility.md). At level 0 the time of an entry
-is its date. From level 1 on it is a stopwatch (``log_clock.py``), and the date is ``offset_ms``
-more.
+The *feature level* gates the semantics of entries: apply code tests ``level >= N``, never its
+release or a setting (docs/compatibility.md). At level 0 an entry's time is its date. From level 1
+the time is monotonic (``log_clock.py``), and the date is the time plus ``offset_ms``.
 
-A date that is corrected by less than a minute backwards stands still until the right one has come
-up to it, because people compare the dates of things that were made one after the other. By more it
-falls: it would stand still for hours.
+After a backward correction of less than a minute, the date is frozen until the true date catches
+up, so that timestamps stay ordered. A larger correction steps it back, to avoid a freeze of hours.
 
 Invariants:
-    * neither ``time_ms`` nor ``level`` ever falls
-    * at level 0 all of this but ``time_ms`` is 0 and takes no bytes: releases without levels write
-      and compare the same
+    * ``time_ms`` and ``level`` never decrease
+    * at level 0 all fields but ``time_ms`` are 0 and encode to nothing, so snapshots and digests
+      match those of releases without levels
 """
 
 from __future__ import annotations
@@ -32,12 +30,12 @@ from quorate.errors import InvariantBroken, ReleaseTooOld, RemoteProtocolError
 from quorate.replication.batch import note_in
 
 LEVEL_MAX: Final = 1
-"""The highest level that this release can apply. What each one brings: docs/compatibility.md."""
+"""The highest level that this release can apply; docs/compatibility.md lists the levels."""
 
 LEVEL_WITH_DATES: Final = 1
-"""From here on the time of entries is a stopwatch, and the date is beside it."""
+"""From this level on, the date is separate from the monotonic entry time."""
 
-STILL_MS_MAX: Final = 60_000
+FREEZE_MS_MAX: Final = 60_000
 RELEASE_BYTES_MAX: Final = 20
 
 _LEVEL, _DATE = 1, 2
@@ -47,24 +45,24 @@ _BYTES: Final = Struct(">HqQB")
 
 
 def level_note(level: int, release: str) -> bytes:
-    """From now on entries are applied as ``level`` says; ``release`` is who can."""
+    """Encode a note that raises the feature level; ``release`` names one that supports it."""
     return _LEVEL_NOTE.pack(_LEVEL, level) + release.encode()[:RELEASE_BYTES_MAX]
 
 
 def date_note(offset_ms: int) -> bytes:
-    """From now on the date is so much more than the time of entries."""
+    """Encode a note that sets the date's offset from the log time."""
     return _DATE_NOTE.pack(_DATE, offset_ms)
 
 
 class LogState:
-    """See the module.
+    """The log's metadata as of the last applied entry.
 
     Attributes:
         time_ms: of the last entry.
         level: the feature level; 0 while releases without levels may take part.
         release: the one that raised it.
-        offset_ms: how much more the date is than the time.
-        still_ms: the date does not fall below this.
+        offset_ms: the date minus the time.
+        still_ms: lower bound of the date.
     """
 
     __slots__ = ("level", "offset_ms", "release", "still_ms", "time_ms")
@@ -77,10 +75,10 @@ class LogState:
         self.still_ms = 0
 
     def refuse_above(self, level_max: int) -> None:
-        """Go no further with a release that can apply ``level_max`` at most.
+        """Check that a release supporting up to ``level_max`` can continue.
 
         Raises:
-            ReleaseTooOld: it cannot apply what comes.
+            ReleaseTooOld: the cluster's level is higher.
         """
         words = self.why_not(level_max, "this node")
         if words:
@@ -104,7 +102,7 @@ class LogState:
         """Apply a note of the entry whose time is ``time_ms``.
 
         Raises:
-            InvariantBroken: no note that this release knows; it cannot go on without.
+            InvariantBroken: this release does not know the note, and must not skip it.
         """
         try:
             if note[0] == _LEVEL:
@@ -118,28 +116,28 @@ class LogState:
                 return
         except (struct_error, UnicodeDecodeError):
             pass
-        raise InvariantBroken(f"a note in the log that nobody writes: {note.hex()}")
+        raise InvariantBroken(f"unknown note in the log: {note.hex()}")
 
     def _correct(self, offset_ms: int) -> None:
         before_ms = self.date_ms(self.time_ms)
         self.offset_ms = offset_ms
         falls_ms = before_ms - (self.time_ms + offset_ms)
-        self.still_ms = before_ms if 0 < falls_ms < STILL_MS_MAX else 0
+        self.still_ms = before_ms if 0 < falls_ms < FREEZE_MS_MAX else 0
 
     # ---- bytes ---------------------------------------------------------------------------------
 
     def encode(self) -> bytes:
-        """Everything but the time; nothing at level 0. Level and release come first, for ever."""
+        """Encode all but the time; empty at level 0. Later releases may only append fields."""
         if not self.level:
             return b""
         release = self.release.encode()
         return _BYTES.pack(self.level, self.offset_ms, self.still_ms, len(release)) + release
 
     def decode(self, data: bytes) -> None:
-        """Inverse of ``encode``. What a later release adds at the end is passed over.
+        """Inverse of ``encode``. Ignores fields that a later release appends.
 
         Raises:
-            RemoteProtocolError: these bytes are nothing of the kind.
+            RemoteProtocolError: the data is malformed.
         """
         if not data:
             return
@@ -151,7 +149,7 @@ class LogState:
 
 
 def refuse_later_levels(entries: Iterable[Entry], level_max: int) -> None:
-    """See at the start that this release can apply a log, rather than in the middle of it.
+    """Check at start-up that this release can apply the whole log.
 
     Raises:
         ReleaseTooOld: it cannot.

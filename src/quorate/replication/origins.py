@@ -1,4 +1,4 @@
-"""Which batches of which node were applied: what makes a resent batch apply once.
+"""Deduplication table: the last applied batch of each node, for exactly-once apply.
 
 Part of the replicated state: every replica keeps the same table, and snapshots carry it. A node
 numbers its batches within its incarnation (one start of its process) and resends them, in order,
@@ -7,7 +7,7 @@ incarnation. It is the exactly-once record of Raft §8 / dissertation §6.3, wit
 client: a whole batch of many clients costs one dictionary look-up.
 
 Invariants:
-    * incarnations never fall; within one, applied numbers are 1, 2, 3 ... without gaps
+    * incarnations never decrease; within one, applied numbers are 1, 2, 3 ... without gaps
     * the table holds one row per node that ever sent a batch (bounded by the membership)
 """
 
@@ -70,7 +70,7 @@ class AppliedBatches:
         """Inverse of ``encode``.
 
         Raises:
-            RemoteProtocolError: these bytes are no such table; nothing happened.
+            RemoteProtocolError: the data is malformed; nothing happened.
         """
         try:
             (count,) = _COUNT.unpack_from(data)

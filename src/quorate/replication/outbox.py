@@ -1,20 +1,18 @@
-"""The batches this node submitted and has not seen applied yet.
+"""Outbox: batches that this node has submitted but not yet applied, and their retransmission.
 
-Every node has one, the leader too. It numbers the batches, keeps them until they are applied
-*here*, and says what still has to go to the present leader. When the leader changes, or the link
-to it was down, everything unapplied is sent again in order; ``AppliedBatches`` on every replica
-makes that harmless. So a leader change is invisible to clients of surviving nodes.
+Every node, including the leader, numbers its batches and keeps them until they are applied
+*locally*. After a leader change or a reconnect it resends them all in order, and ``AppliedBatches``
+discards duplicates. So a leader change is invisible to clients of surviving nodes.
 
-Silence alone says little: a batch may be lost, or disks may stand still, for as long as they like,
-and then sending everything again and again would only add to the load. So after a while without
-progress the oldest batch goes again, alone, and after longer and longer waits. If that is what gets
-applied, and nothing else, the leader may have lacked it and, as it takes nothing out of order, all
-behind it: these follow, a few at first, then more. If more gets applied, nothing was lost.
+A timeout may mean a lost batch or stalled disks, and resending everything would only add load. So
+the outbox probes with the oldest batch alone, with backoff. If only that batch is applied, the
+leader may lack the rest too, since it accepts nothing out of order; they follow in a growing
+window. If more are applied, nothing was lost.
 
 Invariants:
     * numbers are 1, 2, 3 ... ; pending ones are consecutive
-    * what the present leader should have is a prefix of what is pending
-    * while nothing is applied, only the oldest batch is sent to the same leader again
+    * the batches sent to the current leader are a prefix of the pending ones
+    * while nothing is applied, only the oldest batch is resent to the same leader
 """
 
 from __future__ import annotations
@@ -26,10 +24,10 @@ from typing import Final
 from quorate.replication.batch import encode_sub_batch
 
 WAITS_MAX: Final = 4
-"""The oldest batch goes again after one interval, then two, then always this many."""
+"""Maximum backoff between probes, in resend intervals."""
 
 GROWTH: Final = 4
-"""Each time all that was sent again has been applied, so many times as much may follow."""
+"""Factor by which the resend window grows each time all of it has been applied."""
 
 _NO_LIMIT: Final = 1 << 60
 
@@ -40,7 +38,7 @@ class Outbox:
     Args:
         node_id: this node.
         incarnation: which start of this node.
-        resend_ms: so long without progress may mean that something was lost.
+        resend_ms: time without progress before the first probe.
     """
 
     __slots__ = (
@@ -63,9 +61,9 @@ class Outbox:
         self._incarnation = incarnation
         self._resend_ms = self._wait_ms = resend_ms
         self._pending: deque[tuple[int, bytes]] = deque()
-        self._sent = 0  # how many of the pending ones the present leader was sent
-        self._limit = _NO_LIMIT  # how many may be on their way to it at a time
-        self._number_sent = 0  # the newest that it was sent before there was a limit
+        self._sent = 0  # number of pending batches sent to the current leader
+        self._limit = _NO_LIMIT  # window: maximum number of batches in flight
+        self._number_sent = 0  # newest batch sent before the window was limited
         self._now_ms = self._progress_ms = 0
         self.number_last = 0
         self.bytes_pending = 0
@@ -84,7 +82,7 @@ class Outbox:
         return self.number_last - len(self._pending)
 
     def tick(self, now_ms: int) -> None:
-        """Time passed: find out whether something was lost, if nothing was applied for long."""
+        """Probe for lost batches if none has been applied for too long."""
         self._now_ms = now_ms
         if self._pending and now_ms - self._progress_ms >= self._wait_ms:
             self._probe()
@@ -117,7 +115,7 @@ class Outbox:
             self.applied(self._pending[0][0])
 
     def resend(self) -> None:
-        """Consider nothing sent: the leader is another one, or the link to it is."""
+        """Mark all pending batches as unsent, after a leader change or a reconnect."""
         self._sent = 0
         self._limit = _NO_LIMIT
         self._progress_ms = self._now_ms
@@ -134,7 +132,7 @@ class Outbox:
         self._sent = count
         return fresh
 
-    # ---- after a silence -----------------------------------------------------------------------
+    # ---- retransmission ------------------------------------------------------------------------
 
     def _probe(self) -> None:
         """Send the oldest batch again, and nothing else before something is applied."""
@@ -146,11 +144,11 @@ class Outbox:
         self._number_sent, self._wait_ms, self._limit = number_sent, wait_ms, 1
 
     def _learn(self, number: int) -> None:
-        """See from what is applied now whether the leader lacks what it was sent before."""
+        """Adjust the window when a batch is applied after a probe."""
         if self._sent > 1:
             return
-        if self._sent == 1:  # it had nothing else, as far as we see
+        if self._sent == 1:  # the leader seems to have only the resent batches
             self._limit *= GROWTH
-        else:  # it had more than it was sent again
+        else:  # the leader has more than was resent
             self._limit = _NO_LIMIT
             self._sent = max(0, self._number_sent - number + 1)

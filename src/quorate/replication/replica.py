@@ -1,10 +1,9 @@
-"""One replica: consensus engine + log + state machine, still pure.
+"""Replica: connects a consensus engine to a state machine, without doing I/O.
 
 The node process and the simulator drive this same class. It turns submitted batches into entries
 (on the leader: its own and those that other nodes forward), applies committed entries to the state
 machine in order, each batch exactly once, and answers read barriers when their read point has been
-applied. It refuses to know what a batch means, which engine decides, what a disk or socket is, and
-what time it is except as it is told.
+applied. Batches are opaque, the engine is pluggable, and the driver supplies the time.
 
 One write through a replica, on the leader and on the origin node:
 
@@ -14,9 +13,9 @@ One write through a replica, on the leader and on the origin node:
 Invariants:
     * ``applied_index`` rises by one per entry; an entry is applied only after the engine
       delivered it as committed
-    * entry times never fall
+    * entry times never decrease
     * messages that must wait for the disk leave only after ``persisted``
-    * what is committed is applied at most two turns later, and before any news of leadership
+    * committed entries are applied within two turns, and before a leadership change is reported
 """
 
 from __future__ import annotations
@@ -62,9 +61,9 @@ from quorate.replication.state_machine import StateMachine
 from quorate.replication.timekeeper import Timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, SnapshotJob, Turn
 
-PUT_OFF_MAX = 2
+DEFERRALS_MAX = 2
 WITHHELD_WEIGHT = 1024
-"""So many bytes of log does a witness count for each entry that it holds without its payload."""
+"""Log bytes that a witness counts for each entry stored without its payload."""
 
 
 class Replica(Replicated):
@@ -76,7 +75,7 @@ class Replica(Replicated):
         engine: the consensus engine, already recovered.
         machine: the state machine, already restored if there was a snapshot.
         settings: bounds and intervals.
-        new_turn: makes an empty Turn; whoever adds to turns hands a subclass in.
+        new_turn: factory for an empty Turn or a subclass of it.
         may_compare: whether the machine's digest is cheap now; else a comparison is left out.
     """
 
@@ -110,16 +109,16 @@ class Replica(Replicated):
         self._issued = self._durable = 0  # persistence sequences
         self._waiting_for_disk: deque[tuple[int, int, bytes]] = deque()
         self._barriers = ReadBarriers()
-        self._barriers_waiting = self._barriers.waiting  # looked at in every turn
+        self._barriers_waiting = self._barriers.waiting  # checked in every turn
         self._installing: SnapshotMeta | None = None
         self._committed: list[Entry] = []  # delivered by the engine, not applied yet
-        self._put_off = 0  # how many turns they have waited
-        self._figures = ReplicaCounters()
+        self._deferrals = 0  # how many turns they have waited
+        self._counters = ReplicaCounters()
         self._is_awaited = False  # another node's clients wait for what was just committed
         self._stepped_again = False  # the engine got events while its effects were carried out
         self._fatal: str | None = None
-        self._is_disk_full = self._is_witness = False  # a witness's state is empty: withheld
-        self._snapshot_not_before_ms = 0  # the last one did not fit
+        self._is_disk_full = self._is_witness = False  # a witness keeps no state
+        self._snapshot_not_before_ms = 0  # retry time after a failed snapshot
         self._new_turn = new_turn
         self._out = new_turn()
 
@@ -129,7 +128,7 @@ class Replica(Replicated):
         """Load the snapshot that was on disk at start, before anything else.
 
         Raises:
-            CorruptData: the bytes are no snapshot; the replica is unusable.
+            CorruptData: the bytes are not a snapshot; the replica is unusable.
         """
         assert self.applied_index == 0
         self._load(meta, chunks)
@@ -137,7 +136,7 @@ class Replica(Replicated):
     # ---- events --------------------------------------------------------------------------------
 
     def tick(self, now_ms: int, wall_ms: int) -> None:
-        """Time passed: monotonic ``now_ms`` for durations, ``wall_ms`` since 1970 for the date."""
+        """Run timers; ``now_ms`` is monotonic, ``wall_ms`` is Unix time for the date."""
         self._now_ms = now_ms
         self.engine.step(Tick(now_ms))
         if self.timekeeper.tick(now_ms, wall_ms, self.log_state):
@@ -148,26 +147,26 @@ class Replica(Replicated):
             self._retry_barriers()
 
     def observe_clock(self, now_ms: int) -> None:
-        """Say what the clock shows, read after everything that came before: leases need it."""
+        """Pass on a clock reading taken after all earlier events; leases depend on it."""
         self.engine.step(Clock(now_ms))
 
     def submit(self, payload: bytes) -> int:
-        """Submit clients' batch. Did it happen? ``Turn.results`` tells, by the number returned."""
+        """Submit a batch; return the number under which ``Turn.results`` will report it."""
         self._out.submitted = self._outbox.submit(payload)
         return self._out.submitted
 
     def read_barrier(self, token: Hashable) -> None:
         """Ask for a linearizable read point; ``Turn.released`` says when to read.
 
-        Never fails: it is asked again of every new leader until answered.
+        Never fails: it is retried with every new leader until answered.
         """
         self.engine.step(ReadBarrier(token))
 
     def peer_received(self, peer: int, channel: int, payload: bytes) -> None:
-        """Take in a message of another replica.
+        """Handle a message from another replica.
 
         Raises:
-            RemoteProtocolError: malformed; close that peer's connection. Nothing wrong happened.
+            RemoteProtocolError: malformed; close that peer's connection. The replica stays valid.
         """
         if channel == Channel.ENGINE:
             self.engine.step(Received(peer, self.engine.decode(payload)))
@@ -183,7 +182,7 @@ class Replica(Replicated):
             raise RemoteProtocolError(f"unknown channel {channel}")
 
     def peer_opened(self, peer: int) -> None:
-        """Note that the link to this peer stands (again); messages sent before may be lost."""
+        """Note that the link to this peer is up; earlier messages may have been lost."""
         self.engine.step(PeerOpened(peer))
         self.timekeeper.forget(peer)
         if peer == self.leadership.leader:
@@ -209,11 +208,11 @@ class Replica(Replicated):
         self.engine.step(HardStatePersisted(sequence))
 
     def announce(self) -> None:
-        """A moment after ``Turn.announce_soon``: tell the others what is committed."""
+        """Broadcast the commit index; called shortly after ``Turn.announce_soon``."""
         self.engine.step(Announce())
 
     def end_commit_delay(self, wait: int) -> None:
-        """A moment after ``Turn.propose_soon`` gave this number: propose what there is."""
+        """End the group commit delay whose number ``Turn.propose_soon`` gave."""
         self._proposer.delay.give_up(wait)
 
     def transfer_leadership(self, to: int = 0) -> None:
@@ -221,7 +220,7 @@ class Replica(Replicated):
         self.engine.step(TransferLeadership(to))
 
     def disk_space(self, *, is_full: bool) -> None:
-        """The disk is full, or is not any more: then nothing is proposed here, and no snapshot."""
+        """Set whether the disk is full; while it is, proposals and snapshots are suspended."""
         if self._is_disk_full is not is_full:
             self._is_disk_full = is_full
             self._snapshot_not_before_ms = 0
@@ -234,10 +233,10 @@ class Replica(Replicated):
         return self.applied_index
 
     def change_membership(self, token: Hashable, change: Change) -> None:
-        """Ask for other members; ``Turn.membership`` answers under ``token``.
+        """Request a membership change; ``Turn.membership`` answers under ``token``.
 
-        Only the leader takes it. An accepted change is answered twice: when it is in the log, and
-        when it is done, given up or out of this node's hands.
+        Only the leader accepts it. An accepted change is answered twice: when it is in the log, and
+        when it completes, is aborted, or this node stops leading.
         """
         self.engine.step(ChangeMembership(token, change))
 
@@ -253,12 +252,12 @@ class Replica(Replicated):
 
     def snapshot_saved(self, meta: SnapshotMeta, size_bytes: int) -> None:
         """The running SnapshotJob is durable."""
-        self._figures.snapshots_saved += 1
+        self._counters.snapshots_saved += 1
         self._snapshots.end()
         self.engine.step(SnapshotSaved(meta, size_bytes))
 
     def snapshot_failed(self) -> None:
-        """The running SnapshotJob was given up: there is too little space. Tried again later."""
+        """The running SnapshotJob failed for lack of space; schedule a retry."""
         self._snapshots.put_off()
         self._snapshot_not_before_ms = self._now_ms + self.settings.snapshot_retry_ms
 
@@ -269,20 +268,20 @@ class Replica(Replicated):
     def install(self, meta: SnapshotMeta, chunks: Iterable[bytes]) -> None:
         """Replace the state by the snapshot that ``Turn.install`` named.
 
-        Results of local batches that the snapshot covers are lost: whoever waits for them must be
+        Results of local batches that the snapshot covers are lost: their clients must be
         told that the outcome is unknown (the state machine sees ``restore``).
         """
         assert self._installing == meta
         self._installing = None
         self._load(meta, chunks)
-        self._figures.snapshots_installed += 1
+        self._counters.snapshots_installed += 1
         self._outbox.settle(self._applied.last_number(self.node_id, self.incarnation))
         self._apply_committed(self._out)
 
-    # ---- the way out ---------------------------------------------------------------------------
+    # ---- output --------------------------------------------------------------------------------
 
     def take(self) -> Turn:
-        """Decide, and hand out everything to be done since the last call."""
+        """Process pending work and return all effects since the last call."""
         turn = self._out
         while True:
             self._ship(turn)
@@ -305,7 +304,7 @@ class Replica(Replicated):
         return turn
 
     def is_quiet(self) -> bool:
-        """Whether ``take`` would hand out nothing, so that it may be skipped.
+        """Whether ``take`` would return an empty turn, so that it may be skipped.
 
         Half of a leader's events (the second acknowledgement, its own disk) decide nothing.
         """
@@ -330,8 +329,8 @@ class Replica(Replicated):
         return self._outbox.number_settled
 
     def statistics(self) -> ReplicaStatistics:
-        """Numbers for people and programs; never needed for a decision."""
-        return self._figures.statistics(
+        """Statistics for monitoring; no decision depends on them."""
+        return self._counters.statistics(
             engine=self.engine.statistics(),
             applied_index=self.applied_index,
             time_ms=self.log_state.time_ms,
@@ -387,7 +386,7 @@ class Replica(Replicated):
             self._out.departed = self._outbox.number_last
 
     def _keep_time(self) -> None:
-        """Tell the others of clocks, and the log what follows from theirs."""
+        """Send the timekeeper's messages, and propose its note if one is due."""
         keeper, configuration = self.timekeeper, self.engine.configuration()
         messages = keeper.messages(configuration.members)
         self._out.sends += [(peer, Channel.NOTICE, data) for peer, data in messages]
@@ -437,19 +436,19 @@ class Replica(Replicated):
             self._release_barriers(turn)
 
     def _release_barriers(self, turn: Turn) -> None:
-        if self._barriers_waiting and not self._is_witness:  # which has nothing to read from
+        if self._barriers_waiting and not self._is_witness:  # a witness cannot serve reads
             turn.released += self._barriers.release(self.applied_index)
 
     def _on_leadership(self, leadership: Leadership, turn: Turn) -> None:
         before, self.leadership = self.leadership, leadership
         turn.leadership = leadership
-        self._figures.leads(leadership.leader)
+        self._counters.leads(leadership.leader)
         if leadership[:2] != before[:2]:
             self._outbox.resend()
             self._proposer.close()
             self.timekeeper.follow()
         if leadership.established and not self._proposer.is_open:
-            # Not so when a hand-over of leadership was given up: the proposer kept what it knows.
+            # After an aborted leadership transfer the proposer is still open, and keeps its state.
             assert leadership.leader == self.node_id
             self._proposer.open(self._applied)
             self.timekeeper.lead(self.log_state)
@@ -473,20 +472,20 @@ class Replica(Replicated):
             self._proposer.committed(sizes)
 
     def _may_apply_later(self, turn: Turn) -> bool:
-        """Whether others wait for what this turn sends or stores, so that they go first.
+        """Whether to defer apply so that this turn's messages and disk writes start first.
 
-        Applying a full batch takes milliseconds, in which the disks could work already. It is put
-        off twice at most (once for the step, once for its acknowledgement), never for long.
+        Applying a full batch takes milliseconds, during which the disks could be working. Apply is
+        deferred at most twice: once for the write, once for its acknowledgement.
         """
-        if (turn.sends or turn.persists) and self._put_off < PUT_OFF_MAX:
-            self._put_off += 1
+        if (turn.sends or turn.persists) and self._deferrals < DEFERRALS_MAX:
+            self._deferrals += 1
             turn.again = True
             return True
         return False
 
     def _apply_committed(self, turn: Turn) -> None:
         """Apply what is queued, unless a snapshot must be loaded first."""
-        self._put_off = 0
+        self._deferrals = 0
         if not self._committed or self._installing is not None:
             return
         entries, self._committed = self._committed, []
@@ -498,7 +497,7 @@ class Replica(Replicated):
                 )
             if entry.kind == EntryKind.BATCH and not self._is_witness:
                 self._apply(entry)
-                self._figures.bytes_applied += len(entry.payload)
+                self._counters.bytes_applied += len(entry.payload)
                 self._snapshots.bytes_since_last += len(entry.payload)
             elif entry.kind == EntryKind.WITHHELD:
                 self._is_witness = True
@@ -511,7 +510,7 @@ class Replica(Replicated):
         if self.leadership.leader == self.node_id:
             self._announce_commit(turn)
         self._release_barriers(turn)
-        if self._outbox.has_unsent:  # the leader lacked what was applied, and so what follows
+        if self._outbox.has_unsent:  # the resend window has opened
             turn.again = True
 
     def _apply(self, entry: Entry) -> None:
@@ -522,19 +521,19 @@ class Replica(Replicated):
         context = self._context
         context.index = entry.index
         context.time_ms = time_ms
-        date_ms = time_ms + state.offset_ms  # LogState.date_ms, written out
+        date_ms = time_ms + state.offset_ms  # LogState.date_ms, inlined
         context.date_ms = date_ms if date_ms > state.still_ms else state.still_ms  # noqa: FURB136
         context.epoch = entry.epoch
         for node, incarnation, number, payload, _ in sub_batches:
             if not self._applied.is_next(node, incarnation, number):
                 if node:
-                    self._figures.duplicates_refused += 1
+                    self._counters.duplicates_refused += 1
                 else:
                     self._take_note(payload)
                     self.timekeeper.noted()
                 continue
             self._applied.record(node, incarnation, number)
-            self._figures.batches_applied += 1
+            self._counters.batches_applied += 1
             context.node = node
             context.incarnation = incarnation
             context.number = number
@@ -547,7 +546,7 @@ class Replica(Replicated):
                 self._out.results.append((number, result))
 
     def _check_role(self) -> None:
-        """A witness has nothing to serve from, and never becomes a member that should have."""
+        """Stop a former witness that became a voter or learner: it has no data to serve."""
         if self.engine.configuration().role(self.node_id) in ("voter", "learner"):
             self._fatal = (
                 f"node {self.node_id} was a witness and holds no data, but is now a member that "
@@ -555,7 +554,7 @@ class Replica(Replicated):
             )
 
     def _announce_commit(self, turn: Turn) -> None:
-        """See that the others learn of a commit: now if their clients wait for it, else soon."""
+        """Announce a commit: now if clients of other nodes wait for it, else soon."""
         if self._is_awaited:
             self.engine.step(Announce())
             self._stepped_again = True
@@ -578,11 +577,11 @@ class Replica(Replicated):
         is_held_up = self._is_disk_full or self._now_ms < self._snapshot_not_before_ms
         if self._installing is not None or is_held_up or not self._snapshots.is_due():
             return
-        if self._committed:  # it must be of the last entry delivered: the log may begin there
+        if self._committed:  # snapshot only at the last delivered entry: the log may start there
             return
         meta = self.engine.snapshot_meta(self.applied_index)
         if not Configuration.decode(meta.configuration).members:
-            return  # a new node that has not come to the first configuration of the log yet
+            return  # a new node that has not reached the log's first configuration yet
         if self._is_witness:
             chunks = self._snapshots.begin(WITHHELD_BODY, iter(()))
         else:

@@ -1,9 +1,7 @@
-"""What all replicas have alike: the state machine, and beside it what the log itself comes to.
+"""The replicated state of a ``Replica``: state machine, deduplication table and log metadata.
 
-The replicated half of a ``Replica``: it changes by what is in the log and by nothing else, so that
-equal entries give equal state, equal snapshots and equal digests on every node.
-
-Invariant: nothing here knows a clock, a peer, a disk or who leads.
+Only log entries change it, so equal entries give equal state, snapshots and digests on every node.
+It never depends on a clock, a peer, a disk or the current leader.
 """
 
 from __future__ import annotations
@@ -43,27 +41,27 @@ class Replicated:
         return self.machine.digest() ^ (own * 0x9E3779B97F4A7C15 & 0xFFFFFFFFFFFFFFFF)
 
     def _encode_header(self) -> bytes:
-        """What a snapshot begins with; that of the machine follows."""
+        """The snapshot header, which precedes the state machine's chunks."""
         return encode_header(self.log_state, self._applied)
 
     def _replace(self, chunks: Iterable[bytes]) -> None:
-        """Replace all of it by a snapshot.
+        """Replace the whole state with a snapshot.
 
         Raises:
-            CorruptData: the bytes are no snapshot; the state is undefined.
+            CorruptData: the bytes are not a snapshot; the state is undefined.
             ReleaseTooOld: this release cannot apply what follows.
         """
         state, applied, rest = split_header(chunks)
         assert state.time_ms >= self.log_state.time_ms
         self.log_state, self._applied = state, applied
-        self._look_at_level()
+        self._adopt_level()
         self.machine.restore(rest)
 
     def _take_note(self, note: bytes) -> None:
         """Apply a note of a leader."""
         self.log_state.take(note)
-        self._look_at_level()
+        self._adopt_level()
 
-    def _look_at_level(self) -> None:
+    def _adopt_level(self) -> None:
         self._context.level = self.log_state.level
         self.log_state.refuse_above(self._level_max)

@@ -1,13 +1,13 @@
-"""When to snapshot, and the part of a snapshot that belongs to replication.
+"""Snapshot scheduling, and the snapshot header.
 
 A snapshot is the state machine's bytes behind a header with replication's own replicated state:
-what the log has come to (``log_state.py``) and the table of applied batches (the client sessions of
+the log metadata (``log_state.py``) and the table of applied batches (the client sessions of
 Raft §7 must travel with the snapshot, or a resent batch would be applied again).
 
     header = magic "QSNP", version u16, time_ms u64, table length u32, table
              version 2, from feature level 1 on: then length u16, level and date
 
-Invariant: at most one own snapshot is under way; an install gives it up.
+Invariant: at most one local snapshot is in progress; installing a received one aborts it.
 """
 
 from __future__ import annotations
@@ -32,13 +32,11 @@ _TABLE_BYTES_MAX = 1 << 20
 
 
 class SnapshotPolicy:
-    """Decides when the log has grown enough (dissertation §5.1.2), and guards the running one.
+    """Decides when a snapshot is due (dissertation §5.1.2), and tracks the running one.
 
-    The log is measured against the state, as the state machine writes it: both are what a restart
-    has to read. How small storage makes the bytes changes nothing.
-
-    Replicas' logs grow alike, but a majority should not be busy with snapshots at one time: with a
-    ``node_id`` each node waits for up to half as much again, differently each time.
+    It compares the log's size with the uncompressed state's, since a restart must process both.
+    With a ``node_id``, each threshold gets up to 50 % jitter, so that a majority of nodes is
+    unlikely to snapshot at the same time.
     """
 
     __slots__ = (
@@ -60,15 +58,15 @@ class SnapshotPolicy:
         self._node_id = node_id
         self._round = 0
         self._running: object | None = None
-        self._size_bytes = 0  # of the one under way
+        self._size_bytes = 0  # of the running snapshot
         self._is_asked = False
-        self._bytes_before = 0  # of the log, that the one under way makes unneeded
+        self._bytes_before = 0  # log bytes that the running snapshot covers
         self.bytes_since_last = 0
         self.last_size_bytes = 0
 
     @property
     def is_running(self) -> bool:
-        """Whether an own snapshot is being written."""
+        """Whether a local snapshot is being written."""
         return self._running is not None
 
     def is_due(self) -> bool:
@@ -86,17 +84,17 @@ class SnapshotPolicy:
         """How much log makes a snapshot due."""
         threshold = max(self._bytes_min, int(self.last_size_bytes * self._factor))
         if self._node_id:
-            # Sixteen bits of a checksum are as good as drawn, and the same in every run.
+            # Sixteen bits of a checksum give deterministic jitter.
             spread = crc32(_SPREAD.pack(self._node_id, self._round)) >> 16
             threshold += threshold * spread >> 17
         return threshold
 
     def ask(self) -> None:
-        """Somebody wants a snapshot, however little has changed."""
+        """Request a snapshot regardless of the threshold."""
         self._is_asked = True
 
     def begin(self, header: bytes, body: Iterator[bytes]) -> Iterator[bytes]:
-        """Start the snapshot: its pieces, header first, guarded against use after abandoning."""
+        """Start a snapshot; return its chunks, header first. They raise after ``abandon``."""
         assert self._running is None
         ticket = self._running = object()
         self._round += 1
@@ -110,12 +108,12 @@ class SnapshotPolicy:
         self.last_size_bytes = self._size_bytes
 
     def put_off(self) -> None:
-        """Record that the running snapshot came to nothing: it is still due."""
+        """Record that the running snapshot failed; its log bytes count towards the next."""
         self._running = None
         self.bytes_since_last += self._bytes_before
 
     def loading(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
-        """Pass the pieces of a snapshot on that is being loaded, and measure it."""
+        """Yield the chunks of a snapshot being loaded, and record its size."""
         self.bytes_since_last = 0
         self._size_bytes = 0
         for piece in pieces:
@@ -124,7 +122,7 @@ class SnapshotPolicy:
         self.last_size_bytes = self._size_bytes
 
     def abandon(self) -> bool:
-        """Give the running snapshot up; True when there was one."""
+        """Abort the running snapshot; return whether there was one."""
         was_running = self._running is not None
         self._running = None
         return was_running
@@ -149,10 +147,10 @@ def encode_header(state: LogState, applied: AppliedBatches) -> bytes:
 
 
 def split_header(chunks: Iterable[bytes]) -> tuple[LogState, AppliedBatches, Iterator[bytes]]:
-    """Read the header from pieces of any size; return what it says and the rest.
+    """Read the header from chunks of any size; return its contents and the remaining chunks.
 
     Raises:
-        CorruptData: these bytes are no snapshot of ours.
+        CorruptData: these bytes are not a quorate snapshot.
     """
     iterator = iter(chunks)
     head = _read(iterator, b"", _HEADER.size)
@@ -179,7 +177,7 @@ def split_header(chunks: Iterable[bytes]) -> tuple[LogState, AppliedBatches, Ite
 
 
 def split_withheld(chunks: Iterable[bytes]) -> tuple[bool, Iterator[bytes]]:
-    """Say whether this is what a witness stores, and return the pieces from their beginning."""
+    """Return whether this is a witness's empty snapshot, and all its chunks."""
     iterator = iter(chunks)
     head = b""
     while len(head) < len(WITHHELD_BODY):

@@ -14,18 +14,18 @@ from typing import Any, Protocol
 
 @dataclass(slots=True)
 class ApplyContext:
-    """What the log says about the batch being applied. Reused between batches: do not keep it.
+    """Metadata of the batch being applied. Reused between batches: do not keep it.
 
     Attributes:
         index: log index of the entry that carries the batch.
-        time_ms: what a stopwatch of the log showed when the leader proposed; never goes back. For
-            durations: no clock setting changes it.
-        date_ms: the date then, in ms since 1970, as far as the members' clocks agree. For people:
-            it may be corrected, and fall.
+        time_ms: monotonic log time when the leader proposed the entry. Use it for durations:
+            wall-clock changes do not affect it.
+        date_ms: Unix time in ms at that moment, as agreed by the members' clocks. For display:
+            a correction may move it backwards.
         node: the node whose clients sent the batch.
         incarnation: which start of that node.
         number: number of the batch within that incarnation, from 1.
-        local: the batch was submitted by this very process, so somebody here awaits the result.
+        local: the batch was submitted by this process, so a local client awaits the result.
             The only field that differs between replicas; it must not change the state.
         epoch: of the leadership that put the batch into the log.
         level: the feature level. What applying means may depend on it, never on a release.
@@ -43,7 +43,7 @@ class ApplyContext:
 
 
 class StateMachine(Protocol):
-    """A deterministic state machine (Schneider 1990; acceptance TH-10, TH-11)."""
+    """A deterministic state machine (Schneider 1990)."""
 
     def apply(self, payload: bytes, context: ApplyContext) -> Any:
         """Apply one batch and return its result, which reaches the submitter when local.
@@ -55,14 +55,14 @@ class StateMachine(Protocol):
         """Begin a snapshot of the state as it is now; yield it in pieces while applies go on.
 
         The pieces together are exact: nothing applied after this call shows in them. At most one
-        snapshot is under way at a time; closing the iterator gives it up.
+        snapshot is in progress at a time; closing the iterator aborts it.
         """
 
     def restore(self, chunks: Iterable[bytes]) -> None:
         """Replace the whole state by a snapshot's. Chunk boundaries may differ from those yielded.
 
         Raises:
-            CorruptData: the bytes are no snapshot of this machine; the state is undefined.
+            CorruptData: the bytes are not a snapshot of this machine; the state is undefined.
         """
 
     def digest(self) -> int:

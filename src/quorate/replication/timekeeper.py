@@ -1,25 +1,24 @@
-"""What members tell their leader every two seconds, and the notes that follow from it.
+"""Clock and feature-level polling: the leader queries members and proposes the resulting notes.
 
-The leader asks each member; who is asked answers at its next tick:
+The leader polls every two seconds, and each member replies at its next tick:
 
-    asked       ~1 | ~leader's monotonic time | ~time of the log
-    answered    ~2 | ~the leader's monotonic time, as it came | ~wall clock | ~highest feature level
+    request     ~1 | ~leader's monotonic time | ~log time
+    reply       ~2 | ~leader's monotonic time, echoed | ~wall clock | ~highest feature level
 
-All numbers are 64 bits, and ``~`` makes them negative: they travel on the channel of notices
-(``Channel.NOTICE``), where releases without levels know lists of session ids only, and no session
-has a negative one. So nothing has to be known of the other side. What is longer, or of another
-kind, is passed over.
+All numbers are 64 bits, and ``~`` makes them negative. Releases without levels read messages on
+``Channel.NOTICE`` as lists of session ids, which are never negative, so no version negotiation is
+needed. Extra fields and unknown kinds are ignored.
 
-From the answers come the feature level (as soon as every member can apply a higher one, and says so
-now: a node that is away may come back with an older release) and the date (``log_clock.py``). As
-long as the level is 0, the time of entries *is* the date, and must not fall: then this node, as the
-leader, lets its stopwatch leap forward, or lets it run at nine tenths of the speed.
+The leader raises the feature level once every member has recently reported support for it (an
+absent node might return with an older release), and corrects the date (``log_clock.py``). At level
+0 the entry time *is* the date and must not decrease, so the leader steps the log clock forward or
+slews it to 90 % speed.
 
-Soft state of one node. What a note says becomes true when it is applied (``log_state.py``).
+This is soft state of one node. A note takes effect when it is applied (``log_state.py``).
 
 Invariants:
-    * one note at a time is on its way
-    * an answer counts for ``FRESH_MS``, and not if it took long: it would tell an old time
+    * at most one note is in flight
+    * a reply is valid for ``FRESH_MS``; a slow one is dropped, because its clock reading is stale
 """
 
 from __future__ import annotations
@@ -44,11 +43,11 @@ _ANSWER: Final = Struct(">qqqq")
 
 
 def is_for_timekeeper(notice: bytes) -> bool:
-    """Whether a message on the channel of notices is one of these."""
+    """Whether a ``Channel.NOTICE`` message is a poll or a reply to one."""
     return notice[:1] >= b"\x80"
 
 
-class _Told(NamedTuple):
+class _Reply(NamedTuple):
     """A member's answer. ``clock_ms``: how far its wall clock is ahead of our monotonic one."""
 
     clock_ms: int
@@ -57,7 +56,7 @@ class _Told(NamedTuple):
 
 
 class Timekeeper:
-    """Asks as the leader, answers as anybody else.
+    """Polls the members while leading; otherwise replies to the leader.
 
     Args:
         node_id: this node.
@@ -73,10 +72,10 @@ class Timekeeper:
         "_is_leading",
         "_is_noted",
         "_level_max",
-        "_look_due_ms",
         "_node_id",
+        "_note_due_ms",
         "_release",
-        "_told",
+        "_replies",
         "clock",
     )
 
@@ -87,43 +86,43 @@ class Timekeeper:
         self._release = release
         self._correction = Correction()
         self._is_leading = False
-        self._is_noted = False  # a note is on its way
-        self._ask_due_ms = self._look_due_ms = 0
-        self._asked: tuple[int, int] | None = None  # by whom, and the time that it said
-        self._heard_ms = -FRESH_MS  # when a leader said the log's time
-        self._told: dict[int, _Told] = {}
+        self._is_noted = False  # a note is in flight
+        self._ask_due_ms = self._note_due_ms = 0
+        self._asked: tuple[int, int] | None = None  # unanswered poll: leader and its timestamp
+        self._heard_ms = -FRESH_MS  # when a leader last sent the log time
+        self._replies: dict[int, _Reply] = {}
 
     # ---- time and leadership -------------------------------------------------------------------
 
     def tick(self, now_ms: int, wall_ms: int, state: LogState) -> bool:
-        """Time passed; whether ``messages`` and ``note`` are to be asked for."""
+        """Advance the clock; return whether the caller should call ``messages`` and ``note``."""
         self.clock.tick(now_ms, wall_ms, state.time_ms)
         return self._asked is not None or (
-            self._is_leading and (now_ms >= self._look_due_ms or now_ms >= self._ask_due_ms)
+            self._is_leading and (now_ms >= self._note_due_ms or now_ms >= self._ask_due_ms)
         )
 
     def lead(self, state: LogState) -> None:
-        """This node leads, and everything before it is applied."""
+        """Start leading; all earlier entries must have been applied."""
         clock = self.clock
         self._is_leading, self._is_noted = True, False
-        self._ask_due_ms = self._look_due_ms = clock.now_ms
+        self._ask_due_ms = self._note_due_ms = clock.now_ms
         self._correction.begin(clock.now_ms)
-        # Where the log begins its time is that of this node's clock; from then on it only counts.
+        # A new log starts at this node's wall clock; afterwards its time is monotonic.
         clock.set(clock.time_ms if state.time_ms else clock.wall_ms, state.time_ms)
 
     def follow(self) -> None:
-        """This node does not lead, or not any more."""
+        """Stop leading, and discard the members' replies."""
         self._is_leading = self.clock.is_slow = False
-        self._told.clear()
+        self._replies.clear()
 
     # ---- messages ------------------------------------------------------------------------------
 
     def forget(self, peer: int) -> None:
-        """The link to this node is new, or gone: whoever comes back may be of another release."""
-        self._told.pop(peer, None)
+        """Discard a peer's reply when its link opens or closes: its release may change."""
+        self._replies.pop(peer, None)
 
     def messages(self, members: Iterable[int]) -> list[tuple[int, bytes]]:
-        """What to tell whom now."""
+        """The (peer, payload) pairs to send now."""
         clock = self.clock
         sends: list[tuple[int, bytes]] = []
         if self._asked is not None:
@@ -138,14 +137,14 @@ class Timekeeper:
         return sends
 
     def receive(self, peer: int, notice: bytes, leader: int, state: LogState) -> None:
-        """Take in what another node says.
+        """Handle a poll or a reply.
 
         Raises:
-            RemoteProtocolError: it is no row of numbers.
+            RemoteProtocolError: the notice is not a list of 64-bit integers.
         """
         size = len(notice)
         if not size or size % _KIND.size:
-            raise RemoteProtocolError(f"a notice of {size} bytes is no row of numbers")
+            raise RemoteProtocolError(f"a notice of {size} bytes is not a list of 64-bit integers")
         (kind,) = _KIND.unpack_from(notice)
         clock = self.clock
         if kind == _ASKED and size >= _QUESTION.size and peer == leader:
@@ -158,25 +157,25 @@ class Timekeeper:
             asked_ms = ~stamp
             if 0 <= clock.now_ms - asked_ms <= ROUND_TRIP_MS_MAX:
                 then_ms = (asked_ms + clock.now_ms) // 2
-                self._told[peer] = _Told(~wall - then_ms, ~level, clock.now_ms)
-                self._look_due_ms = clock.now_ms
+                self._replies[peer] = _Reply(~wall - then_ms, ~level, clock.now_ms)
+                self._note_due_ms = clock.now_ms
 
-    # ---- what follows from them ----------------------------------------------------------------
+    # ---- notes ---------------------------------------------------------------------------------
 
     def note(self, state: LogState, configuration: Configuration) -> bytes:
         """A note to propose now; empty: none. ``noted`` must follow when it is applied."""
         clock = self.clock
-        if not self._is_leading or self._is_noted or clock.now_ms < self._look_due_ms:
+        if not self._is_leading or self._is_noted or clock.now_ms < self._note_due_ms:
             return b""
-        self._look_due_ms = clock.now_ms + ASK_EVERY_MS
-        told = self._fresh()
-        levels = [told[node].level if node in told else 0 for node in configuration.members]
+        self._note_due_ms = clock.now_ms + ASK_EVERY_MS
+        replies = self._fresh()
+        levels = [replies[node].level if node in replies else 0 for node in configuration.members]
         level = min(levels, default=0)
         if level > state.level:
             self._is_noted = True
             self._correction.begin(clock.now_ms)
             return level_note(level, self._release)
-        clocks = [told[voter].clock_ms for voter in configuration.voters if voter in told]
+        clocks = [replies[voter].clock_ms for voter in configuration.voters if voter in replies]
         agreed_ms = agreed_clock(clocks, len(configuration.voters))
         if state.level < LEVEL_WITH_DATES:
             is_majority = 2 * len(clocks) > len(configuration.voters)
@@ -193,13 +192,13 @@ class Timekeeper:
     def noted(self) -> None:
         """A note was applied; perhaps the next one is due."""
         self._is_noted = False
-        self._look_due_ms = self.clock.now_ms
+        self._note_due_ms = self.clock.now_ms
 
     def _set_time(self, state: LogState, agreed_ms: int | None, *, is_majority: bool) -> None:
-        """Let the time of entries follow the clocks: it is the date, and may not fall.
+        """At level 0, steer the log time towards the wall clocks without moving it back.
 
-        Releases without levels tell no clock. While they are a majority this node's own counts, as
-        that of a leader always did, but not for a moment's error.
+        Releases without levels report no clock. Without a majority of reports this node's own clock
+        is used, but only once the error has lasted for ``HOLD_MS``.
         """
         clock = self.clock
         if not is_majority:
@@ -210,30 +209,30 @@ class Timekeeper:
         if error_ms is not None and error_ms > 0 and is_due:
             clock.set(clock.time_ms + error_ms, state.time_ms)
 
-    def _fresh(self) -> dict[int, _Told]:
-        """What members told lately, and what this node would."""
+    def _fresh(self) -> dict[int, _Reply]:
+        """The members' recent replies, plus this node's own values."""
         clock = self.clock
         oldest_ms = clock.now_ms - FRESH_MS
-        told = {node: told for node, told in self._told.items() if told.at_ms >= oldest_ms}
-        told[self._node_id] = _Told(clock.wall_ms - clock.now_ms, self._level_max, clock.now_ms)
-        return told
+        replies = {node: it for node, it in self._replies.items() if it.at_ms >= oldest_ms}
+        replies[self._node_id] = _Reply(clock.wall_ms - clock.now_ms, self._level_max, clock.now_ms)
+        return replies
 
-    # ---- for people ----------------------------------------------------------------------------
+    # ---- monitoring ----------------------------------------------------------------------------
 
     def errors_ms(self, state: LogState) -> dict[int, int]:
-        """How far the clocks of nodes are ahead of the date: all that a leader knows, else ours."""
+        """Each node's wall clock minus the date; a follower knows only its own."""
         clock = self.clock
         if not self._is_leading and clock.now_ms - self._heard_ms > FRESH_MS:
             return {}
         date_ms = clock.time_ms + state.offset_ms
         return {
-            node: told.clock_ms + clock.now_ms - date_ms
-            for node, told in sorted(self._fresh().items())
+            node: reply.clock_ms + clock.now_ms - date_ms
+            for node, reply in sorted(self._fresh().items())
         }
 
     def held_back_by(self, state: LogState, members: Iterable[int]) -> list[int]:
         """Members without which the level would be higher; only a leader knows."""
-        levels = {node: told.level for node, told in self._fresh().items()}
+        levels = {node: reply.level for node, reply in self._fresh().items()}
         highest = max(levels.values())
         if not self._is_leading or highest <= state.level:
             return []

@@ -1,4 +1,4 @@
-"""What one turn of a replica asks its driver to do, and the settings of a replica.
+"""Turn, the effects that a replica returns to its driver; and the replica's settings.
 
 The driver (the node process, or the simulator) carries out a Turn in the order of its fields. The
 order is chosen for latency, not for safety: everything that must wait for the disk is held inside
@@ -26,7 +26,7 @@ from quorate.replication.log_state import LEVEL_MAX
 
 
 class Channel(IntEnum):
-    """What a message between two replicas is; travels as one byte (0 is the links' own hello)."""
+    """Type of a message between replicas, sent as one byte (0 is the link's hello)."""
 
     ENGINE = 1  # for the consensus engine; encoded by it
     FORWARD = 2  # sub-batches for the leader
@@ -35,9 +35,9 @@ class Channel(IntEnum):
 
 
 class SnapshotJob(NamedTuple):
-    """Write these pieces as the snapshot ``meta``, then call ``snapshot_saved``.
+    """Write these chunks as the snapshot ``meta``, then call ``snapshot_saved``.
 
-    ``chunks`` is lazy: pull a piece, write it, let the loop turn, pull the next. It raises
+    ``chunks`` is lazy: pull a chunk, write it, yield to the loop, pull the next. It raises
     InvariantBroken if pulled after ``Turn.abandon_snapshot``.
     """
 
@@ -48,24 +48,24 @@ class SnapshotJob(NamedTuple):
 class Turn:
     """Everything to do after one ``take``; see the module docstring.
 
-    Made by hand for the same reason as ``Effects``: what is not set is read from the class.
+    Not a dataclass, for speed (like ``Effects``): unset fields fall back to class attributes.
 
     Attributes:
         sends: (peer, channel, payload) to hand to the peer links, in order per peer.
         persists: steps for the disk, in order; ``persisted(sequence)`` when durable.
         may_wait_for_disk: nothing else happens to these entries before they are durable here, so
-            the driver may as well wait. False on a leader among others: their disks work beside
-            its own, and its heartbeats must not wait.
+            the driver may as well wait. False on a leader with peers: their disks write in
+            parallel, and its heartbeats must not wait.
         announce_soon: call ``announce`` in about a millisecond, unless a turn with ``persists``
-            comes first (its messages carry the news). Only other nodes' reads and watches gain.
+            comes first (its messages carry the commit index). Speeds up remote reads and watches.
         propose_soon: if not 0, call ``end_commit_delay`` with it in about a millisecond: an entry
             waits for clients that are likely to ask again at once. Ticks end the wait, too.
         results: (batch number, result) of local batches applied this turn.
         released: tokens of read barriers whose read point has been applied here.
-        leadership: news about who leads; None when nothing changed.
-        configuration: who belongs now, with addresses; None when nothing changed. Links to new
-            members must be made before ``sends`` are handed over; links to those who left can
-            go once what was sent to them has left.
+        leadership: the new leadership; None when nothing changed.
+        configuration: the new members, with addresses; None when nothing changed. Links to new
+            members must be made before ``sends`` are handed over; links to removed members may
+            close once they are flushed.
         membership: answers to ``change_membership``, by token.
         install: load this snapshot from storage and call ``Replica.install``.
         abandon_snapshot: stop pulling the running SnapshotJob and drop its file.
@@ -75,8 +75,8 @@ class Turn:
         submitted: number of the newest local batch, when this turn is the first that knows of it;
             0 when there is none. With ``results`` a driver can time batches.
         departed: local batches up to this number are in the leader's log, or on their way to the
-            leader; 0 when there is no news of that. For timing, too.
-        role_changes: this node asked for votes, won or gave leadership up; for logs.
+            leader; 0 if unchanged. For timing, too.
+        role_changes: this node asked for votes, won or stepped down; for logs.
         again: there is more to decide already: take another turn without waiting for an event.
         fatal: the node must stop now, with this message.
     """
@@ -116,22 +116,20 @@ class ReplicaSettings:
     """Bounds and intervals of a replica.
 
     Attributes:
-        entry_bytes_max: about the most payload in one entry; one larger sub-batch still travels.
-        intake_bytes_max: most bytes waiting at the leader to become entries.
-        forward_bytes_max: about the most bytes in one FORWARD message.
-        resend_ms: the oldest unapplied batch goes to the leader again after so long without
-            progress, and the others when that helped. Only lost messages need it; a new leader or
-            link is noticed at once.
-        digest_interval: replicas compare digests every so many entries; 0 switches it off.
-        snapshot_bytes_min: never snapshot for less log than this.
+        entry_bytes_max: approximate maximum payload of an entry; a single sub-batch may exceed it.
+        intake_bytes_max: maximum size of the leader's proposal queue.
+        forward_bytes_max: approximate maximum size of a FORWARD message.
+        resend_ms: time without progress before the oldest unapplied batch is resent. Matters only
+            for lost messages; a new leader or link triggers a resend at once.
+        digest_interval: number of entries between digest comparisons; 0 disables them.
+        snapshot_bytes_min: minimum log growth between snapshots.
         snapshot_factor: snapshot when the log since the last one exceeds the state's size times
-            this (dissertation §5.1.2: by ratio, not by a fixed count) or up to half as much again,
-            so that nodes do not all do it at one time. A restart loads the state
-            and replays the log, of which a byte takes two to three times as long. Large: restarts
-            take long, and the log in memory is large. Small: snapshots all the time.
-        snapshot_retry_ms: a snapshot that did not fit on the disk is tried again after this.
+            this factor (dissertation §5.1.2), plus up to 50 % jitter. Replaying a byte of log takes
+            two to three times as long as loading a byte of state. A large factor means slow
+            restarts and more log in memory; a small one means frequent snapshots.
+        snapshot_retry_ms: delay before retrying a snapshot that did not fit on the disk.
         level_max: the highest feature level that this node applies (``log_state.py``).
-        release: what people call a release that can.
+        release: name of a release that supports ``level_max``, for messages.
     """
 
     entry_bytes_max: int = 1 << 20

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.replication.group_commit import (
-    CROWD_BYTES_MAX,
+    ROUND_BYTES_MAX,
     ROUNDS_MAX,
     ROUNDS_MIN,
     GroupCommitDelay,
@@ -96,9 +96,9 @@ def test_large_rounds_never_wait() -> None:
     """Where entries are large anyway the next one may go while the last is on its way."""
     gathering = GroupCommitDelay()
     for _ in range(10 * ROUNDS_MIN):
-        gathering.proposed(CROWD_BYTES_MAX + 1)
+        gathering.proposed(ROUND_BYTES_MAX + 1)
         assert gathering.is_enough(1, is_round_over=False)
-        gathering.committed(CROWD_BYTES_MAX + 1, 0)
+        gathering.committed(ROUND_BYTES_MAX + 1, 0)
         gathering.round_over()
 
 

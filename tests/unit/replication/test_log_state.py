@@ -83,7 +83,7 @@ def test_a_date_that_rises_again_ends_the_standstill():
 @pytest.mark.parametrize("note", [b"\x03", b"\x00\x00", b"\x02\x00", b"\x01", b"\x01\x00\x01\xff"])
 def test_unknown_notes_stop_the_node(note):
     """What nobody writes is not passed over: the others may have understood it."""
-    with pytest.raises(InvariantBroken, match="nobody writes"):
+    with pytest.raises(InvariantBroken, match="unknown note in the log"):
         LogState().take(note)
 
 

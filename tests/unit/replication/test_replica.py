@@ -534,7 +534,7 @@ def test_a_wait_without_a_driver_that_calls_ends_with_the_ticks():
     bench.lead(1, established=True)
     bench.replica.submit(b"x")
     gathering = bench.replica._proposer.delay
-    gathering._is_patient, gathering._crowd_bytes = True, 10_000
+    gathering._is_enabled, gathering._expected_bytes = True, 10_000
     assert bench.replica.take().propose_soon
     assert bench.engine.of(Propose) == []
     for now_ms in (10, 20):
