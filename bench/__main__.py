@@ -1,6 +1,6 @@
-"""Measurements of quorate, alone and beside other systems: ``python bench COMMAND --help``.
+"""Benchmarks of quorate, alone and against other systems: ``python bench COMMAND --help``.
 
-Each command is a file of the same name in this directory, and says itself what it does.
+Each command is the module of the same name in this directory.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from command_line import dispatch  # noqa: E402
 
 COMMANDS = {
     "compare": "10 min    throughput, latency, CPU, memory of quorate, ZooKeeper, etcd, Redis",
-    "leader-loss": "5 min     how long nobody can write when the leader is lost",
+    "leader-loss": "5 min     write downtime when the leader is lost",
     "footprint": "4 min     start, restart and memory with 100,000 znodes",
     "growth": "8 min     more data, members, bytes per value, idle sessions",
     "snapshot-pause": "4 min     what a snapshot of 1,000,000 znodes costs writers",
     "everything": "30 min    all of these, into docs/performance.md",
-    "page": "1 s       docs/performance.md again, from bench/results",
+    "page": "1 s       regenerate docs/performance.md from bench/results",
     "against": "2 min     this checkout against another: is a change faster?",
     "read-modes": "2 min     what linearizable reads cost",
     "client-cpu": "1 min     CPU of a read in the client's process, ours and kazoo's",

@@ -1,13 +1,13 @@
-"""This checkout against another one: is a change faster, on a machine that is never quiet?
+"""A/B benchmark of this checkout against another, usable on a noisy machine.
 
-Both clusters run at once, and short loads go to one and the other in turn, so that whatever slows
-the machine down hits both. Shown are medians, and of the ratios within each pair the median and the
-middle half. If that half reaches to both sides of 1, nothing was shown: take more rounds.
+Both clusters run at once and short loads alternate between them, so noise affects both. The output
+has medians, and the median and interquartile range of the paired ratios. If that range includes 1,
+the result is inconclusive: use more rounds.
 
     git worktree add /tmp/before HEAD~1
     python bench against /tmp/before --loads 1x1,16x1
 
-Compiled modules are used where they fit (``make compiled``): have them in both, or in none.
+Up-to-date compiled modules are used (``make compiled``): build them in both checkouts or neither.
 """
 
 from __future__ import annotations
@@ -48,12 +48,14 @@ def main() -> None:
     add = made.add_argument
     add("other", type=Path, help="directory of the other checkout")
     add("--work", type=names(WORKS), default=["set"], metavar="A,B", help=",".join(WORKS))
-    add("--loads", default="1x1,16x1,64x16", help="connections x outstanding (default: this)")
+    add(
+        "--loads", default="1x1,16x1,64x16", help="connections x outstanding (default: %(default)s)"
+    )
     add("--rounds", type=int, default=16, help="pairs for each load (default: 16)")
     args = made.parse_args()
     source = args.other.resolve() / "src"
     if not (source / "quorate").is_dir():
-        raise SystemExit(f"{args.other} is no checkout of quorate")
+        raise SystemExit(f"{args.other} is not a checkout of quorate")
     loads = [Load.parse(text) for text in args.loads.split(",")]
     runs = len(args.work) * len(loads) * args.rounds
     progress = Progress(runs, 2 * runs * (SECONDS + 0.5))

@@ -1,7 +1,7 @@
-"""What a request costs in the client's process: CPU per read, quorate's client and kazoo.
+"""Client CPU per read, for quorate's clients and kazoo.
 
-One node on this machine; only the clients' process is measured, so the figures are usable on a
-machine that is not idle, though they rise with its load. Medians of ``--rounds`` rounds.
+Runs one local node and measures only the client process, so results are usable on a busy machine,
+though they rise with its load. Prints medians of ``--rounds`` rounds.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The smallest client of each system: it asks one node, and waits for each answer."""
+"""Minimal blocking clients for each system, connected to a single node."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ PATH = b"/first"
 NODE_EXISTS = -110
 
 Connected = tuple[Callable[[], None], Callable[[], None]]
-"""What writes once, and what hangs up."""
+"""A function that writes once, and one that closes the connection."""
 
 
 class Client:
@@ -64,7 +64,6 @@ class Client:
                 raise RuntimeError(f"a request failed: error {reply.error}")
 
     def close(self) -> None:
-        """Hang up."""
         self._stream.close()
         self.socket.close()
 

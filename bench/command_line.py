@@ -1,4 +1,4 @@
-"""What the programs of ``bench/`` and ``tests/faults`` share: arguments, clusters, progress."""
+"""Shared by ``bench/`` and ``tests/faults``: argument parsing, cluster set-up, progress output."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ LINE_SECONDS = 15.0
 def dispatch(folder: str, commands: dict[str, str], notes: str) -> int:
     """Run the command that was named: a module with a ``main``; without a name list them all."""
     name = sys.argv[1] if len(sys.argv) > 1 else "--help"
-    lines = [f"usage: python {folder} COMMAND [options]     (COMMAND --help says more)", ""]
+    lines = [f"usage: python {folder} COMMAND [options]     (details: COMMAND --help)", ""]
     lines += [f"  {name:17} {words}" for name, words in commands.items()]
     overview = "\n".join([*lines, "", notes])
     if name in ("-h", "--help"):
@@ -51,17 +51,17 @@ def dispatch(folder: str, commands: dict[str, str], notes: str) -> int:
 
 
 def parser(words: str | None) -> argparse.ArgumentParser:
-    """A parser whose ``--help`` begins with these words: the head of the command's file."""
+    """A parser whose ``--help`` starts with the command's module docstring."""
     made = argparse.ArgumentParser(
         description=words, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    text = "where nodes store their data: the disk that is measured (default: this one)"
+    text = "where nodes store their data: the disk that is measured (default: the checkout's)"
     made.add_argument("--dir", type=Path, default=scratch(), help=text)
     return made
 
 
 def names(known: Collection[str]) -> Callable[[str], list[str]]:
-    """A type of arguments: some of these names, with commas."""
+    """An argparse type: a comma-separated subset of these names."""
 
     def parse(text: str) -> list[str]:
         wanted = text.split(",")
@@ -73,15 +73,15 @@ def names(known: Collection[str]) -> Callable[[str], list[str]]:
 
 
 def comparison(words: str | None, systems: Iterable[str] = SYSTEMS) -> argparse.ArgumentParser:
-    """A parser for what is saved; ``systems`` are those that take part if nobody chooses."""
+    """A parser for benchmarks whose results can be saved; ``systems`` is the default selection."""
     made = parser(words)
     add = made.add_argument
     known, default = ",".join(SYSTEMS), list(systems)
     text = f"systems, of {known} (default: {','.join(default)})"
     add("--only", type=names(SYSTEMS), dest="systems", default=default, metavar="A,B", help=text)
     add("--json", action="store_true", help="print lines of JSON instead of tables")
-    add("--save", action="store_true", help="into bench/results, and update docs/performance.md")
-    add("--anyway", action="store_true", help="--save although the machine is busy")
+    add("--save", action="store_true", help="save to bench/results; update docs/performance.md")
+    add("--anyway", action="store_true", help="--save even if the machine is busy")
     return made
 
 
@@ -97,7 +97,7 @@ def begin(args: argparse.Namespace, subject: str, **facts: Any) -> Results:
     if not versions:
         raise SystemExit("nothing to measure")
     if machine.file_system(args.dir) in machine.MEMORY_FILE_SYSTEMS:
-        raise SystemExit(f"{args.dir} is in memory, where a sync costs nothing: name a disk, --dir")
+        raise SystemExit(f"{args.dir} is in memory, where fsync is free: set --dir to a disk")
     busy = wait_until_idle(must=args.save and not args.anyway)
     titles = {SYSTEMS[name].title: version for name, version in versions.items()}
     return Results.begin(subject, titles, args.dir, busy_before=round(busy, 3), **facts)
@@ -124,7 +124,7 @@ def wait_until_idle(*, must: bool) -> float:
             print(f"{busy:.0%} of the machine is busy with other things", file=sys.stderr)
             break
         if time.monotonic() - begin > IDLE_SECONDS_MAX:
-            raise SystemExit(f"{busy:.0%} of the machine is busy: nothing worth keeping (--anyway)")
+            raise SystemExit(f"{busy:.0%} of the machine is busy: wait, or pass --anyway")
     return busy
 
 
@@ -132,7 +132,7 @@ def wait_until_idle(*, must: bool) -> float:
 
 
 def rotations(args: argparse.Namespace) -> Iterator[tuple[int, str]]:
-    """Every system in every rotation, in alternating order: what changes slowly hits all alike."""
+    """Every system in every rotation, in alternating order to cancel out drift."""
     for rotation in range(1, args.rotations + 1):
         for name in args.systems if rotation % 2 else reversed(args.systems):
             yield rotation, name

@@ -1,10 +1,9 @@
-"""quorate beside ZooKeeper, etcd and Redis: the same load on each, in turn, on this machine.
+"""Compare quorate with ZooKeeper, etcd and Redis under the same loads on this machine.
 
 Three nodes of one system run at a time, on loopback, with default settings and real syncs to one
 disk. A rotation measures every system once; the next rotation takes them in the opposite order, so
-that what changes slowly hits all alike. Shown are medians of the rotations, and the ratios of
-quorate's throughput to the others' within each. Before each system it is measured how fast the disk
-syncs.
+that drift affects all alike. The output has medians of the rotations, and the ratios of
+quorate's throughput to the others' within each. The fsync rate is measured before each system.
 
 What an operation is:
   setData, create   durable on a majority. Redis: on the primary and one replica (WAIT 1)
@@ -43,7 +42,7 @@ LOADS = ("1x1", "16x1", "256x1", "64x16")
 PEAK = Load(256, 1)
 """Requests that come one by one, as evenly spaced ones do; 64x16 brings them in packets."""
 PACED = Load(256, 4)
-"""At a fixed rate a connection needs room for what waits behind a late answer."""
+"""At a fixed rate a connection needs capacity for requests queued behind a late reply."""
 QUICK_LOADS = ("1x1", "64x16")
 QUICK_WORKS = ("set", "get", "mix")
 MINUTES, QUICK_MINUTES = 10.0, 3.0
@@ -99,7 +98,7 @@ def parse_arguments() -> argparse.Namespace:
     parser = comparison(__doc__)
     add = parser.add_argument
     add("--quick", action="store_true", help=f"{QUICK_MINUTES:g} minutes: {', '.join(QUICK_WORKS)}")
-    add("--minutes", type=float, help=f"all of it, about (default: {MINUTES:g})")
+    add("--minutes", type=float, help=f"approximate total time (default: {MINUTES:g})")
     add("--work", type=names(WORKS), dest="works", metavar="A,B", help=f"of {','.join(WORKS)}")
     add("--loads", type=lambda text: text.split(","), help="connections x outstanding: 1x1,64x16")
     add("--rotations", type=int, default=3)

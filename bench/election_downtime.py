@@ -1,4 +1,4 @@
-"""How long quorate is without a leader, beside Fig. 16 of the Raft paper.
+"""Election downtime after a leader crash, compared with Fig. 16 of the Raft paper.
 
     python bench election-downtime [--trials 1000] [--logs differ|equal|both]
     python bench election-downtime --ranges 150-300 --ranges 50-100 --jitter-ms 5
@@ -81,7 +81,7 @@ def measure(trial: ElectionTrial, trials: int, pool: Pool) -> Row:
 
 
 def for_json(value: float) -> float | None:
-    """JSON knows no infinity."""
+    """JSON cannot represent infinity."""
     return value if value < math.inf else None
 
 
@@ -189,10 +189,10 @@ def main() -> None:
     add("--ranges", type=parse_range, action="append", metavar="LOW-HIGH")
     add("--logs", choices=sorted(LOGS), default="both")
     add("--one-way-ms", type=float, default=7.5)
-    add("--jitter-ms", type=float, default=0.0, help="width of the latencies")
+    add("--jitter-ms", type=float, default=0.0, help="range of the network latency")
     add("--resolution-us", type=int, default=10, help="step of the clocks; the product has 1000")
     add("--retries", type=int, default=0, help="early retries of lost rounds; the product has 4")
-    add("--wan", action="store_true", help="the rows across a continent instead")
+    add("--wan", action="store_true", help="simulate wide-area latencies instead")
     add("--saved", action="store_true", help="only draw --svg, from bench/results")
     add("--processes", type=int, default=multiprocessing.cpu_count())
     add("--json", type=Path, metavar="FILE")

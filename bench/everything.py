@@ -1,7 +1,7 @@
-"""All comparisons one after the other, into bench/results and docs/performance.md.
+"""Run all comparisons, and update bench/results and docs/performance.md.
 
-Takes about half an hour, or ten minutes with --quick, which measures less of everything and each
-thing fewer times. The machine should do nothing else meanwhile; every part says if it did.
+Takes about half an hour, or ten minutes with --quick (fewer cases and repetitions). Keep the
+machine otherwise idle; each benchmark reports background load.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ PARTS = {  # and the options of a quick run
 
 def main() -> None:
     made = parser(__doc__)
-    made.add_argument("--quick", action="store_true", help="in ten minutes")
-    made.add_argument("--anyway", action="store_true", help="although the machine is busy")
+    made.add_argument("--quick", action="store_true", help="a shorter run of about ten minutes")
+    made.add_argument("--anyway", action="store_true", help="run even if the machine is busy")
     args = made.parse_args()
     shared = ["--save", "--dir", str(args.dir), *(["--anyway"] if args.anyway else [])]
     for part, quick in PARTS.items():

@@ -1,9 +1,8 @@
-"""Start, memory and restart with many znodes: quorate, ZooKeeper, etcd and Redis.
+"""Start-up time, memory and restart time with many znodes: quorate, ZooKeeper, etcd and Redis.
 
-For each system, nodes with default settings: the time from the start of the processes until the
-first write is answered; memory before and after so many values of 128 bytes were written; then
-kill -9 for all nodes, and the time until the first write again. With ``--nodes 1`` that is what
-the restart of one node takes.
+For each system with default settings, measures the time from process start to the first
+acknowledged write, memory before and after loading 128-byte values, and the time to the first write
+after kill -9 of all nodes. ``--nodes 1`` measures the restart of a single node.
 """
 
 from __future__ import annotations

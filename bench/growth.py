@@ -1,8 +1,8 @@
-"""What more of something costs: data, members, bytes per value, idle sessions.
+"""Scaling with data size, members, value size and idle sessions.
 
-For each amount a fresh cluster, and the same two loads: setData from 16 clients one at a time, and
-from 64 clients with 16 outstanding each. quorate alone unless --only names others; etcd has no
-sessions and takes no large values here, Redis takes no part in members.
+Each amount gets a fresh cluster and two setData loads: 16 clients with one outstanding request
+each, and 64 clients with 16. Measures only quorate unless --only names others. etcd is skipped for
+sessions and large values, Redis for members.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def loads(what: str, amount: int) -> tuple[Load, ...]:
 
 
 def sample(system: System, what: str, amount: int, load: Load, seconds: float) -> Sample:
-    """One load on a cluster that has so much of it."""
+    """Run one load on a cluster scaled to this amount."""
     keys = max(1, amount // load.connections) if what == "znodes" else 1
     size = amount if what == "value bytes" else 128
     work = Work("growth", f"{amount:,} {what}", value_bytes=size, keys=keys)
@@ -52,7 +52,7 @@ def sample(system: System, what: str, amount: int, load: Load, seconds: float) -
 
 
 def takes_part(name: str, what: str, amount: int) -> bool:
-    """Whether a system has such a thing, and our client for it too."""
+    """Whether the system and our client for it support this case."""
     if SYSTEMS[name].protocol == "zookeeper":
         return True
     if name == "redis":
@@ -65,7 +65,7 @@ def main() -> None:
     parser.add_argument("--quick", action="store_true", help="fewer and smaller amounts, one round")
     parser.add_argument("--what", type=names(AMOUNTS), default=list(AMOUNTS), metavar="A,B")
     parser.add_argument("--rotations", type=int, help="default: 3")
-    parser.add_argument("--seconds", type=float, default=2.0, help="of each load")
+    parser.add_argument("--seconds", type=float, default=2.0, help="duration of each load")
     args = parser.parse_args()
     amounts = QUICK_AMOUNTS if args.quick else AMOUNTS
     args.rotations = args.rotations or (1 if args.quick else 3)

@@ -1,12 +1,12 @@
-"""How long nobody can write when the leader is lost: quorate, ZooKeeper and etcd.
+"""Write downtime when the leader is lost: quorate, ZooKeeper and etcd.
 
 One client for each of the three nodes writes one value after the other, connects again after 5 ms
 when its connection ends, and otherwise waits. The gap is the longest time between two answered
-writes on any of them. All systems have their default settings, and the client is as eager as a
-client can be: real ones add their own pauses.
+writes on any of them. All systems have their default settings, and the client retries almost
+immediately; real clients add their own backoff.
 
   kill      kill -9
-  stop      SIGSTOP: connections stay open, only silence tells
+  stop      SIGSTOP: connections stay open, so only a timeout detects it
   term      SIGTERM, a planned stop: quorate and etcd hand leadership over before they end
   transfer  leadership moves on request, and the leader goes on as a follower (quorate)
 """
@@ -71,7 +71,7 @@ class Writers:
     def write_on(self, seconds: float = 60.0) -> None:
         """Wait until writes are answered again, and then a while more."""
         wanted = self.writes + 1
-        wait_until(lambda: self.writes >= wanted, seconds, "somebody can write")
+        wait_until(lambda: self.writes >= wanted, seconds, "a write succeeds")
         time.sleep(STEADY_SECONDS)
 
     def stop(self) -> None:
@@ -108,7 +108,7 @@ def lose_leader(system: System, way: str) -> float:
 
 def main() -> None:
     parser = comparison(__doc__, ("quorate", "zookeeper", "etcd"))
-    parser.add_argument("--times", type=int, default=5, help="of each way (default: 5)")
+    parser.add_argument("--times", type=int, default=5, help="trials per fault (default: 5)")
     parser.add_argument("--ways", type=names(WAYS), default=list(WAYS), metavar="A,B")
     args = parser.parse_args()
     if "redis" in args.systems:

@@ -1,4 +1,4 @@
-"""What a measurement must know about the machine: what it is, what processes cost, how noisy it is.
+"""Machine probes: hardware, CPU and memory use of processes, background load.
 
 Everything is read from /proc, so the servers need not cooperate and all systems are measured alike.
 """
@@ -41,7 +41,7 @@ def busy_seconds() -> float:
 
 
 def busy_share(seconds: float = 1.0) -> float:
-    """Which part of the machine was at work in the next moments; nothing of ours should run."""
+    """Sample the machine's CPU utilisation; no benchmark process should be running."""
     begin, before = time.monotonic(), busy_seconds()
     time.sleep(seconds)
     cores = os.cpu_count() or 1

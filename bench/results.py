@@ -1,7 +1,7 @@
-"""Results as lines of JSON, so that plots and pages are made from files and not from memory.
+"""Benchmark results as JSON lines, from which plots and pages are generated.
 
-The first line of a file tells of the run: what was measured, when, on what, with which versions.
-Every other line is one measurement, flat, with the names that the measurement gave it.
+The first line describes the run: subject, date, machine and versions. Every other line is one
+measurement, as a flat object.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ class Results:
 
 
 def median(rows: Iterable[Row], name: str) -> float:
-    """Of a column; not a number if there is nothing."""
+    """The median of a column; NaN if it is empty."""
     found = [row[name] for row in rows if name in row]
     return statistics.median(found) if found else math.nan
 
@@ -87,9 +87,6 @@ def ratios(ours: Sequence[Row], theirs: Sequence[Row], name: str = "ops_s") -> l
 
 
 def quantile(ordered: Sequence[float], share: float) -> float:
-    """The smallest of these values, which are in order, that so many of them do not exceed.
-
-    The load generator has the same rule (``load/latency.c``).
-    """
+    """Nearest-rank percentile of sorted values, as in the load generator (``load/latency.c``)."""
     rank = math.ceil(share * len(ordered) - 1e-6)  # 0.07 * 100 is a little more than 7
     return ordered[max(0, rank - 1)]

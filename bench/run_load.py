@@ -1,6 +1,6 @@
-"""One load on one running system: what clients saw, and what it cost the servers.
+"""Runs one load against a system, and measures throughput, latency and server CPU.
 
-The load generator is ``load/`` in C, compiled here when it is needed first. It prints "begin" and
+The load generator is ``load/`` in C, compiled on first use. It prints "begin" and
 "end" around what it measures, and the servers' CPU time is read at the same moments.
 """
 
@@ -112,7 +112,7 @@ def running(system: System, work: Work, load: Load, *flags: str) -> Iterator[sub
 
 
 def read_line(process: subprocess.Popen[str]) -> str:
-    """Read what the load generator prints next; why it ended instead, it has said itself."""
+    """Read the load generator's next line; if it failed, it has already printed why."""
     assert process.stdout is not None
     line = process.stdout.readline()
     if not line:
@@ -129,9 +129,9 @@ def measurements(
     *flags: str,
     times: int = 1,
 ) -> Iterator[Sample]:
-    """Measure one load so many times in a row, on the same connections.
+    """Measure one load repeatedly on the same connections.
 
-    ``flags`` are further ones of the load generator, as for a fixed rate.
+    ``flags`` are extra load generator flags, such as a fixed rate.
     """
     pids = system.pids
     length = ["-t", f"{seconds:.3f}", "-u", f"{warmup:.3f}", "-m", str(times)]
@@ -143,7 +143,7 @@ def measurements(
             servers = machine.cpu_seconds(pids) - servers
             everybody = machine.busy_seconds() - everybody
             yield sample(json.loads(read_line(process)), servers, everybody)
-        if process.wait():  # 0 when all that was on its way was answered rightly too
+        if process.wait():  # 0 only if the requests still in flight succeeded too
             raise SystemExit("the load generator gave up")
 
 
@@ -156,7 +156,7 @@ def measure(
 
 
 def warm_up(system: System) -> None:
-    """Run a bit of everything, so that nothing is measured that was never done before."""
+    """Run each operation briefly, so that no cold code is measured."""
     for operation in OPERATIONS:
         work = Work("warm-up", "warm-up", operation)
         measure(system, work, Load(64, 16), system.warmup_seconds / len(OPERATIONS), 0)

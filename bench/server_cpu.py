@@ -1,8 +1,8 @@
 """CPU of a write on three nodes together, without sockets, disks and threads.
 
 Everything that a write costs in Python between the bytes that arrive and the bytes that leave:
-frames, batch, Raft, messages, apply, replies. ``--profile`` shows in which functions. What the same
-work costs in instructions, calls, messages and syncs, ``tests/cost`` counts.
+frames, batch, Raft, messages, apply, replies. ``--profile`` lists the functions. ``tests/cost``
+counts the instructions, calls, messages and syncs of the same work.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--profile", action="store_true", help="of a single client's writes")
+    parser.add_argument("--profile", action="store_true", help="profile a single client's writes")
     is_profiled = parser.parse_args().profile
     trio = Trio()
     measure(trio, 1, 1, 200)

@@ -1,8 +1,8 @@
-"""What a snapshot of a large tree costs those who write meanwhile.
+"""Write performance during a snapshot of a large tree.
 
-Three nodes with many znodes, which 16 clients change at random, one at a time. Every half second
-is a measurement of its own: while at least one node writes a snapshot, or while none does. All
-nodes are asked for a snapshot together, and again some seconds after the last one is done.
+16 clients update random znodes on three nodes, one request at a time. Each half second is one
+sample, classified by whether any node is writing a snapshot. All nodes are asked for a snapshot
+together, and again a few seconds after the last one finishes.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ def main() -> None:
     parser.add_argument("--value-bytes", type=int, default=128)
     parser.add_argument("--seconds", type=float, default=60.0)
     args = parser.parse_args()
-    args.systems = ["quorate"]  # how the others write theirs is not for us to see
+    args.systems = ["quorate"]  # the others' snapshots cannot be observed
     results = begin(args, "snapshot", znodes=args.znodes)
     progress = Progress(2, args.seconds + args.znodes / 10_000)
     keys = args.znodes // CONNECTIONS

@@ -1,8 +1,7 @@
-"""Three nodes of quorate, ZooKeeper, etcd or Redis on free loopback ports, each started alike.
+"""Launchers for quorate, ZooKeeper, etcd and Redis clusters on free loopback ports.
 
-Every system runs with its own defaults and syncs writes to the same disk; what is set is only where
-to listen and where to store, and for Redis that it syncs and replicates at all. A system is started
-and ended by its class, and nothing else is touched: whatever is killed was started here.
+Every system runs with its defaults and syncs to the same disk. Only addresses and directories are
+set, plus fsync and replication for Redis. A launcher kills only processes that it started.
 """
 
 from __future__ import annotations
@@ -84,7 +83,7 @@ class System(ABC):
 
     @abstractmethod
     def role(self, number: int) -> str:
-        """Leader or follower, in this word; nothing while it does not serve."""
+        """The node's role, "leader" or "follower"; empty while it does not serve."""
 
     @abstractmethod
     def spawn(self, number: int) -> None:
@@ -111,7 +110,7 @@ class System(ABC):
         self.wait_serving()
 
     def wait_serving(self) -> None:
-        """Wait until every running node says what it is."""
+        """Wait until every running node reports its role."""
         for number in self.numbers:
             if self.is_running(number):
                 self.wait_node(number)
@@ -142,7 +141,7 @@ class System(ABC):
         """Send a signal to one node."""
         self.processes[number].send_signal(what)
 
-    # ---- looking -------------------------------------------------------------------------------
+    # ---- inspection ----------------------------------------------------------------------------
 
     def leader_among(self, numbers: Iterable[int]) -> int:
         """Number of the one of these nodes that leads now; 0 if none does."""
@@ -168,7 +167,7 @@ class System(ABC):
         return f"{HOST}:{self.ports[number][0]}"
 
     def addresses(self, connections: int) -> str:
-        """Where a load with so many connections goes: a single one to the leader, more to all."""
+        """Targets of a load: the leader for a single connection, else all nodes."""
         if connections == 1:
             return self.address(self.leader())
         return ",".join(self.address(number) for number in self.numbers)

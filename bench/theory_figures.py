@@ -95,7 +95,7 @@ VALENCES = {  # colour, shape, words
 
 
 def way_out(graph: ValenceGraph, start: Configuration, bits: int, most: int) -> list[Move] | None:
-    """The shortest run to a configuration of that valence, of at most so many steps."""
+    """The shortest run to a configuration of that valence, within the step limit."""
     todo: deque[tuple[Configuration, list[Move]]] = deque([(start, [])])
     while todo:
         configuration, path = todo.popleft()

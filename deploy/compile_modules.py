@@ -1,15 +1,14 @@
-"""Compiles the modules that every request passes, for the nodes of a checkout.
+"""Compiles the modules on the request path into a checkout's ``build/compiled``.
 
     python deploy/compile_modules.py               now, which takes a minute or two
     python deploy/compile_modules.py --beside PID  at low priority, while the process PID runs
 
-The result is ``build/compiled``; ``src/quorate/sources.py`` says which processes use it. It appears
-whole or not at all, and a file that is edited meanwhile makes it unfit, not wrong. One compilation
-runs at a time: a second one waits for it, and then has nothing to do; beside a cluster it is left
-to the first.
+The result is installed atomically, and is ignored if a source changes during or after the build
+(``src/quorate/sources.py``). One compilation runs at a time: a second one waits for the first, or
+exits if started with ``--beside``.
 
-``--beside`` returns at once, and compiles only what was never compiled: after a change of the
-sources nodes run these until ``make compiled``.
+``--beside`` returns at once, and compiles only if there is no earlier build. After an edit, nodes
+run the sources until ``make compiled``.
 """
 
 from __future__ import annotations
@@ -37,19 +36,19 @@ COMMAND = [
 ]
 POLL_SECONDS = 0.2
 ADVICE = """\
-The modules cannot be compiled here, so nodes run the sources, which takes half as much CPU again.
-Compiling takes gcc and Python's headers (Debian: apt install gcc python3-dev); then: make compiled
+The modules cannot be compiled here, so nodes run the sources, which uses 50 % more CPU.
+Compiling needs gcc and Python's headers (Debian: apt install gcc python3-dev); then: make compiled
 """
 
 
 def is_current() -> bool:
-    """Whether what is compiled fits the sources and the way to compile them."""
+    """Whether the build is up to date with the sources and the build hook."""
     made_of = RESULT / "quorate" / MADE_OF
     return fits() and made_of.stat().st_mtime > (ROOT / "hatch_build.py").stat().st_mtime
 
 
 def lock(*, wait: bool) -> bool:
-    """Let no other process compile until this one ends; False if one does, unless to ``wait``."""
+    """Take the build lock until exit; return False if it is held and ``wait`` is False."""
     RESULT.parent.mkdir(exist_ok=True)
     directory = os.open(RESULT.parent, os.O_RDONLY)
     try:
@@ -94,7 +93,7 @@ def is_running(pid: int) -> bool:
 
 
 def begin_beside(pid: str) -> None:
-    """Compile in a process of its own if it was never tried; else say why nodes run the sources."""
+    """Compile in the background if never tried before; else print why nodes run the sources."""
     if not RESULT.exists():
         print("nodes run the sources; modules are compiled meanwhile, for the next start")
         LOG.parent.mkdir(exist_ok=True)
@@ -124,7 +123,7 @@ def main(arguments: list[str]) -> None:
                 compile_while(lambda: is_running(int(pid)))
         case _:
             if not is_current() and lock(wait=True) and not is_current():
-                print("compiling what every request passes: a minute or two", flush=True)
+                print("compiling the modules on the request path: a minute or two", flush=True)
                 compile_while(lambda: True)
 
 

@@ -1,13 +1,12 @@
-"""Makes a virtual environment of the quickest Python on this machine, with what a node needs.
+"""Creates a virtual environment with the fastest Python on this machine, and installs quorate.
 
     python3 deploy/make_venv.py DIRECTORY [PYTHON]
 
-How an interpreter was built matters more than its version: one without profile-guided optimisation,
-as pyenv makes it unless told otherwise, takes half as much CPU again for a node. ``python3`` is
-taken unless another one here is quicker by a fifth; a PYTHON that is named is taken as it is. An
-environment that exists is kept, and what a node needs is installed again.
+Build options matter more than the version: without profile-guided optimisation (pyenv's default), a
+node uses 50 % more CPU. The script uses PYTHON if given, else ``python3`` unless another
+interpreter is 20 % faster. An existing environment is kept, and the packages are reinstalled.
 
-Runs with any Python 3, or it could not say that one is too old.
+Must run on any Python 3, so that it can report one that is too old.
 """
 
 import os
@@ -33,7 +32,7 @@ PIP_WITH_PYTHON = (22, 3)
 
 
 class Thing:
-    """Something that is made, looked at and forgotten."""
+    """A short-lived object for the microbenchmark."""
 
     __slots__ = ("name", "number")
 
@@ -41,12 +40,11 @@ class Thing:
         self.number, self.name = number, name
 
     def both(self, extra=0):
-        """Its parts, and one more."""
         return self.number, self.name, extra
 
 
 def work():
-    """Unpack, cut, make, call, look up, pack: a request is little else."""
+    """Microbenchmark of the operations that dominate a request."""
     head, known = struct.Struct(">iqi"), {}
     data = head.pack(1, 2, 3) * 4
     for number in range(2000):
@@ -58,7 +56,7 @@ def work():
 
 
 def probe():
-    """What ``ask`` reads: version, where it is installed, venv or not, seconds for some work."""
+    """Print version, venv support, benchmark seconds and prefix, for ``ask``."""
     has_venv = find_spec("ensurepip") is not None  # Debian has it in a package of its own
     best = 1.0
     for _ in range(PROBES):
@@ -69,7 +67,7 @@ def probe():
 
 
 def ask(python):
-    """Version, whether it has venv, seconds and place of an interpreter; None if there is none."""
+    """Return (version, has venv, seconds, prefix) of an interpreter; None if it does not run."""
     try:
         command = [python, str(Path(__file__).resolve()), "--probe"]
         words = subprocess.check_output(command, stderr=subprocess.DEVNULL).decode()
@@ -80,7 +78,7 @@ def ask(python):
 
 
 def is_quicker(python, than):
-    """Whether it is by a fifth; asked in turn, as other programs slow down either for a while."""
+    """Whether ``python`` is 20 % faster; runs alternate to cancel out background load."""
     quick = slow = 1.0
     for pairs in range(1, PAIRS + 1):
         slow = min(slow, ask(than)[2])
@@ -91,7 +89,7 @@ def is_quicker(python, than):
 
 
 def candidates():
-    """All that may be a Python, the usual one first."""
+    """Paths of candidate interpreters, the default one first."""
     found = [shutil.which(name) for name in NAMES]
     found += [f"{place}/{name}" for place in PLACES for name in NAMES]
     files = {}
@@ -121,7 +119,7 @@ def choose(wanted):
     if no_venv:
         sys.exit(f"error: {no_venv} has no venv module; on Debian: apt install python3-venv")
     sys.exit(
-        f"error: quorate needs Python 3.11 or newer; {wanted or 'python3'} is none\n"
+        f"error: quorate needs Python 3.11 or newer; {wanted or 'python3'} is missing or too old\n"
         "       install one, or name it: make PYTHON=/path/to/python3.11"
     )
 
@@ -137,9 +135,9 @@ def can_install_elsewhere(python):
 
 
 def make(directory, wanted):
-    """Make the environment; returns the pip to install into it, and what that must install first.
+    """Create the environment; return the pip command for it, and extra packages to install.
 
-    venv's own way to add a pip takes as long as all the rest, so it is only used where it must be.
+    ensurepip takes as long as all the rest, so it is only a fallback.
     """
     python, why = choose(wanted)
     print(f"making {directory} with {python}{why}", flush=True)
@@ -151,7 +149,6 @@ def make(directory, wanted):
 
 
 def main():
-    """Choose, tell, make, install."""
     if sys.argv[1] == "--probe":
         probe()
         return
@@ -165,7 +162,7 @@ def main():
     if subprocess.call([*install, ".[fast]"]):
         print("uvloop cannot be installed here: nodes will use plain asyncio, which is slower")
         subprocess.check_call([*install, "."])
-    # Each node is a process, and compiling takes longer than all else that it does at its start.
+    # Compiling to bytecode would otherwise dominate each node's start-up.
     subprocess.check_call([python, "-m", "compileall", "-q", *SOURCES])
 
 

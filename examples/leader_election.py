@@ -1,7 +1,7 @@
-"""Two candidates, one office: when the leader leaves, the other takes over.
+"""Leader election with two candidates: when the leader leaves, the other takes over.
 
-Each candidate's znode is ephemeral: it is gone when its session ends, however that happens. So a
-crashed leader is followed after its session timeout, and one that leaves properly at once.
+Each candidate's znode is ephemeral, so it is deleted when the session ends. A crashed leader is
+replaced after its session timeout, and one that exits cleanly is replaced at once.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ HOSTS = "127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183"
 
 
 def candidate(name: str, hosts: str, elected: threading.Event, leave: threading.Event) -> None:
-    """Run for office; once elected, stay until told to leave."""
+    """Join the election; once elected, lead until told to leave."""
 
     def lead() -> None:
         print(f"{name} leads")
@@ -31,7 +31,7 @@ def candidate(name: str, hosts: str, elected: threading.Event, leave: threading.
 
 
 def main(hosts: str) -> None:
-    """Elect ann, let her go, see bob follow."""
+    """Elect ann, then stop her so that bob takes over."""
     candidates = []
     for name in ("ann", "bob"):
         elected, leave = threading.Event(), threading.Event()
@@ -39,7 +39,7 @@ def main(hosts: str) -> None:
         thread.start()
         candidates.append((thread, elected, leave))
         if name == "ann":
-            elected.wait()  # so that the story is the same every time
+            elected.wait()  # keeps the output deterministic
     for thread, elected, leave in candidates:
         elected.wait()
         leave.set()

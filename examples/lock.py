@@ -23,7 +23,7 @@ class Store:
         self.fence = 0
 
     def append(self, line: str, fence: int) -> None:
-        """Add a line, unless somebody with a later grant was here already."""
+        """Add a line, unless a later holder has already written."""
         if fence < self.fence:
             raise RuntimeError(f"fence {fence} is older than {self.fence}: the lock moved on")
         self.fence = fence
@@ -43,7 +43,7 @@ def work(name: str, hosts: str, store: Store) -> None:
 
 
 def main(hosts: str) -> None:
-    """Let three workers compete, then show what an outdated holder would meet."""
+    """Let three workers compete, then show that a stale holder is refused."""
     store = Store()
     names = ("ann", "bob", "cay")
     workers = [threading.Thread(target=work, args=(name, hosts, store)) for name in names]

@@ -1,7 +1,7 @@
-"""Who is there: workers announce themselves and are missed when they go, however they go.
+"""Group membership: track which workers are alive.
 
-Each worker has an ephemeral znode, which lives as long as its session. Whoever watches the znode
-above them is told who comes and who goes. This program uses the client without asyncio.
+Each worker has an ephemeral znode, which lives as long as its session. A client that watches the
+parent sees workers join and leave, even by crashing. This program uses the blocking client.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ PATH = "/examples/workers"
 
 
 def main(hosts: str) -> None:
-    """Let two workers come and one of them go."""
+    """Let two workers join and one of them leave."""
     with (
         quorate.connect_sync(hosts) as observer,
         quorate.connect_sync(hosts) as ann,

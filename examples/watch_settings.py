@@ -1,8 +1,7 @@
-"""Settings that every process of a fleet sees change, and that are changed only on purpose.
+"""Shared settings, with change notifications and optimistic concurrency control.
 
-A watcher is told of every change, and reads again when something may have been missed. The writer
-names the version it has read, so that two people who edit at the same time cannot overwrite each
-other unnoticed.
+A watcher rereads the settings after every change, and when it may have missed one. A writer passes
+the version it read, so concurrent edits cannot silently overwrite each other.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ PATH = "/examples/settings"
 
 
 async def follow(hosts: str, ready: asyncio.Event, seen: asyncio.Queue[str]) -> None:
-    """What each process of the fleet does: hear of every change, and read."""
+    """Watch the settings and reread them on every change, as each process would."""
     async with quorate.connect(hosts) as client, client.watch(PATH) as events:
         ready.set()
         async for event in events:

@@ -4,7 +4,7 @@
 
 FROM python:3.12-slim-bookworm AS build
 WORKDIR /src
-# To compile what every request passes.
+# Needed to compile the modules on the request path.
 RUN apt-get update && apt-get install --yes --no-install-recommends gcc libc6-dev
 ENV HATCH_BUILD_HOOK_ENABLE_CUSTOM=true
 COPY pyproject.toml hatch_build.py README.md LICENSE ./

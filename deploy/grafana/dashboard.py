@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""The Grafana dashboard, as data; prints quorate.json.
+"""Generates the Grafana dashboard, quorate.json.
 
     python deploy/grafana/dashboard.py > deploy/grafana/quorate.json
 
-A panel is a line here; JSON of five hundred lines is not edited by hand. A test compares the file
+Edit the panels here, not in the JSON. A test compares the file
 with what this prints, and every metric's name with what nodes export.
 """
 
@@ -37,12 +37,12 @@ def stat(title: str, expression: str, thresholds: list[tuple[str, float | None]]
     }
 
 
-def graph(title: str, unit: str, *lines: tuple[str, str], words: str = "") -> Panel:
+def graph(title: str, unit: str, *lines: tuple[str, str], description: str = "") -> Panel:
     """Lines over time: (legend, expression)."""
     return {
         "type": "timeseries",
         "title": title,
-        "description": words,
+        "description": description,
         "targets": [
             {"expr": expression, "legendFormat": legend, "refId": chr(ord("A") + number)}
             for number, (legend, expression) in enumerate(lines)
@@ -69,28 +69,28 @@ def quantile(share: float, metric: str) -> str:
     )
 
 
-def latency(title: str, metric: str, words: str = "") -> Panel:
+def latency(title: str, metric: str, description: str = "") -> Panel:
     """Median and 99th percentile of a histogram."""
     return graph(
         title,
         "s",
         ("{{instance}} p50", quantile(0.5, metric)),
         ("{{instance}} p99", quantile(0.99, metric)),
-        words=words,
+        description=description,
     )
 
 
-def gauge(title: str, unit: str, metric: str, words: str = "") -> Panel:
+def gauge(title: str, unit: str, metric: str, description: str = "") -> Panel:
     """One gauge, per node."""
-    return graph(title, unit, ("{{instance}}", f"{metric}{{{NODE}}}"), words=words)
+    return graph(title, unit, ("{{instance}}", f"{metric}{{{NODE}}}"), description=description)
 
 
 SECTIONS: list[tuple[str, list[Panel]]] = [
     (
-        "Is it well?",
+        "Health",
         [
             stat(
-                "Nodes that serve",
+                "Serving nodes",
                 f"sum(quorate_serving{{{CLUSTER}}})",
                 [("red", None), ("green", 1)],
             ),
@@ -106,7 +106,7 @@ SECTIONS: list[tuple[str, list[Panel]]] = [
                 [("green", None), ("orange", 2), ("red", 5)],
             ),
             stat(
-                "Members that lag",
+                "Lagging members",
                 f"count(quorate_member_lag_entries{{{CLUSTER}}} > 1000) or vector(0)",
                 [("green", None), ("red", 1)],
             ),
@@ -122,14 +122,14 @@ SECTIONS: list[tuple[str, list[Panel]]] = [
         [
             graph("Requests answered", "reqps", ("{{instance}}", rate("quorate_requests_total"))),
             latency(
-                "Time of a batch, taken to applied",
+                "Commit latency",
                 "quorate_commit_duration_seconds",
-                "What a write waits for: disk, network, and its turn.",
+                "From submitting a batch to applying it: disk, network and queueing.",
             ),
             latency(
-                "Write and sync of the log",
+                "WAL write and fsync latency",
                 "quorate_disk_write_duration_seconds",
-                "The disk's part. A slow batch with a quick disk lacks CPU.",
+                "High commit latency with a fast disk points to a lack of CPU.",
             ),
             graph(
                 "Bytes from and to clients",
@@ -155,13 +155,13 @@ SECTIONS: list[tuple[str, list[Panel]]] = [
         "Leadership",
         [
             graph(
-                "Who leads, as each node sees it",
+                "Leader, as seen by each node",
                 "none",
                 ("{{instance}}", f"quorate_leader_id{{{NODE}}}"),
-                words="0: nobody. Lines that differ for long: the network is cut.",
+                description="0 means no leader. Lasting disagreement means a network partition.",
             ),
             graph(
-                "Why leadership moved",
+                "Role changes, by cause",
                 "short",
                 (
                     "{{role}}: {{cause}}",
@@ -169,12 +169,12 @@ SECTIONS: list[tuple[str, list[Panel]]] = [
                 ),
             ),
             graph(
-                "Entries that members lack",
+                "Replication lag, in entries",
                 "short",
                 ("node {{member}}", f"max by (member) (quorate_member_lag_entries{{{CLUSTER}}})"),
             ),
             graph(
-                "Applied beyond a snapshot",
+                "Entries since the last snapshot",
                 "short",
                 (
                     "{{instance}}",
@@ -207,7 +207,7 @@ SECTIONS: list[tuple[str, list[Panel]]] = [
             graph("Znodes", "short", ("znodes", f"max(quorate_znodes{{{CLUSTER}}})")),
             gauge("Watches", "short", "quorate_watches"),
             graph(
-                "Refused, nonsense, expired",
+                "Refused connections, protocol errors, expired sessions",
                 "ops",
                 ("refused", rate("quorate_connections_refused_total", "cluster")),
                 ("protocol errors", rate("quorate_protocol_errors_total", "cluster")),
@@ -226,7 +226,7 @@ SECTIONS: list[tuple[str, list[Panel]]] = [
                 "short",
                 ("{{instance}}", f"increase(quorate_disk_stalls_total{{{NODE}}}[5m])"),
             ),
-            gauge("Room left", "bytes", "quorate_disk_free_bytes"),
+            gauge("Free disk space", "bytes", "quorate_disk_free_bytes"),
             graph(
                 "Log since the last snapshot",
                 "bytes",
@@ -234,7 +234,7 @@ SECTIONS: list[tuple[str, list[Panel]]] = [
                 ("{{instance}} due at", f"quorate_snapshot_threshold_bytes{{{NODE}}}"),
             ),
             gauge("Size of a snapshot", "bytes", "quorate_snapshot_bytes"),
-            latency("Writing a snapshot", "quorate_snapshot_write_duration_seconds"),
+            latency("Snapshot duration", "quorate_snapshot_write_duration_seconds"),
             graph(
                 "Snapshots taken and loaded",
                 "short",
@@ -253,13 +253,13 @@ SECTIONS: list[tuple[str, list[Panel]]] = [
             gauge("Resident memory", "bytes", "process_resident_memory_bytes"),
             gauge("File descriptors", "short", "process_open_fds"),
             latency(
-                "Event loop late by",
+                "Event loop delay",
                 "quorate_loop_delay_seconds",
-                "Half an election timeout is too much: others take this node for dead.",
+                "Keep it below half the election timeout, or peers may consider this node dead.",
             ),
             latency("Garbage collection", "quorate_gc_pause_seconds"),
             graph(
-                "Lines left out of the log",
+                "Dropped log lines",
                 "ops",
                 ("{{instance}}", rate("quorate_log_lines_left_out_total")),
             ),

@@ -45,7 +45,7 @@ metadata:
 spec:
   serviceName: quorate-peers
   replicas: 3
-  # A cold cluster needs a majority before anybody is ready: start all at once.
+  # A cold cluster needs a majority before any node is ready: start all at once.
   podManagementPolicy: Parallel
   updateStrategy: {type: RollingUpdate}
   minReadySeconds: 5
@@ -74,7 +74,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       affinity:
         podAntiAffinity:
-          # Two nodes on one machine fail together: rather a pod that waits for a machine.
+          # Two nodes on one machine fail together: better to leave a pod pending.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
@@ -108,8 +108,8 @@ spec:
             httpGet: {path: /live, port: admin}
             periodSeconds: 2
             failureThreshold: 150
-          # Only a loop that hangs is worth a restart. Never ask /ready here: without a quorum
-          # nobody is ready, and restarting everybody does not bring one.
+          # Restart only if the event loop hangs. Never probe /ready here: without a quorum
+          # no node is ready, and restarting them all does not help.
           livenessProbe:
             httpGet: {path: /live, port: admin}
             periodSeconds: 10

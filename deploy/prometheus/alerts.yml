@@ -1,6 +1,6 @@
 # Alert rules for quorate. Check: promtool check rules alerts.yml; promtool test rules alerts_test.yml
 # Job "quorate" is the name in docs/monitoring.md; with another one, change it here.
-# severity: page = somebody must act now; ticket = within a day.
+# severity: page = act now; ticket = within a day.
 
 groups:
   - name: quorate
@@ -12,7 +12,7 @@ groups:
         annotations:
           summary: No node of {{ $labels.cluster }} serves; nothing can be written
           action: >-
-            Ask /ready of every node: it says who is linked to whom. Bring a majority back with their
+            Check /ready on every node for its connected peers. Bring a majority back with their
             own data directories; nothing acknowledged is lost.
 
       - alert: QuorateGone
@@ -21,7 +21,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: No quorate node can be scraped
-          action: Look whether the nodes or the way to them are gone.
+          action: Check that the nodes are running and that Prometheus can reach them.
 
       - alert: QuorateNodeDown
         expr: up{job="quorate"} == 0
@@ -41,7 +41,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: The next failure in {{ $labels.cluster }} stops writes
-          action: Bring the missing members back, or replace them, before anything else is touched.
+          action: Bring the missing members back, or replace them, before any other maintenance.
 
       - alert: QuorateDegraded
         expr: >-
@@ -50,7 +50,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.cluster }} survives {{ $value }} more failures, less than it should"
+          summary: "{{ $labels.cluster }} survives {{ $value }} more failures, fewer than it should"
           action: quorate status says which member is missing.
 
       - alert: QuorateMemberSilent
@@ -59,7 +59,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: Node {{ $labels.member }} of {{ $labels.cluster }} does not answer its leader
-          action: Look at its process, its machine and the network between.
+          action: Check its process, its machine and its network path to the leader.
 
       - alert: QuorateMemberLags
         expr: max by (cluster, member) (quorate_member_lag_entries) > 1000
@@ -69,7 +69,7 @@ groups:
           summary: Node {{ $labels.member }} of {{ $labels.cluster }} is {{ $value }} entries behind
           action: >-
             Its disk is slow (quorate_disk_write_duration_seconds), its process starved
-            (quorate_loop_delay_seconds), or it loads a snapshot.
+            (quorate_loop_delay_seconds), or it is loading a snapshot.
 
       - alert: QuorateLeaderChanges
         expr: max by (cluster) (increase(quorate_leader_changes_total[10m])) > 3
@@ -86,7 +86,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: The disk of {{ $labels.instance }} stalls
-          action: Look who else uses that disk; replace it if nobody does.
+          action: Check for other I/O on that disk; if there is none, replace the disk.
 
       - alert: QuorateDiskSlow
         expr: >-
@@ -95,7 +95,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: One write in a hundred takes {{ $value | humanizeDuration }} on {{ $labels.instance }}
+          summary: p99 disk write latency is {{ $value | humanizeDuration }} on {{ $labels.instance }}
           action: The disk's sync time is the floor of every client's latency; move the data.
 
       - alert: QuorateDiskRefusesWrites
@@ -104,15 +104,15 @@ groups:
         labels: {severity: page}
         annotations:
           summary: The disk of {{ $labels.instance }} is full; it refuses writes and does not lead
-          action: Make room. The node goes on by itself; without a majority with space nobody writes.
+          action: Free disk space; the node resumes by itself. Writes need a majority with free space.
 
       - alert: QuorateDiskFull
         expr: quorate_disk_free_bytes / quorate_disk_size_bytes < 0.1
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: Less than a tenth of the disk of {{ $labels.instance }} is free
-          action: Make room. Log and snapshots need about three times the tree.
+          summary: Less than 10% of the disk of {{ $labels.instance }} is free
+          action: Free disk space. Log and snapshots need about three times the size of the tree.
 
       - alert: QuorateSnapshotOverdue
         expr: quorate_log_since_snapshot_bytes > 3 * quorate_snapshot_threshold_bytes
@@ -121,7 +121,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} takes no snapshots: its log grows and restarts get slower"
           action: >-
-            Look for snapshot lines in its log, at quorate_snapshot_running, and whether the disk is
+            Check the snapshot lines in its log, quorate_snapshot_running, and whether the disk is
             busy or full.
 
       - alert: QuorateSnapshotHangs
@@ -138,9 +138,9 @@ groups:
           > 2
         labels: {severity: ticket}
         annotations:
-          summary: The process of {{ $labels.instance }} stood still for more than 0.25 s, repeatedly
+          summary: The process of {{ $labels.instance }} stalled for more than 0.25 s, repeatedly
           action: >-
-            It lacks CPU (limits, neighbours, swap) or was stopped. Standing still for longer than
+            It lacks CPU (limits, neighbours, swap) or was stopped. A stall longer than
             election_timeout costs leadership.
 
       - alert: QuorateFewDescriptors
@@ -148,15 +148,15 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} uses nine tenths of its file descriptors"
-          action: Raise LimitNOFILE, or find the client that opens so many connections.
+          summary: "{{ $labels.instance }} uses over 90% of its file descriptors"
+          action: Raise LimitNOFILE, or find the client that opens too many connections.
 
       - alert: QuorateClientsRefused
         expr: increase(quorate_connections_refused_total[5m]) > 0
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} refuses clients: too many connections"
-          action: Raise connections_max and the limit of open files, or find who connects.
+          action: Raise connections_max and the limit of open files, or find the responsible client.
 
       - alert: QuorateCertificateExpires
         expr: quorate_certificate_not_after_seconds - time() < 14 * 86400
@@ -166,7 +166,7 @@ groups:
           summary: >-
             The certificate of {{ $labels.instance }} for {{ $labels.use }} expires in
             {{ $value | humanizeDuration }}
-          action: Put a new one in its place; the node takes it without a restart.
+          action: Replace the certificate file; the node reloads it without a restart.
 
       - alert: QuorateCertificateExpired
         expr: quorate_certificate_not_after_seconds - time() < 86400
@@ -174,15 +174,15 @@ groups:
         labels: {severity: page}
         annotations:
           summary: >-
-            The certificate of {{ $labels.instance }} for {{ $labels.use }} has expired or does within
+            The certificate of {{ $labels.instance }} for {{ $labels.use }} has expired or will within
             a day
           action: >-
-            Put a new one in its place now. Links and clients that are connected stay; nobody new
-            gets in, and a node that is cut off for a moment stays out.
+            Replace the certificate file now. After expiry, existing connections stay open but new
+            ones fail, so a node that loses a link cannot reconnect.
 
       - alert: QuorateRestarts
         expr: changes(process_start_time_seconds{job="quorate"}[30m]) > 2
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} was started again and again"
+          summary: "{{ $labels.instance }} is restarting repeatedly"
           action: Read the last line before each start in its log.

@@ -1,4 +1,4 @@
-# What each rule is for, played: promtool test rules alerts_test.yml
+# Unit tests of the alert rules: promtool test rules alerts_test.yml
 rule_files: [alerts.yml]
 evaluation_interval: 5s
 tests:
@@ -39,7 +39,7 @@ tests:
             exp_annotations:
               summary: No node of c serves; nothing can be written
               action: >-
-                Ask /ready of every node: it says who is linked to whom. Bring a majority back with
+                Check /ready on every node for its connected peers. Bring a majority back with
                 their own data directories; nothing acknowledged is lost.
 
   - name: a lost member is told with its number, and that nothing more may fail

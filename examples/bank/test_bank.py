@@ -4,7 +4,7 @@
 
 The bank replicates itself through quorate: each node carries out the same commands in the same
 order. ``ForgetfulBank`` has a bug that no ordinary test would find: its snapshots leave out which
-accounts are frozen, so a node that starts again from one lets money go that all others keep. Its
+accounts are frozen, so a node that restarts from one allows transfers that others refuse. Its
 test is expected to fail; what a failure looks like is shown by
 
     .venv/bin/pytest examples/bank/test_bank.py --runxfail
@@ -33,7 +33,7 @@ class Bank:
         self.frozen: list[str] = []
 
     def apply(self, payload: bytes, context: Any) -> str:
-        """Carry out one command; what it cannot do is a result, not an exception."""
+        """Apply one command; report failure as a result, not as an exception."""
         match payload.decode().split():
             case ["transfer", giver, taker, amount]:
                 return self.transfer(giver, taker, int(amount))
@@ -66,7 +66,7 @@ class Bank:
     def digest(self) -> int:
         """Equal states have equal digests, on every node.
 
-        Only of the money, so that the bug below is hard to find. Put all of the state into yours.
+        Covers only balances, to make the bug below harder to find. Yours should cover all state.
         """
         return crc32(json.dumps(self.accounts).encode())
 
@@ -79,7 +79,7 @@ class ForgetfulBank(Bank):
 
 
 def any_command(rng: Any) -> bytes:
-    """What a client might ask for."""
+    """Generate a random client command."""
     giver, taker = rng.some(PEOPLE, 2)
     if rng.chance(0.2):
         return f"{rng.pick(('freeze', 'release'))} {giver}".encode()
@@ -87,7 +87,7 @@ def any_command(rng: Any) -> bytes:
 
 
 def money_is_constant(bank: Bank) -> str | None:
-    """None, or what is wrong."""
+    """Return None if the invariant holds, else a description of the violation."""
     total = sum(bank.accounts.values())
     return None if total == EACH * len(PEOPLE) else f"there are {total} coins"
 
