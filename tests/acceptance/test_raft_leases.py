@@ -426,13 +426,13 @@ def promises_from_the_last_tick(patch: pytest.MonkeyPatch) -> None:
 
 
 def new_terms_end_promises(patch: pytest.MonkeyPatch) -> None:
-    original = RaftState.forget_leaders_word
+    original = RaftState.reset_follower_state
 
     def forget(self: RaftState) -> None:
         original(self)
         self.promise = Promise(self.promise.length_ms, self.now_ms)
 
-    patch.setattr(RaftState, "forget_leaders_word", forget)
+    patch.setattr(RaftState, "reset_follower_state", forget)
 
 
 @pytest.mark.parametrize(

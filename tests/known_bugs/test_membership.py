@@ -384,7 +384,7 @@ def promotes_at_once(patch: pytest.MonkeyPatch) -> None:
         turn.is_ready = state.role is Role.LEADER
         return ""
 
-    patch.setattr(membership, "_judge", ready)
+    patch.setattr(membership, "_check_catch_up", ready)
 
 
 @MUTANTS.breaks(test_kb_65_a_minority_cannot_make_itself_a_cluster)

@@ -360,13 +360,13 @@ MUTANTS.breaks(test_ra_5_a_blank_node_catches_up_without_a_vote_and_is_promoted)
 
 @MUTANTS.breaks(test_4_2_1_a_member_that_never_catches_up_is_given_up_after_ten_rounds)
 def promotes_after_any_round(patch: pytest.MonkeyPatch) -> None:
-    judge = membership._judge
+    judge = membership._check_catch_up
 
     def generous(state: RaftState, peer, turn) -> str:  # type: ignore[no-untyped-def]
         turn.started_ms = state.now_ms
         return judge(state, peer, turn)
 
-    patch.setattr(membership, "_judge", generous)
+    patch.setattr(membership, "_check_catch_up", generous)
 
 
 @MUTANTS.breaks(test_4_2_1_a_member_that_cannot_be_reached_is_given_up)

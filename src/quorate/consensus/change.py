@@ -1,19 +1,19 @@
-"""Changes of membership: what may be asked for, and which configuration follows which.
+"""Membership changes: validating a request, and the sequence of configurations it leads to.
 
-Pure arithmetic on configurations, shared by all engines. When an engine may take the next step
-(who leads, what is committed, who has caught up) is the engine's business::
+Pure functions on configurations, shared by all engines. The engine decides when to take the next
+step (from who leads, what is committed and who has caught up)::
 
-    target = requested(current, change)        refused with words if it makes no sense
+    target = requested(current, change)        raises ChangeRefused if invalid
     planned(current, target)                   new voters catch up first
     joint(current, target)                     both halves decide
     settled(joint)                             the new half alone
     given_up(planned)                          back to where the change began
 
 Invariants:
-    * whatever follows from a valid configuration is a valid configuration
+    * every step turns a valid configuration into a valid one
     * the voters never change without a joint configuration in between
-    * addresses and priorities are what was asked for from the first step on
-    * every step can be taken from the configuration in the log alone: a new leader goes on where
+    * requested addresses and priorities apply from the first step on
+    * every step can be taken from the configuration in the log alone: a new leader continues where
       the old one stopped
 """
 
@@ -29,18 +29,15 @@ from quorate.errors import UsageError
 
 
 class MemberRole(Enum):
-    """What a new member is to become."""
+    """The role requested for a new member."""
 
-    VOTER = "voter"  # catches up as a learner and is promoted by itself
+    VOTER = "voter"  # catches up as a learner, then is promoted automatically
     LEARNER = "learner"
     WITNESS = "witness"  # votes, keeps no data, never leads
 
 
 class NewMember(NamedTuple):
-    """A node to add.
-
-    ``address`` is where the others reach it (empty: the configuration does not say).
-    """
+    """A node to add. ``address`` is its peer address; empty if none is to be recorded."""
 
     node_id: int
     role: MemberRole = MemberRole.VOTER
@@ -50,15 +47,15 @@ class NewMember(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """What is to become different, all of it at once.
+    """A membership change, applied atomically.
 
     Args:
-        add: nodes that are no members yet.
+        add: nodes that are not members yet.
         remove: members that leave.
         promote: learners that are to vote.
         demote: voters that are to stay as learners.
-        priorities: (node, priority) to set; 0 takes a priority away.
-        addresses: (node, address) to set; empty takes an address away.
+        priorities: (node, priority) to set; 0 clears it.
+        addresses: (node, address) to set; empty clears it.
     """
 
     add: tuple[NewMember, ...] = ()
@@ -69,7 +66,7 @@ class Change:
     addresses: tuple[tuple[int, str], ...] = ()
 
     def describe(self) -> str:
-        """The change in words: "add voter 4, remove 1"."""
+        """Describe the change, as in "add voter 4, remove 1"."""
         parts = [f"add {new.role.value} {new.node_id}" for new in self.add]
         parts += [f"remove {node}" for node in self.remove]
         parts += [f"promote {node}" for node in self.promote]
@@ -80,14 +77,14 @@ class Change:
 
 
 class ChangeRefused(UsageError):
-    """A change that makes no sense for the configuration in force; it did not happen."""
+    """The change is invalid for the current configuration and was not applied."""
 
 
 def requested(current: Configuration, change: Change) -> Configuration:
     """Return the simple configuration that ``change`` asks for.
 
     Raises:
-        ChangeRefused: the change makes no sense here; says why.
+        ChangeRefused: the change is invalid; the message says why.
     """
     assert not current.is_changing, "one change at a time"
     _check_named_once(current, change)
@@ -128,7 +125,7 @@ def requested(current: Configuration, change: Change) -> Configuration:
 
 
 def _check_named_once(current: Configuration, change: Change) -> None:
-    """Every node is told one thing, and one that fits what it is."""
+    """Check that each node is named once, in an operation valid for its role."""
     added = [new.node_id for new in change.add]
     named = [*added, *change.remove, *change.promote, *change.demote]
     for node in named:
@@ -163,7 +160,7 @@ def _check_known(members: set[int], *settings: Iterable[tuple[int, object]]) -> 
 
 
 def first_step(current: Configuration, target: Configuration) -> Configuration:
-    """Return the configuration that begins the way from ``current`` to ``target``."""
+    """Return the first configuration of the change from ``current`` to ``target``."""
     assert not current.is_changing, "one change at a time"
     if target.voters == current.voters:
         return target
@@ -173,7 +170,7 @@ def first_step(current: Configuration, target: Configuration) -> Configuration:
 
 
 def planned(current: Configuration, target: Configuration) -> Configuration:
-    """Keep deciding as now, while those who are to vote receive the log."""
+    """Return the planned configuration: same quorums, and future voters receive the log."""
     priorities, addresses = _settings(current, target)
     return replace(
         current,
@@ -186,7 +183,7 @@ def planned(current: Configuration, target: Configuration) -> Configuration:
 
 
 def joint(current: Configuration, target: Configuration) -> Configuration:
-    """Let the voters of now and those of ``target`` decide together."""
+    """Return the joint configuration of the current voters and those of ``target``."""
     members = {*target.members, *current.voters}
     priorities, addresses = _settings(current, target)
     return Configuration(
@@ -200,25 +197,25 @@ def joint(current: Configuration, target: Configuration) -> Configuration:
 
 
 def target_of(plan: Configuration) -> Configuration:
-    """Return where a planned change leads to."""
+    """Return the final configuration of a planned change."""
     assert plan.is_planned, "nothing is planned"
     return _restricted(plan, plan.next_voters, plan.next_learners)
 
 
 def settled(both: Configuration) -> Configuration:
-    """Let the new half decide alone; who is in neither list any more has left."""
+    """Leave joint consensus: keep only the new voters and learners."""
     assert both.is_joint, "nothing is joint"
     return _restricted(both, both.voters, both.learners)
 
 
 def given_up(plan: Configuration) -> Configuration:
-    """Drop a plan: those it would have added are members no more."""
+    """Abort a planned change: drop the members it would have added."""
     assert plan.is_planned, "nothing is planned"
     return _restricted(plan, plan.voters, plan.learners)
 
 
 def new_voters(configuration: Configuration) -> tuple[int, ...]:
-    """Those who must catch up before a planned change may go on."""
+    """The members that must catch up before a planned change can proceed."""
     voters = configuration.voters
     return tuple(node for node in configuration.next_voters if node not in voters)
 

@@ -1,8 +1,8 @@
 """The Engine interface: events in, effects out, and the order of effects.
 
 An engine makes replicas agree on one order of entries. It is a pure machine: no clock, no I/O, no
-randomness of its own (draws are handed in), the same events give the same effects. Whoever drives
-it (``replication/``, for the node and for the simulator alike) does
+randomness of its own (draws are handed in), the same events give the same effects. Its driver
+(``replication/``, for the node and for the simulator alike) does
 
     engine.step(event)      any number of times: the only way in
     effects = engine.take() once per turn: the only way out
@@ -61,10 +61,11 @@ Draw: TypeAlias = Callable[[int], int]
 """Source of randomness, handed in: ``draw(n)`` gives an integer in ``0 .. n-1``."""
 
 Message: TypeAlias = Any
-"""An engine's own message; outside the engine only ``encode`` and ``decode`` know its shape.
+"""An engine-specific message, opaque to the driver, which uses ``encode`` and ``decode``.
 
-One that says that its sender's disk lost something has ``tells_of_loss = True``: judges count what
-a node once stored until then."""
+A message that reports data loss on its sender's disk has ``tells_of_loss = True``; until then, the
+simulator's checkers count what that node once stored.
+"""
 
 
 # ---- events ------------------------------------------------------------------------------------
@@ -77,9 +78,9 @@ class Tick(NamedTuple):
 
 
 class Clock(NamedTuple):
-    """What the monotonic clock shows, read *after* every event stepped before this one came in.
+    """A monotonic clock reading, taken *after* all previously stepped events arrived.
 
-    No timer runs by it; a lease is judged by it. Whoever never looks gets no reads by leases.
+    It validates leases and runs no timers. Without it, the engine serves no lease reads.
     """
 
     now_ms: int
@@ -123,7 +124,7 @@ class ReadBarrier(NamedTuple):
 
 
 class PeerOpened(NamedTuple):
-    """A connection to this peer stands (again): a hint to probe it now instead of at a timer."""
+    """A connection to this peer was established: a hint to probe it now, not at the next timer."""
 
     peer: int
 
@@ -143,15 +144,15 @@ class Announce(NamedTuple):
 
     With ``EngineSettings.announce_at_once`` off a leader leaves that to its next message or tick,
     because a message that carries nothing else costs as much as one that carries a batch.
-    Whoever knows that somebody waits for the news asks for it.
+    The driver sends this event when a client is waiting for the commit.
     """
 
 
 class TransferLeadership(NamedTuple):
-    """Hand leadership to ``to`` (0: the most up-to-date voter). Ignored when not leading.
+    """Transfer leadership to ``to`` (0: the most up-to-date voter). Ignored when not leading.
 
-    A leader also hands over by itself: to a member of higher priority that has caught up, and
-    when its own disk stands still while the others' go on.
+    A leader also starts a transfer on its own: to a higher-priority member that has caught up, or
+    when its disk stalls while the others make progress.
     """
 
     to: int = 0
@@ -160,9 +161,9 @@ class TransferLeadership(NamedTuple):
 class ChangeMembership(NamedTuple):
     """Change the membership. Answered by ``Effects.membership``, under ``token``.
 
-    Only an established leader takes it, one change at a time; it is carried out in steps, each an
-    entry of the log, and proposals go on meanwhile. If leadership is lost the next leader goes on,
-    or knows nothing of it: ask for the configuration then.
+    Only an established leader accepts it, one change at a time. Each step is a log entry, and
+    proposals continue meanwhile. If leadership is lost, the next leader either completes the change
+    or never sees it; check the configuration to find out.
     """
 
     token: Hashable
@@ -170,10 +171,10 @@ class ChangeMembership(NamedTuple):
 
 
 class DiskSpace(NamedTuple):
-    """This node's disk is full, or is not any more.
+    """This node's disk became full, or has free space again.
 
-    A full node keeps what it promised and goes on voting, but takes no batches: a leader hands over
-    to a member with space, or refuses proposals if there is none.
+    A full node keeps its data and still votes, but stores no batches. A full leader transfers
+    leadership to a member with space, or refuses proposals if there is none.
     """
 
     is_full: bool
@@ -189,7 +190,7 @@ class SnapshotSaved(NamedTuple):
 class SnapshotRead(NamedTuple):
     """Answer to ``ReadSnapshot``. ``data is None``: that snapshot is gone; start over.
 
-    ``identity`` is opaque and equal only for pieces of equal bytes.
+    ``identity`` is opaque and equal only for chunks of byte-identical snapshots.
     """
 
     peer: int
@@ -238,7 +239,7 @@ class Leadership(NamedTuple):
     """Who leads, as far as this node knows.
 
     ``established`` is only ever true on the leader itself: everything of earlier epochs has been
-    delivered and proposals are welcome.
+    delivered and proposals are accepted.
     """
 
     epoch: int
@@ -247,10 +248,10 @@ class Leadership(NamedTuple):
 
 
 class RoleChange(NamedTuple):
-    """This node asked for votes, won, or gave leadership up: for logs and metrics only.
+    """This node campaigned, won or stepped down; for logs and metrics only.
 
-    ``role`` as in ``EngineStatistics``: "candidate" asks, "leader" won, "follower" led until now.
-    ``cause`` is one of a few phrases of the engine, fit for a label.
+    ``role`` is "candidate", "leader" or "follower" respectively. ``cause`` is one of a few fixed
+    phrases, suitable as a metric label.
     """
 
     role: str
@@ -259,18 +260,18 @@ class RoleChange(NamedTuple):
 
 
 class ChangeOutcome(Enum):
-    """How far a change of membership has come."""
+    """The status of a membership change."""
 
     ACCEPTED = "accepted"  # its first entry is in the leader's log; another answer follows
     DONE = "done"  # its last configuration is committed, at ``index``
     REFUSED = "refused"  # it did not happen and never will
-    GIVEN_UP = "given up"  # taken back: the members are those from before
-    UNKNOWN = "unknown"  # this node does not lead any more: it may or may not happen
+    GIVEN_UP = "given up"  # rolled back to the previous members
+    UNKNOWN = "unknown"  # leadership was lost: it may or may not happen
 
 
 @dataclass(frozen=True, slots=True)
 class MembershipAnswer:
-    """Answer to a ``ChangeMembership``. ``reason`` is for people; empty when all went well."""
+    """Answer to ``ChangeMembership``. ``reason`` is human-readable; empty on success."""
 
     token: Hashable
     outcome: ChangeOutcome
@@ -291,7 +292,7 @@ class ConfigurationInForce:
 
 
 class ReadSnapshot(NamedTuple):
-    """Read a piece of our newest snapshot for ``peer``; answer with ``SnapshotRead``."""
+    """Read a chunk of our newest snapshot for ``peer``; answer with ``SnapshotRead``."""
 
     peer: int
     meta: SnapshotMeta
@@ -314,8 +315,7 @@ class ReadLog(NamedTuple):
 class Effects:
     """Everything that one turn decided; see the table above for the order.
 
-    One is made in every turn of every node, most of them nearly empty, so it is made by hand: what
-    is not set is read from the class.
+    One is built every turn, usually nearly empty, so unset fields fall back on class attributes.
     """
 
     messages: list[tuple[int, Message]]
@@ -329,7 +329,7 @@ class Effects:
     barriers: list[tuple[Hashable, int]]
     barriers_failed: list[Hashable]
     read_snapshot: list[ReadSnapshot]
-    read_log: tuple[ReadLog, ...] = ()  # rare, too
+    read_log: tuple[ReadLog, ...] = ()  # rare, so not allocated per turn
     role_changes: list[RoleChange]
 
     def __init__(self) -> None:
@@ -371,28 +371,28 @@ class PeerStatistics(NamedTuple):
 
 
 class CatchUp(NamedTuple):
-    """A member that is to vote and still catches up (dissertation §4.2.1)."""
+    """Catch-up progress of a future voter (dissertation §4.2.1)."""
 
     node_id: int
     round: int  # from 1
-    target_index: int  # the round ends when it has this much
+    target_index: int  # the round ends when the member reaches this index
     started_ms: int  # when the round began
 
 
 @dataclass(frozen=True, slots=True)
 class MembershipStatistics:
-    """Who belongs, and what is under way."""
+    """Membership status, including any change in progress."""
 
     index: int  # of the entry that the configuration in force comes from; 0: bootstrap
     is_committed: bool
     standing: str  # of this node: "voter", "witness", "learner", "joining", "removed"
-    under_way: str  # the change under way in words; empty: none
+    under_way: str  # description of the change in progress; empty: none
     catching_up: tuple[CatchUp, ...]  # empty unless leading
-    last_failure: str  # why this leader last gave a change up; empty: never
+    last_failure: str  # why this leader last aborted a change; empty: never
 
 
 NO_MEMBERSHIP = MembershipStatistics(0, True, "voter", "", (), "")
-"""What an engine without changes of membership has to say."""
+"""Reported by an engine that does not support membership changes."""
 
 
 class EngineStatistics(NamedTuple):
@@ -410,7 +410,7 @@ class EngineStatistics(NamedTuple):
     ignored: dict[str, int]  # reason -> count of events and messages ignored
     role_changes: dict[tuple[str, str], int]  # (role, cause) -> count; see RoleChange
     commit_heard: int  # the leader's commit index, as far as this node has heard
-    lease_until_ms: int = 0  # on this node's clock: reads need no round before; 0: no lease
+    lease_until_ms: int = 0  # lease expiry on this node's clock; 0: no lease
     membership: MembershipStatistics = NO_MEMBERSHIP
 
 
@@ -418,10 +418,10 @@ class Engine(Protocol):
     """One replica's consensus engine."""
 
     def step(self, event: Event) -> None:
-        """Take one event in."""
+        """Process one event."""
 
     def take(self) -> Effects:
-        """Hand out everything decided since the last call."""
+        """Return the effects produced since the last call."""
 
     def is_quiet(self) -> bool:
         """Whether ``take`` would be empty. A hint that saves work; False is always right."""
@@ -433,7 +433,7 @@ class Engine(Protocol):
         """Turn bytes from the wire into a message.
 
         Raises:
-            RemoteProtocolError: the bytes are no message; nothing happened.
+            RemoteProtocolError: the bytes are not a valid message; nothing happened.
         """
 
     def snapshot_meta(self, index: int) -> SnapshotMeta:
@@ -443,7 +443,7 @@ class Engine(Protocol):
         """The configuration in force."""
 
     def statistics(self) -> EngineStatistics:
-        """Numbers for people and programs; never needed for a decision."""
+        """Statistics for monitoring; never used for a decision."""
 
     def describe(self) -> str:
-        """A stable multi-line picture of the state, for traces and failure messages."""
+        """A stable multi-line dump of the state, for traces and failure messages."""

@@ -1,4 +1,4 @@
-"""What is stored and shipped: entries, snapshots' metadata, and one step of persistence.
+"""Log entries, snapshot metadata, persistence steps and recovered state.
 
 Plain values, shared by engines (which decide), storage (which writes) and the drivers between
 them. This module knows no engine: ``epoch`` is Raft's term, a Paxos ballot or a ZAB epoch, and an
@@ -57,12 +57,12 @@ class SnapshotMeta:
 
 
 class SnapshotChunk(NamedTuple):
-    """A piece of a snapshot that another node sends us, to be written at ``offset``.
+    """A chunk of an incoming snapshot, to be written at ``offset``.
 
     ``last`` completes the file: it must become durable under its final name before the log it
     replaces is dropped. With ``discard_log`` the whole log goes (Raft Fig. 13 rule 7); without,
-    the entries after ``meta.index`` stay (rule 6). ``identity`` says of exactly which bytes this is
-    a piece: opaque, equal only for equal bytes; empty when the sender's storage tells none.
+    the entries after ``meta.index`` stay (rule 6). ``identity`` is an opaque fingerprint of the
+    snapshot's bytes; empty if the sender's storage provides none.
     """
 
     meta: SnapshotMeta
@@ -74,7 +74,7 @@ class SnapshotChunk(NamedTuple):
 
 
 class PartialSnapshot(NamedTuple):
-    """The beginning of a snapshot from a peer that a start found: ``size_bytes`` of it are good."""
+    """A partly received snapshot found at start-up; its first ``size_bytes`` are valid."""
 
     meta: SnapshotMeta
     identity: bytes
@@ -93,9 +93,9 @@ class Persist:
         hard_state: the engine's private durable state (Raft: term, vote), replaced as a whole.
         truncate_from: entries at and after this index are removed (a real conflict).
         entries: appended after the truncation; first index = last index + 1.
-        chunk: a piece of an incoming snapshot.
-        compact_to: entries up to this index may be forgotten: a durable snapshot covers them.
-        is_repaired: all that ``Recovered.damage`` took is back; the disk may forget about it.
+        chunk: a chunk of an incoming snapshot.
+        compact_to: entries up to this index may be discarded: a durable snapshot covers them.
+        is_repaired: the loss in ``Recovered.damage`` is repaired; storage may drop its marker.
     """
 
     sequence: int
@@ -109,14 +109,14 @@ class Persist:
 
 @dataclass(frozen=True, slots=True)
 class Damage:
-    """What a directory that was damaged can no longer vouch for.
+    """Data loss found in a damaged data directory.
 
-    Entries that this node once called durable may be missing from the end of what was recovered.
+    Entries that this node acknowledged as durable may be missing from the end of the recovered log.
 
     Attributes:
-        is_hard_state_known: the hard state is the newest that ever was durable. Otherwise it may
-            be an older one, and what it promised is forgotten.
-        words: what was found where, for people.
+        is_hard_state_known: the recovered hard state is the newest that was ever durable. If false,
+            a later vote may be lost.
+        words: human-readable description of the damage and its location.
     """
 
     is_hard_state_known: bool
@@ -128,9 +128,8 @@ class Recovered:
     """What a data directory held at start; an empty directory gives the defaults.
 
     ``entries`` follow the snapshot without a gap; some may also lie at or before its index.
-    ``partial`` is newer than the snapshot, and no part of the state.
-    With ``damage`` all of it is true and some of it is missing, until a step with
-    ``is_repaired`` was persisted.
+    ``partial`` is newer than the snapshot, and not part of the state. With ``damage``, the data is
+    valid but incomplete until a step with ``is_repaired`` is persisted.
     """
 
     hard_state: bytes | None = None

@@ -1,15 +1,14 @@
-"""The replicated log in memory: a suffix of entries behind a known base.
+"""The in-memory log: the entries after a known base index.
 
 Every engine keeps its log here. The prefix up to ``base_index`` is gone: a durable snapshot covers
-it, or it is on the disk only. Of it only the last index and epoch are known, which is what a
-consistency check needs. What is on disk, what is committed and who has which entries is not known
-here.
+it, or it is on the disk only. Only its last index and epoch are kept, for the consistency check.
+Durability, commitment and replication are tracked elsewhere.
 
 Invariants:
     * ``entries[i].index == base_index + 1 + i``: no gaps
     * epochs never fall along the log, and none is below ``base_epoch``
     * access to the compacted prefix or beyond the end gives ``None`` or nothing, never a wrong
-      entry: every reader must be able to live with compaction (Raft dissertation §5.1.3)
+      entry: every reader must tolerate compaction (Raft dissertation §5.1.3)
 """
 
 from __future__ import annotations
@@ -75,7 +74,7 @@ class Log:
         self.last_index = index - 1
 
     def compact(self, to: int) -> bool:
-        """Forget the entries up to and including ``to``; say whether anything was forgotten."""
+        """Discard the entries up to and including ``to``; return whether there were any."""
         if to <= self.base_index:
             return False
         epoch = self.epoch_at(to)
@@ -91,7 +90,7 @@ class Log:
         del self.entries[begin:end]
 
     def oldest_beyond(self, bytes_max: int, to_max: int) -> int:
-        """How far to compact, at most to ``to_max``, until no more than this much is held."""
+        """The index to compact to, at most ``to_max``, so that at most ``bytes_max`` remain."""
         to, size = self.base_index, self.size_bytes
         while size > bytes_max and to < to_max:
             size -= len(self.entries[to - self.base_index].payload)
@@ -99,7 +98,7 @@ class Log:
         return to
 
     def compactable_to(self, index: int, *, keep_entries: int, keep_bytes: int) -> int:
-        """How far to compact so that at most so much stays of the log up to ``index``."""
+        """The index to compact to so that the entries kept up to ``index`` meet both limits."""
         assert index <= self.last_index, "compaction beyond the end of the log"
         to, size = index, 0
         first = max(self.base_index, index - keep_entries)
@@ -131,7 +130,7 @@ class Log:
         """Return entries from ``first`` on and their payload bytes, at most ``bytes_max``.
 
         At least one entry is returned if there is one, however large: otherwise an entry above
-        the budget could never travel.
+        the budget could never be sent.
         """
         assert first > self.base_index, "these entries are compacted"
         entries = self.entries
@@ -159,7 +158,7 @@ class Log:
         return index if self.epoch_at(index) == epoch else None
 
     def is_up_to_date(self, last_index: int, last_epoch: int) -> bool:
-        """Whether a log that ends so is at least as up to date as this one (Raft §5.4.1).
+        """Whether a log with this end is at least as up to date as this one (Raft §5.4.1).
 
         The epoch decides; only between equal epochs does the length.
         """
@@ -169,7 +168,7 @@ class Log:
         return last_index >= self.last_index
 
     def describe(self) -> str:
-        """Draw the log as runs of equal epochs: ``(3) 4:1-4:2 6:2``."""
+        """Format the log as runs of equal epochs: ``(3:t1) t1[4-5] t2[6]``."""
         runs: list[list[int]] = []  # epoch, first, last
         for entry in self.entries:
             if runs and runs[-1][0] == entry.epoch:

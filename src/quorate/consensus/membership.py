@@ -1,7 +1,7 @@
-"""Who votes: configurations, simple, planned and joint.
+"""Cluster configurations (simple, planned and joint) and their encoding.
 
 A configuration is membership (options are *settings*). It passes through three shapes, each one
-entry of the log, and each holds all that a new leader needs to go on:
+entry of the log, and each holds all that a new leader needs to continue:
 
     simple ----> planned ----> joint ----> simple
            new members catch up     both halves decide (Raft §6, dissertation §4.3)
@@ -11,16 +11,15 @@ members that are to vote receive the log. While ``outgoing`` is not empty the co
 *joint*: decisions need a majority of ``voters`` *and* of ``outgoing``. A change that touches no
 voter goes from simple to simple.
 
-What may follow what is decided in ``change.py``. Addresses are opaque text: consensus carries them,
-so that whoever knows the configuration can reach its members, and never reads them.
+``change.py`` defines the transitions. Addresses are opaque text: consensus replicates them so that
+nodes can reach each other, but never interprets them.
 
 Invariants:
-    * everything is kept sorted and without what does not matter, so that equal configurations are
-      equal bytes everywhere
+    * the form is canonical (sorted, no defaults), so equal configurations encode to equal bytes
     * a node is at most one of voter and learner in the incoming half
     * a quorum always holds a voter that keeps data: witnesses are fewer than a majority
-    * bytes of a configuration without witnesses, plan, priorities and addresses are those of the
-      first format, which data directories of the first releases hold
+    * a configuration without witnesses, plan, priorities and addresses is encoded in the first
+      format, as in existing data directories
 """
 
 from __future__ import annotations
@@ -35,10 +34,10 @@ _COUNT = struct.Struct(">H")
 _PAIR = struct.Struct(">IH")
 
 _EXTENDED = b"\xff\xff\x02"
-"""Opens the second format: as a count of voters it is beyond what a cluster can have."""
+"""Prefix of the second format; read as a voter count, it exceeds ``MEMBERS_MAX``."""
 
 MEMBERS_MAX = 255
-"""Far above any sensible cluster, and small enough for everything that is done per member."""
+"""Maximum number of members: far above any sensible cluster; bounds per-member work."""
 
 ADDRESS_BYTES_MAX = 1000
 PRIORITY_MAX = 100
@@ -55,8 +54,8 @@ class Configuration:
         witnesses: those members that keep no data: they vote and never lead.
         next_voters: the voters that a planned change leads to; empty when none is planned.
         next_learners: the learners that it leads to.
-        priorities: (node, priority) of members that should lead rather than others, 1 ...
-            PRIORITY_MAX, the highest first; a member that is not named has 0.
+        priorities: (node, priority) of preferred leaders, 1 ... PRIORITY_MAX; the highest wins, and
+            unlisted members have 0.
         addresses: (node, address) where the others reach a member, opaque here.
     """
 
@@ -69,7 +68,7 @@ class Configuration:
     priorities: tuple[tuple[int, int], ...] = ()
     addresses: tuple[tuple[int, str], ...] = ()
     members: tuple[int, ...] = field(init=False, repr=False, compare=False)
-    """Everybody who must receive the log, sorted."""
+    """All nodes that must receive the log, sorted."""
 
     def __post_init__(self) -> None:
         kept = (self.voters, self.learners, self.outgoing, self.witnesses)
@@ -97,9 +96,9 @@ class Configuration:
     def _check_plan(self) -> None:
         if not self.next_voters:
             if self.next_learners:
-                raise UsageError("a plan names the voters it leads to")
+                raise UsageError("next_learners is set without next_voters")
         elif self.outgoing:
-            raise UsageError("a joint configuration carries its change out: it has no plan")
+            raise UsageError("a joint configuration cannot also have next_voters")
         elif set(self.next_voters) & set(self.next_learners):
             raise UsageError("a node cannot be planned as voter and learner at once")
 
@@ -148,12 +147,12 @@ class Configuration:
 
     @property
     def is_planned(self) -> bool:
-        """Whether a change is under way whose new members still catch up."""
+        """Whether a change is waiting for its new voters to catch up."""
         return bool(self.next_voters)
 
     @property
     def is_changing(self) -> bool:
-        """Whether a change is under way."""
+        """Whether a change is in progress."""
         return bool(self.outgoing or self.next_voters)
 
     def is_voter(self, node_id: int) -> bool:
@@ -165,15 +164,15 @@ class Configuration:
         return self.is_voter(node_id) and node_id not in self.witnesses
 
     def priority(self, node_id: int) -> int:
-        """How much this member should lead rather than others; 0 unless named."""
+        """This member's leadership priority; 0 by default."""
         return dict(self.priorities).get(node_id, 0)
 
     def address(self, node_id: int) -> str | None:
-        """Where the others reach this member; None when the configuration does not say."""
+        """This member's peer address; None if none is recorded."""
         return dict(self.addresses).get(node_id)
 
     def role(self, node_id: int) -> str:
-        """What a node is here: voter, witness, learner, or none."""
+        """The node's role: voter, witness, learner, or none."""
         if node_id not in self.members:
             return "none"
         if node_id in self.witnesses:
@@ -181,7 +180,7 @@ class Configuration:
         return "voter" if self.is_voter(node_id) else "learner"
 
     def describe(self) -> str:
-        """One short line for people: ``voters 1,2,3 learners 4``."""
+        """A one-line summary: ``voters 1,2,3 learners 4``."""
         lists = (
             ("voters", self.voters),
             ("outgoing", self.outgoing),
@@ -197,7 +196,7 @@ class Configuration:
     # ---- bytes ---------------------------------------------------------------------------------
 
     def encode(self) -> bytes:
-        """Stable bytes.
+        """Encode in a stable format.
 
         First format: three counted lists of unsigned 32-bit ids (voters, learners, outgoing).
         Second format: a mark, six such lists (then witnesses, next voters, next learners), counted
@@ -220,7 +219,7 @@ class Configuration:
         """Inverse of ``encode``.
 
         Raises:
-            RemoteProtocolError: these bytes are no configuration; nothing happened.
+            RemoteProtocolError: these bytes are not a valid configuration; nothing happened.
         """
         reader = _Reader(data)
         try:
@@ -247,7 +246,7 @@ class Configuration:
         if reader.position != len(data):
             raise RemoteProtocolError("trailing bytes after a configuration")
         if configuration.encode() != data:
-            raise RemoteProtocolError("a configuration that nobody encodes so")
+            raise RemoteProtocolError("a configuration is not in canonical encoding")
         return configuration
 
 
@@ -256,7 +255,7 @@ def _encode_ids(ids: tuple[int, ...]) -> bytes:
 
 
 class _Reader:
-    """Takes the parts of an encoded configuration from its bytes, never beyond their end."""
+    """A bounds-checked reader of an encoded configuration."""
 
     def __init__(self, data: bytes) -> None:
         self.data = data

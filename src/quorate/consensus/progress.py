@@ -1,23 +1,23 @@
-"""Progress: what a leader knows about one member, and how much it may send it.
+"""Replication progress and flow control for one member, as tracked by the leader.
 
 A member is in one of four states::
 
     PROBE      we do not know where its log agrees with ours: one message at a time
     REPLICATE  we know: messages are pipelined up to a window, ``next_index`` runs ahead
-    SNAPSHOT   the entries it needs are compacted: it gets a snapshot in pieces
-    DISK       the entries it needs are not in memory: they are read back in pieces
+    SNAPSHOT   the entries it needs are compacted: it gets a snapshot in chunks
+    DISK       the entries it needs are not in memory: they are read back in chunks
 
     PROBE --success--> REPLICATE --rejection, new connection--> PROBE
     any --needs compacted entries--> SNAPSHOT --installed--> REPLICATE
     any --needs older entries--> DISK --has them--> REPLICATE
 
-Knows no messages and no term: only indexes, bytes and the state (dissertation §10.2.2).
+Tracks indexes, bytes and the state, not messages or terms (dissertation §10.2.2).
 
 Invariants:
-    * ``match_index`` never falls: what a member acknowledged stays on its disk, unless it says
-      itself that the disk was damaged (``lost``)
+    * ``match_index`` never falls: what a member acknowledged stays on its disk, unless it reports
+      disk damage (``lost``)
     * ``match_index < next_index``
-    * bytes and messages in flight are bounded; a window is never so small that nothing may go
+    * bytes and messages in flight are bounded; an empty window always admits one message
 """
 
 from __future__ import annotations
@@ -68,12 +68,12 @@ class Progress:
         self.state = PROBE
         self.match_index = 0
         self.next_index = next_index
-        self.is_paused = False  # PROBE: a probe is under way
+        self.is_paused = False  # PROBE: a probe is in flight
         self.is_witness = False  # it keeps no data, so it is sent none
         self.sent_commit = 0  # the highest commit index we told it
         self.snapshot: SnapshotMeta | None = None
         self.snapshot_offset = 0
-        self.snapshot_sent_ms = 0  # SNAPSHOT and DISK: when the last piece was asked for or sent
+        self.snapshot_sent_ms = 0  # SNAPSHOT and DISK: when the last chunk was requested or sent
         self.awaited = (0, 0)  # DISK: index and epoch of the last entry that was sent
         self._inflight: deque[tuple[int, int]] = deque()  # last index, payload bytes
         self._inflight_bytes = 0
@@ -92,7 +92,7 @@ class Progress:
         self.next_index = last_index + 1
 
     def acknowledged(self, match_index: int) -> bool:
-        """Note what the member has stored; say whether that is news."""
+        """Record the member's match index; return whether it advanced."""
         if match_index <= self.match_index:
             return False
         self.match_index = match_index
@@ -129,14 +129,14 @@ class Progress:
         self._forget_inflight()
 
     def become_disk(self) -> None:
-        """Read entries back for it, from ``next_index`` on."""
+        """Send entries read from disk, starting at ``next_index``."""
         self.state = DISK
         self.snapshot = None
         self.awaited = (0, 0)
         self._forget_inflight()
 
     def lost(self, last_index: int) -> None:
-        """Its disk lost what it had acknowledged: find out anew where the logs agree."""
+        """The member lost acknowledged entries: reset its match index and probe again."""
         self.match_index = 0
         self.become_probe(last_index + 1)
 
@@ -157,7 +157,7 @@ class Progress:
         return stalled
 
     def describe(self) -> str:
-        """One line for people."""
+        """A one-line summary."""
         line = f"{self.state.value} match={self.match_index} next={self.next_index}"
         if self.state is SNAPSHOT and self.snapshot is not None:
             line += f" snapshot={self.snapshot.index}@{self.snapshot_offset}"

@@ -1,6 +1,6 @@
-"""Quorums: when have enough voters agreed, for a simple or a joint configuration.
+"""Majority quorums for simple and joint configurations.
 
-One question in three dresses: which *index* has a quorum stored, which *round* has a quorum
+Engines ask three questions: which *index* has a quorum stored, which *round* has a quorum
 answered, at which *time* was a quorum last heard. All are "the largest value that enough voters
 have reached", so there is one function, ``committed``.
 
@@ -8,7 +8,7 @@ This module knows no engine, no log and no time: numbers and ids only.
 
 Invariants:
     * a joint configuration decides only what both halves decide (Raft dissertation §4.3)
-    * learners and strangers never count, whatever the caller passes in
+    * learners and non-members never count, whatever the caller passes in
     * a voter counts once, because answers are kept per voter
     * an empty quorum has everything committed and every vote won: the neutral element, so that a
       half without voters needs no special case
@@ -26,7 +26,7 @@ EVERYTHING = (1 << 63) - 1
 
 
 class VoteResult(Enum):
-    """Where a vote stands."""
+    """The outcome of a vote so far."""
 
     PENDING = "pending"
     WON = "won"
@@ -56,7 +56,7 @@ class Quorum:
         return result
 
     def vote_result(self, votes: Mapping[int, bool]) -> VoteResult:
-        """Say whether a vote is won, lost or still open; voters not in ``votes`` are pending."""
+        """Return whether a vote is won, lost or pending; voters not in ``votes`` are pending."""
         result = VoteResult.WON
         for half in self._halves:
             answers = [votes[voter] for voter in half if voter in votes]
@@ -70,7 +70,7 @@ class Quorum:
         return result
 
     def describe(self, acks: Mapping[int, int]) -> str:
-        """Draw one bar per voter and the committed value, for people.
+        """Draw one bar per voter and the committed value.
 
         The bars show the order of the voters' values, not their size::
 

@@ -1,4 +1,4 @@
-"""Engines by name: the only place that knows which engines exist.
+"""Engine registry: the only module that knows which engines exist.
 
 ``replication/`` asks for an engine by the name in the settings and sees nothing but the Engine
 interface; a new engine is one line here.
@@ -25,9 +25,9 @@ def create_engine(
     draw: Draw,
     now_ms: int,
 ) -> Engine:
-    """Make the engine called ``name`` for one node, from what its disk held.
+    """Create the engine called ``name`` for one node, from its recovered state.
 
-    ``configuration`` is the bootstrap membership, in force until the log or a snapshot says more.
+    ``configuration`` is the bootstrap membership, used until the log or a snapshot replaces it.
 
     Raises:
         SettingsError: no engine has this name.
@@ -60,7 +60,7 @@ def check_steps(name: str, engine: Engine) -> Engine:
 
 
 def describe_hard_state(data: bytes | None) -> str:
-    """An engine's private durable state in words, for people who look at a data directory."""
+    """Describe an engine's hard state, for tools that inspect a data directory."""
     if data is None:
         return "no vote yet"
     from quorate.consensus.raft import codec  # noqa: PLC0415 - registry

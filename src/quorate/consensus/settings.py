@@ -1,7 +1,7 @@
 """Settings of a consensus engine: timing, and bounds on memory and messages.
 
-They are the same for every engine. The defaults fit nodes on one local network; who starts a node
-sets them with flags (``node/settings/``), and the simulator draws them.
+They are the same for every engine. The defaults fit nodes on one local network. Operators set them
+with flags (``node/settings/``); the simulator randomises them.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from quorate.errors import SettingsError
 
 DRIFT_PERCENT_MIN = 100
 DRIFT_PERCENT_MAX = 200
-"""Clocks worse than this are of no use to anybody."""
+"""Maximum clock drift bound; worse clocks are not supported."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,34 +23,35 @@ class EngineSettings:
         election_timeout_ms: a member that hears no leader for one to two times this campaigns.
             Too short: elections during a garbage collection or a slow fsync. Too long: a hung
             leader is noticed late (a *killed* one is noticed by its closed connection).
-        election_timeout_spread_ms: each wait is drawn from ``election_timeout_ms`` and up to this
-            much more. None: as much more as the timeout itself. Little or none makes members
-            campaign at once, again and again (docs/theory.md): for experiments.
-        election_retries: an election that nobody won is tried again after a short, growing, drawn
-            time, so often; then after a whole timeout, as in the paper. 0: always so. It bounds
-            how long a split vote is felt (docs/theory.md).
-        heartbeat_ms: an idle leader speaks this often; at most a third of the election timeout.
-        append_bytes_max: most payload bytes in one replication message, so that a catch-up never
+        election_timeout_spread_ms: maximum random addition to each election timeout. None: as much
+            as the timeout itself. Small values cause repeated split votes (docs/theory.md) and are
+            for experiments.
+        election_retries: how often a failed election is retried with a short random backoff before
+            waiting whole timeouts, as in the paper. 0: no fast retries. Shortens the outage after a
+            split vote (docs/theory.md).
+        heartbeat_ms: interval between heartbeats; at most a third of the election timeout.
+        append_bytes_max: maximum payload bytes in one replication message, so that a catch-up never
             starves heartbeats (dissertation §10.2.2).
-        inflight_bytes_max: most bytes sent to one member and not yet acknowledged.
+        inflight_bytes_max: maximum bytes sent to one member and not yet acknowledged.
         inflight_messages_max: the same in messages.
-        snapshot_chunk_bytes: size of the pieces in which a snapshot travels.
-        snapshot_send_bytes_per_second: how fast a leader sends snapshots, to all members together,
-            so that a member that catches up takes neither disk nor network from the others. Too
-            little: it never catches up with a log that grows faster. 0: no bound.
-        log_memory_bytes: most payload bytes of the log in memory, but for what is not applied or
-            not on this disk yet. Older entries are read back from the disk for a member that needs
-            them, one ``append_bytes_max`` for each answer. Too small: that happens often.
+        snapshot_chunk_bytes: chunk size for snapshot transfers.
+        snapshot_send_bytes_per_second: rate limit on a leader's snapshot transfers, across all
+            members, so that a catch-up does not starve the others of disk or network. Too low: a
+            member never catches up with a log that grows faster. 0: unlimited.
+        log_memory_bytes: maximum payload bytes of the in-memory log, exceeded only by entries not
+            yet applied or locally durable. Older entries are read back from the disk for a member
+            that needs them, one ``append_bytes_max`` for each answer. Too small: that happens
+            often.
         log_keep_entries: entries kept in memory behind a snapshot, so that a member that is only
             a little behind needs no snapshot.
         log_keep_bytes: the same in payload bytes; the smaller of the two bounds holds.
         lease_reads: a leader answers linearizable reads without a round while it holds a lease.
             Then losing a leader's process costs an election timeout: voters keep their promise.
-        clock_drift_percent: the clock drift bound: how fast the fastest clock of the cluster
-            runs, at most, in hundredths of the slowest one's speed; a read by lease is right only
-            if that is so (docs/reads.md).
-        catch_up_patience_ms: a new member that gets no further for so long ends the change that
-            would have added it.
+        clock_drift_percent: the clock drift bound: the maximum speed of the cluster's fastest
+            clock, in percent of the slowest; lease reads are correct only within it
+            (docs/reads.md).
+        catch_up_patience_ms: a membership change is aborted if a new member makes no progress for
+            this long.
         announce_at_once: a leader with nothing else to send tells the members of each commit at
             once. Off: on ``Announce``, with its next message, or with the next tick.
     """
@@ -86,7 +87,8 @@ class EngineSettings:
             raise SettingsError(f"election retries {self.election_retries} must not be negative")
         if self.snapshot_send_bytes_per_second < 0 or self.snapshot_chunk_bytes < 1:
             raise SettingsError(
-                "snapshots are sent in pieces of at least 1 byte, and not slower than not at all"
+                f"snapshot chunk size {self.snapshot_chunk_bytes} must be at least 1 byte, and "
+                f"send rate {self.snapshot_send_bytes_per_second} must not be negative"
             )
         if not DRIFT_PERCENT_MIN <= self.clock_drift_percent <= DRIFT_PERCENT_MAX:
             raise SettingsError(

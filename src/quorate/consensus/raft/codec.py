@@ -1,7 +1,7 @@
-"""Raft messages to bytes and back.
+"""Wire encoding of Raft messages, and encoding of the hard state.
 
 One byte of kind, then fixed big-endian fields; only Append and InstallChunk have a variable part.
-Payload bytes are copied, never looked into: what a client sent is what every node stores.
+Payload bytes are copied, never parsed: what a client sent is what every node stores.
 
     Append        header, then per entry: epoch u64, kind u8, length u32; then all payloads
     InstallChunk  header, then the identity, the configuration, the data
@@ -223,7 +223,7 @@ def decode(data: bytes) -> RaftMessage:
     """Turn bytes into a message.
 
     Raises:
-        RemoteProtocolError: the bytes are no message; nothing happened.
+        RemoteProtocolError: the bytes are not a valid message; nothing happened.
     """
     if not data:
         raise RemoteProtocolError("an empty message")
@@ -242,7 +242,7 @@ def encode_hard_state(term: int, voted_for: int) -> bytes:
 
 
 def decode_hard_state(data: bytes) -> tuple[int, int] | None:
-    """Inverse of ``encode_hard_state``; None if these bytes are none."""
+    """Inverse of ``encode_hard_state``; None if the bytes are malformed."""
     if len(data) != _HARD_STATE.size:
         return None
     term, voted_for = _HARD_STATE.unpack(data)
@@ -250,7 +250,7 @@ def decode_hard_state(data: bytes) -> tuple[int, int] | None:
 
 
 def describe_hard_state(data: bytes) -> str | None:
-    """Term and vote in words; None if these bytes are none."""
+    """Describe term and vote; None if the bytes are malformed."""
     decoded = decode_hard_state(data)
     if decoded is None:
         return None

@@ -1,4 +1,4 @@
-"""The configurations that a node's log holds, from the latest committed one on.
+"""Configuration history: the configurations in a node's log.
 
 A node acts on the latest configuration in its log, committed or not (dissertation §4.1). If that
 entry is truncated, it goes back to the one before, which may live in a snapshot alone. So all
@@ -28,7 +28,7 @@ def configuration_at(known: Configurations, index: int) -> tuple[int, Configurat
 
 
 def roll_back(known: Configurations, last_index: int) -> bool:
-    """Drop those behind the end of the log; say whether there were any."""
+    """Drop configurations after ``last_index``; return whether there were any."""
     if known[-1][0] <= last_index:
         return False
     while known[-1][0] > last_index:

@@ -1,4 +1,4 @@
-"""Elections: pre-vote, vote, stickiness, and the short cut when a leader's process is gone.
+"""Leader election: pre-vote, vote, stickiness, and fast failover when a leader's process dies.
 
     FOLLOWER --timeout, closed connection--> PRE_CANDIDATE --quorum would vote--> CANDIDATE
     CANDIDATE --quorum voted--> LEADER          any --newer term, live leader--> FOLLOWER
@@ -10,16 +10,16 @@ together they keep a returning or a half-connected node from deposing a leader t
 ``PeerClosed`` is a hint that makes losing a leader *process* cost milliseconds: the followers start
 a pre-vote after a few random milliseconds instead of an election timeout, and stop refusing on
 behalf of that leader. A wrong hint costs one pre-vote round and never safety. Two nodes that start
-at once would split the vote, so one of them yields, and a lost round is retried after short,
-random, growing times. So it is after a timeout, but for fewer rounds: waiting a whole timeout
-again, as the paper does, is what makes split votes expensive (Fig. 16).
+at once would split the vote, so one of them yields, and a lost round is retried with a short random
+backoff. The same applies after a timeout, for fewer rounds: waiting a whole timeout again, as the
+paper does, is what makes split votes expensive (Fig. 16).
 
-Where leases are on (``leases.py``), a voter that promised votes for nobody until that is over,
-itself included and whatever the hint says; only the leader's own order to campaign overrides it.
+With leases (``leases.py``), a voter grants no vote, even to itself or after a hint, until its
+promise expires; only the leader's own order to campaign overrides it.
 
 Invariants:
-    * one vote per term, durable before anybody learns of it, our own included
-    * votes are kept per voter and per term: a doubled answer counts once
+    * one vote per term, durable before another node learns of it, our own included
+    * votes are kept per voter and per term: a duplicate reply counts once
     * refusing a vote changes nothing, granting a pre-vote changes neither term nor vote
 """
 
@@ -32,11 +32,10 @@ from quorate.consensus.raft.messages import TimeoutNow, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 
 HINT_STAGGER_MS = 25
-"""After a hint, a pre-vote starts within this time: long against a message, short for a user."""
+"""Maximum delay from a hint to the pre-vote: longer than a round trip, short for a user."""
 
 FAST_RETRIES = 6
-"""How many rounds after a hint are retried early; then the normal timeouts take over. Rounds after
-a timeout have a number of their own (``EngineSettings.election_retries``)."""
+"""Number of fast retries after a hint. After a timeout, ``election_retries`` applies instead."""
 
 
 # ---- starting ----------------------------------------------------------------------------------
@@ -45,19 +44,19 @@ a timeout have a number of their own (``EngineSettings.election_retries``)."""
 def may_campaign(state: RaftState) -> bool:
     """Whether this node may ask for votes.
 
-    A voter of the committed configuration may, even when the one in force has no place for it
-    (dissertation §4.2.2): otherwise a removal that never commits could leave nobody to lead.
-    Witnesses have nothing to lead with, and who was told that it was removed is not needed.
+    A voter of the committed configuration may, even when the one in force excludes it (dissertation
+    §4.2.2): otherwise a removal that never commits could leave no eligible leader. Witnesses have
+    no data and never campaign, nor does a node that was notified of its removal.
     """
     if state.installing is not None or state.is_told_removed or state.repair is not None:
-        return False  # the log is about to be replaced, is outdated, or lost part of itself
+        return False  # the log is about to be replaced, outdated, or damaged
     if state.configuration.may_lead(state.node_id):
         return True
     return state.configuration_at(state.commit_index).may_lead(state.node_id)
 
 
 def on_election_timeout(state: RaftState) -> None:
-    """Nothing was heard of a leader for too long."""
+    """Start a pre-vote, if allowed, because the election timer expired."""
     assert state.role is not Role.LEADER, "a leader has no election timer"
     if not may_campaign(state):
         state.reset_election_timer()
@@ -68,14 +67,14 @@ def on_election_timeout(state: RaftState) -> None:
         return
     if state.fast_retries_left == 0:
         state.campaign_cause = "election timeout"
-        if state.leader != NO_LEADER:  # the first timeout of this silence
+        if state.leader != NO_LEADER:  # the first timeout since the leader was last heard
             state.fast_retries_left = state.settings.election_retries
             state.fast_retry_ms = HINT_STAGGER_MS
     start_pre_vote(state)
 
 
 def _arm_retry(state: RaftState) -> None:
-    """Set when this round is given up: soon while fast retries are left, else after a timeout."""
+    """Set this round's deadline: short while fast retries remain, else an election timeout."""
     if state.fast_retries_left == 0:
         state.reset_election_timer()
         return
@@ -112,7 +111,7 @@ def campaign(state: RaftState, *, forced: bool) -> None:
     assert state.installing is None, "the log is being replaced"
     assert forced or not state.promise.is_kept(state.now_ms), "a promise binds our own vote too"
     state.set_vote(state.term + 1, state.node_id)
-    state.forget_leaders_word()
+    state.reset_follower_state()
     state.role = Role.CANDIDATE
     state.set_leader(NO_LEADER)
     state.votes.clear()
@@ -148,7 +147,7 @@ def has_live_leader(state: RaftState, candidate: int) -> bool:
 
 
 def on_vote_request(state: RaftState, sender: int, message: VoteRequest) -> None:
-    """Answer a request for a vote or pre-vote, from whoever asks (dissertation §4.1)."""
+    """Answer a vote or pre-vote request, even from a non-member (dissertation §4.1)."""
     if sender not in state.configuration.members:
         membership.tell_removed(state, sender)
     if state.repair is not None:
@@ -175,7 +174,7 @@ def on_vote_request(state: RaftState, sender: int, message: VoteRequest) -> None
 
 
 def _maybe_yield(state: RaftState, sender: int, message: VoteRequest) -> None:
-    """Two nodes that woke in the same instant: the better log, then the lower id, goes on.
+    """Break a tie between simultaneous pre-candidates: the better log wins, then the lower id.
 
     Both would win their pre-votes and split the votes. Only during fast retries, which
     end soon: a rule of precedence must not be able to silence a node for good.
@@ -217,7 +216,7 @@ def _answer(state: RaftState, sender: int, message: VoteRequest, *, granted: boo
 
 
 def on_vote_reply(state: RaftState, sender: int, message: VoteReply) -> None:
-    """Count an answer, if it answers what we ask now."""
+    """Count a reply if it belongs to the current vote."""
     if message.term > state.term:
         state.become_follower(message.term, NO_LEADER)
         return
@@ -241,7 +240,7 @@ def record_vote(state: RaftState, voter: int, *, granted: bool) -> None:
 
 
 def vote_result(state: RaftState) -> VoteResult:
-    """Where the current vote stands."""
+    """The outcome of the current vote so far."""
     return state.quorum.vote_result(state.votes)
 
 
@@ -301,10 +300,10 @@ def _begin_fast_retries(state: RaftState, cause: str) -> None:
 
 
 def on_voter_opened(state: RaftState, peer: int) -> None:
-    """A voter can be reached: ask it again while we campaign; soon, when we have just started.
+    """A voter connected: repeat our vote request, or campaign early on a cold start.
 
-    A cluster that starts cold has nobody to wait for: the first links are the sign to begin. If
-    there is a leader after all, the pre-vote is refused and changes nothing.
+    A cold-starting cluster has no leader to wait for, so the first connections trigger the
+    election. If a leader exists, the pre-vote is refused and changes nothing.
     """
     if peer == state.node_id or not state.configuration.is_voter(peer):
         return
@@ -316,12 +315,12 @@ def on_voter_opened(state: RaftState, peer: int) -> None:
 
 
 def on_timeout_now(state: RaftState, sender: int, message: TimeoutNow) -> None:
-    """The leader hands leadership to us: campaign at once, without pre-vote (§3.10)."""
+    """The leader transfers leadership to us: campaign at once, without pre-vote (§3.10)."""
     assert message.term == state.term, "terms are settled before"
     if sender != state.leader or not may_campaign(state):
         state.ignore("order to campaign that does not fit")
         return
-    if state.is_disk_full:  # we would only hand it on
+    if state.is_disk_full:  # we would only transfer it again
         state.ignore("order to campaign while the disk is full")
         return
     state.campaign_cause = "leadership handed over"

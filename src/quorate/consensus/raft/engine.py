@@ -1,4 +1,4 @@
-"""The Raft engine: which rule an event goes to, and what a turn hands out.
+"""The Raft engine: dispatches events to handlers and collects each turn's effects.
 
 This is the only way in and out; all state is in ``state.py`` and all rules are in the modules
 beside it::
@@ -7,10 +7,9 @@ beside it::
                              transfer | space
     take()      <-- flush of the current role, then persist, committed, leadership
 
-Terms are settled here, once, before any rule sees a message (§5.1): a newer term makes us a
-follower, an older one is answered with ours. Votes are the exception, because refusing a vote must
-not take over its term (dissertation §4.2.3, §9.6), and look after themselves; so is the news that
-a node was removed, which may come from any term.
+Terms are compared here, once, before any handler sees a message (§5.1): a newer term makes us a
+follower, an older one is answered with ours. Vote handlers do their own check, because refusing a
+vote must not adopt its term (dissertation §4.2.3, §9.6). Removal notices are valid in any term.
 
 Source: Ongaro and Ousterhout 2014 (section numbers without a name), Ongaro's dissertation 2014.
 Rejected: one class per role (a node's term, log and vote outlive its roles, so nearly all state
@@ -111,11 +110,11 @@ class RaftEngine:
             repair.begin(self.state, recovered.damage)
 
     def step(self, event: Event) -> None:
-        """Take one event in."""
+        """Process one event."""
         _ON_EVENT[type(event)](self.state, event)
 
     def take(self) -> Effects:
-        """Hand out everything decided since the last call."""
+        """Return the effects produced since the last call."""
         state = self.state
         if state.role is Role.LEADER:
             leader.flush(state)
@@ -164,7 +163,7 @@ class RaftEngine:
         """Turn bytes from the wire into a message.
 
         Raises:
-            RemoteProtocolError: the bytes are no message; nothing happened.
+            RemoteProtocolError: the bytes are not a valid message; nothing happened.
         """
         return codec.decode(data)
 
@@ -177,7 +176,7 @@ class RaftEngine:
         return self.state.configuration
 
     def statistics(self) -> EngineStatistics:
-        """Numbers for people and programs; never needed for a decision."""
+        """Statistics for monitoring; never used for a decision."""
         state = self.state
         active_since = state.now_ms - state.settings.election_timeout_ms
         return EngineStatistics(
@@ -206,7 +205,7 @@ class RaftEngine:
         )
 
     def describe(self) -> str:
-        """A stable multi-line picture of the state, for traces and failure messages."""
+        """A stable multi-line dump of the state, for traces and failure messages."""
         state = self.state
         index, configuration = state.configurations[-1]
         head = (
@@ -234,7 +233,7 @@ def _name(node_id: int) -> str:
 
 
 def _commit_heard(state: RaftState) -> int:
-    """How far the leader has committed, as its messages and its snapshot say."""
+    """The highest commit index known from the leader's messages or its snapshot."""
     incoming = state.incoming.meta.index if state.incoming is not None else 0
     return max(state.commit_index, state.leader_commit, incoming)
 
@@ -262,8 +261,8 @@ def _on_tick(state: RaftState, event: Tick) -> None:
     state.now_ms = event.now_ms
     log_paging.evict(state)
     state.promise.tick(event.now_ms)
-    # After a pause of our own (a stopped process, a busy loop) the others' messages of that time
-    # are still unread: judge nobody by this tick. The next one judges, however late it comes.
+    # After this process paused (stopped or busy), peers' messages are still unread, so this tick
+    # must not time them out. The next tick does, however late it comes.
     is_stalled = gap_ms * 2 > state.settings.election_timeout_ms and not state.is_stalled
     state.is_stalled = is_stalled
     if state.role is Role.LEADER:
@@ -295,7 +294,7 @@ def _on_received(state: RaftState, event: Received) -> None:
 
 
 def _on_older_term(state: RaftState, sender: int, message: RaftMessage) -> None:
-    """Whoever acts on an older term learns the newer one; answers are just too late (§5.1)."""
+    """Answer a stale request with our term; drop a stale reply (§5.1)."""
     assert message.term < state.term, "only older terms come here"
     if isinstance(message, RepairQuery):
         repair.on_query(state, sender, message)
@@ -398,13 +397,13 @@ def _on_log_read(state: RaftState, event: LogRead) -> None:
 
 
 def _on_term_notice(state: RaftState, sender: int, message: TermNotice) -> None:
-    """Its term was all it had to say, and that is settled."""
+    """Do nothing: ``_on_received`` has already adopted the notice's term."""
     del sender
     assert message.term == state.term, "terms are settled before"
 
 
 _WITHOUT_TERM = (VoteRequest, VoteReply, RemovalNotice)
-"""Messages that speak of other terms than their sender's, or whose news is of no term."""
+"""Messages exempt from the term check in ``_on_received``."""
 
 _ON_EVENT: dict[type[Any], Callable[[RaftState, Any], None]] = {
     Tick: _on_tick,

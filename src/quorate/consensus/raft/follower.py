@@ -1,8 +1,8 @@
-"""Following: take over the leader's log, say what is on disk, learn what is committed.
+"""The follower: appends the leader's entries, acknowledges durable ones, tracks the commit index.
 
 What the leader of this term has shown us is kept in two numbers: ``verified_index`` (our log equals
 its log up to here) and ``leader_commit`` (it told us this much is committed). We commit the smaller
-of the two and never look at our own last index: a tail of an older term that nobody verified is
+of the two and never use our own last index: an unverified tail from an older term is
 not committed, however high the leader's commit index is (§5.3). Because a leader only appends to
 its log, both numbers may be collected from different messages in any order.
 
@@ -52,7 +52,7 @@ def hear_leader(state: RaftState, sender: int) -> None:
 
 
 def on_append(state: RaftState, sender: int, message: Append) -> None:
-    """A leader offers entries (AppendEntries); doubled and reordered offers are harmless."""
+    """Handle AppendEntries; duplicated and reordered messages are harmless."""
     assert message.term == state.term, "terms are settled before"
     hear_leader(state, sender)
     if state.installing is not None:
@@ -70,7 +70,7 @@ def on_append(state: RaftState, sender: int, message: Append) -> None:
             _reject(state, sender, previous)
         return
     if state.is_disk_full:
-        fitting = space.what_fits(state, entries)
+        fitting = space.storable_count(state, entries)
         last -= len(entries) - fitting
         entries = entries[:fitting]
     if entries:
@@ -118,7 +118,7 @@ def advance_commit(state: RaftState) -> None:
 
 
 def _reject(state: RaftState, sender: int, index: int) -> None:
-    """Say that the logs differ at ``index``, with enough for one step back per term."""
+    """Reject an Append at ``index``, with a hint that lets the leader skip a whole term."""
     log = state.log
     conflict_term = log.epoch_at(index)
     if conflict_term is None:
@@ -131,7 +131,7 @@ def _reject(state: RaftState, sender: int, index: int) -> None:
 
 
 def on_heartbeat(state: RaftState, sender: int, message: Heartbeat) -> None:
-    """The leader is there, and says how much is committed."""
+    """Reset the election timer, echo the round and advance the commit index."""
     assert message.term == state.term, "terms are settled before"
     hear_leader(state, sender)
     if message.round:
@@ -144,14 +144,14 @@ def on_heartbeat(state: RaftState, sender: int, message: Heartbeat) -> None:
 def _echo(state: RaftState, sender: int, round_: int) -> None:
     promise = state.promise
     if promise.length_ms:
-        promise.give()  # before anybody may rely on it
+        promise.give()  # before the leader can rely on it
         state.send(sender, LeasePromise(state.term, round_, promise.length_ms))
     else:
         state.send(sender, HeartbeatReply(state.term, round_))
 
 
 def on_durable(state: RaftState) -> None:
-    """Our disk has more: acknowledge it, if the leader has verified it."""
+    """Schedule an acknowledgement of newly durable entries that match the leader's log."""
     if min(state.verified_index, state.durable_index) > state.acknowledged_index:
         state.is_ack_due = True
 

@@ -1,15 +1,15 @@
-"""What must always hold: for one node, from step to step, and across the cluster (Raft Fig. 3).
+"""Raft invariant checks: per node, per step and across the cluster (Raft Fig. 3).
 
 Every check is a named function; its docstring is the rule. A broken rule raises InvariantBroken
 with the rule's name, the node and both values. Tests and the simulator run them after every step;
 production does not pay for them (its own assertions stay on).
 
-    view = snapshot_state(engine)            a cheap, immutable picture of one node
-    check(view)                              rules about one picture
+    view = snapshot_state(engine)            a cheap, immutable view of one node
+    check(view)                              rules about one view
     check_step(before, event, after)         rules about what one step may change
     ClusterHistory().observe(views)          rules about all nodes and the whole past
 
-This module only looks; it never changes an engine.
+The checks never modify an engine.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from quorate.errors import InvariantBroken
 
 @dataclass(frozen=True, slots=True)
 class StateView:
-    """One node's state at one moment, as far as the rules speak of it."""
+    """The part of one node's state that the checks read."""
 
     node_id: int
     term: int
@@ -61,7 +61,7 @@ class StateView:
 
 
 def snapshot_state(engine: RaftEngine) -> StateView:
-    """Take a picture of an engine for the checks."""
+    """Capture an engine's state for the checks."""
     state = engine.state
     return StateView(
         node_id=state.node_id,
@@ -90,7 +90,7 @@ def _broken(rule: str, view: StateView, detail: str) -> InvariantBroken:
     return InvariantBroken(f"{rule}: node {view.node_id} in term {view.term}: {detail}")
 
 
-# ---- one picture -------------------------------------------------------------------------------
+# ---- one view ----------------------------------------------------------------------------------
 
 
 def indexes_are_ordered(view: StateView) -> None:
@@ -114,7 +114,7 @@ def log_is_contiguous(view: StateView) -> None:
 
 
 def role_fits_leader(view: StateView) -> None:
-    """A node names itself leader exactly when it leads, and no candidate follows anybody."""
+    """A node names itself leader exactly when it leads, and no candidate has a leader."""
     if (view.role is Role.LEADER) != (view.leader == view.node_id):
         raise _broken("role_fits_leader", view, f"{view.role} with leader {view.leader}")
     if view.role in (Role.CANDIDATE, Role.PRE_CANDIDATE) and view.leader != 0:
@@ -122,7 +122,7 @@ def role_fits_leader(view: StateView) -> None:
 
 
 def candidate_voted_for_itself(view: StateView) -> None:
-    """Whoever campaigns or leads gave itself its vote; a leader's vote is on disk."""
+    """A candidate or leader voted for itself; a leader's vote is on disk."""
     if view.role in (Role.CANDIDATE, Role.LEADER) and view.voted_for != view.node_id:
         raise _broken("candidate_voted_for_itself", view, f"voted for {view.voted_for}")
     if view.role is Role.LEADER and not view.is_vote_durable:
@@ -136,7 +136,7 @@ def established_means_committed(view: StateView) -> None:
 
 
 def matches_are_in_log(view: StateView) -> None:
-    """Nobody is thought to have more than the leader's log; the leader counts its own disk."""
+    """No match index exceeds the leader's log; the leader's own counts only durable entries."""
     for node, match in view.matches:
         bound = view.durable_index if node == view.node_id else view.last_index
         if match > bound:
@@ -150,7 +150,7 @@ def verified_is_in_log(view: StateView) -> None:
 
 
 def damaged_nodes_only_follow(view: StateView) -> None:
-    """A node whose disk lost something neither campaigns nor leads until all is back."""
+    """A node that lost data neither campaigns nor leads until it is repaired."""
     if view.is_damaged and view.role is not Role.FOLLOWER:
         raise _broken("damaged_nodes_only_follow", view, f"is {view.role}")
 
@@ -168,7 +168,7 @@ STATE_CHECKS: tuple[Callable[[StateView], None], ...] = (
 
 
 def check(view: StateView) -> None:
-    """Run every rule about one picture."""
+    """Run every single-view check."""
     for rule in STATE_CHECKS:
         rule(view)
 
@@ -213,7 +213,7 @@ def _same_entries(rule: str, before: StateView, after: StateView, upto: int) -> 
     first = max(before.base_index, after.base_index) + 1
     was = before.entries[first - before.base_index - 1 : max(0, upto - before.base_index)]
     now = after.entries[first - after.base_index - 1 : max(0, upto - after.base_index)]
-    if was == now:  # in C, and equal objects need no look inside
+    if was == now:  # fast path: identical objects are not compared field by field
         return
     for index in range(first, upto + 1):
         if before.entry(index) != after.entry(index):
@@ -247,7 +247,7 @@ def pre_vote_has_no_side_effects(before: StateView, after: StateView) -> None:
 
 
 def damaged_nodes_do_not_vote(before: StateView, after: StateView) -> None:
-    """A node whose disk lost something gives no vote until all is back."""
+    """A node that lost data does not vote until it is repaired."""
     if before.is_damaged and after.is_damaged and after.voted_for not in (0, before.voted_for):
         raise _broken("damaged_nodes_do_not_vote", after, f"voted for {after.voted_for}")
 
@@ -264,7 +264,7 @@ STEP_CHECKS: tuple[Callable[[StateView, StateView], None], ...] = (
 
 
 def check_step(before: StateView, event: object, after: StateView) -> None:
-    """Run every rule about one step, and about the picture after it."""
+    """Run every check on one step and on the resulting view."""
     try:
         check(after)
         for rule in STEP_CHECKS:
@@ -290,13 +290,13 @@ class ClusterHistory:
     def __init__(self) -> None:
         self._leaders: dict[int, int] = {}  # term -> node
         self._committed: dict[int, Entry] = {}  # index -> entry, of all nodes and all times
-        self._latest: dict[int, StateView] = {}  # node -> its last picture
-        self._committed_in: dict[int, int] = {}  # index -> lowest term in which it was known so
+        self._latest: dict[int, StateView] = {}  # node -> its last view
+        self._committed_in: dict[int, int] = {}  # index -> lowest term it was seen committed in
 
     def observe(self, views: Iterable[StateView]) -> None:
         """Check the properties for these nodes; nodes that did not change may be left out.
 
-        Nodes that are down keep their last picture: logs that ever existed must match too.
+        Nodes that are down keep their last view: logs that ever existed must match too.
         """
         changed = [view for view in views if view != self._latest.get(view.node_id)]
         for view in sorted(changed, key=lambda view: view.node_id):
@@ -365,11 +365,11 @@ class CheckedRaft:
         self._raft = cast("RaftEngine", engine)
 
     def step(self, event: Event) -> None:
-        """Pass the event in, and look at what it changed."""
+        """Step the engine and check the transition."""
         before = snapshot_state(self._raft)
         self.inner.step(event)
         check_step(before, event, snapshot_state(self._raft))
 
     def __getattr__(self, name: str) -> Any:
-        """Everything else is the engine's."""
+        """Delegate to the wrapped engine."""
         return getattr(self.inner, name)

@@ -1,10 +1,10 @@
-"""Leading: replicate, commit, stay leader only with a majority.
+"""The leader: log replication, commitment and check-quorum.
 
-A leader ships entries before its own disk has them and counts itself by its durable index like
-anybody else; it may commit before its own write is done (dissertation §10.2.1). Members that are
-known to agree get a pipelined stream, bounded in bytes and messages (§10.2.2). Progress never
-waits for a timer while messages are answered: every acknowledgement leads to ``flush`` in the same
-turn, which sends until the member has everything or its window is full. Timers only repair loss.
+A leader ships entries before its own disk has them and counts itself by its durable index like any
+member; it may commit before its own write is done (dissertation §10.2.1). Members that are known to
+agree get a pipelined stream, bounded in bytes and messages (§10.2.2). Progress never waits for a
+timer while messages are answered: every acknowledgement leads to ``flush`` in the same turn, which
+sends until the member has everything or its window is full. Timers only repair loss.
 
 Cost sketch: one proposal = one Append per member, one acknowledgement each, one commit notice each
 (none if the next proposal is already there to carry it).
@@ -12,7 +12,8 @@ Cost sketch: one proposal = one Append per member, one acknowledgement each, one
 Invariants:
     * a leader only appends to its own log (Fig. 3: Leader Append-Only)
     * only entries of its own term are committed by counting (§5.4.2, Fig. 8)
-    * nothing is proposed before the term's first entry is committed, nor during a hand-over
+    * nothing is proposed before the term's first entry is committed, nor during a leadership
+      transfer
 """
 
 from __future__ import annotations
@@ -58,8 +59,8 @@ def become_leader(state: RaftState) -> None:
 def append_first_entry(state: RaftState) -> None:
     """Append the entry that, once committed, commits everything before it.
 
-    A no-op; but the first leader of all writes down the bootstrap configuration instead, so that
-    whoever is given the log knows who belonged from the beginning (dissertation §4.4).
+    Normally a no-op. The cluster's first leader writes the bootstrap configuration instead, so that
+    the log records the initial members (dissertation §4.4).
     """
     index = state.log.last_index + 1
     since, configuration = state.configurations[-1]
@@ -83,7 +84,7 @@ def on_propose(state: RaftState, payload: bytes) -> None:
 
 
 def on_tick(state: RaftState) -> None:
-    """Heartbeat, check the majority, give up a hand-over that takes too long."""
+    """Run the leader's timers: heartbeat, membership, transfer, rate limit and check-quorum."""
     assert state.role is Role.LEADER, "only a leader leads"
     now = state.now_ms
     state.is_announce_due = any(peer.sent_commit < state.commit_index for peer in state.peers)
@@ -93,14 +94,14 @@ def on_tick(state: RaftState) -> None:
         _repair_losses(state)
     membership.on_tick(state)
     transfer.on_tick(state)
-    snapshots.earn_budget(state)
+    snapshots.refill_budget(state)
     _serve_waiting(state)
     if not state.is_stalled:
         check_quorum(state)
 
 
 def _serve_waiting(state: RaftState) -> None:
-    """Read on for those who waited until more may be sent, in the order they came."""
+    """Resume rate-limited members in FIFO order, while budget remains."""
     waiting = state.snapshots_waiting
     while waiting and state.snapshot_budget_millibytes > 0:
         node_id = next(iter(waiting))
@@ -223,7 +224,7 @@ def send_append(state: RaftState, peer: Progress, *, with_entries: bool = True) 
 
 
 def withheld(entries: list[Entry], last_index: int) -> list[Entry]:
-    """What a witness is given: where batches are and of which term, not what is in them."""
+    """The entries up to ``last_index`` as sent to a witness: batches lose their payload."""
     return [
         Entry(entry.index, entry.epoch, EntryKind.WITHHELD, b"")
         if entry.kind == EntryKind.BATCH
@@ -234,16 +235,16 @@ def withheld(entries: list[Entry], last_index: int) -> list[Entry]:
 
 
 def witness_bound(state: RaftState) -> int:
-    """How far witnesses are told the log: what is on our own disk.
+    """The last index that may be sent to a witness: the leader's durable index.
 
-    A witness that alone has stored an entry would refuse its vote to all who can lead, and could
-    give the entry to none of them.
+    A witness holding the only copy of an entry would refuse its vote to every possible leader, yet
+    could not supply the entry.
     """
     return state.durable_index
 
 
 def on_log_read(state: RaftState, event: LogRead) -> None:
-    """Entries came back from our disk for a member that lags."""
+    """Send a lagging member the entries read from disk for it."""
     append = log_paging.on_read(state, event)
     if append is not None:
         if state.progress[event.peer].is_witness:
@@ -256,14 +257,14 @@ def _repair_losses(state: RaftState) -> None:
     for peer in state.peers:
         if peer.state is PROBE:
             if peer.is_paused:
-                # Perhaps its disk stands still: ask without sending the entries again and again.
+                # The member's disk may be stalled: probe without resending the entries.
                 send_append(state, peer, with_entries=False)
         elif peer.state is SNAPSHOT:
             snapshots.resend_if_silent(state, peer)
         elif peer.state is DISK:
             log_paging.resend_if_silent(state, peer)
         elif peer.is_stalled():
-            # "Did you get everything up to here?": answered by an acknowledgement or a rejection.
+            # An empty Append prompts an acknowledgement or a rejection.
             send_append(state, peer, with_entries=False)
 
 
@@ -271,7 +272,7 @@ def _repair_losses(state: RaftState) -> None:
 
 
 def _answering(state: RaftState, sender: int) -> Progress | None:
-    """The sender's progress, noted as alive; None when its answer means nothing here."""
+    """Mark the sender active and return its progress; None if we do not track it."""
     peer = state.progress.get(sender)
     if peer is None:
         state.ignore("answer to a leader from a non-member or while not leading")
@@ -289,20 +290,20 @@ def on_append_reply(state: RaftState, sender: int, message: AppendReply) -> None
     if match > state.log.last_index:
         state.ignore("acknowledgement beyond the end of our log")
         return
-    member_has(state, peer, match)
+    on_acknowledged(state, peer, match)
     if peer.state is PROBE and match >= peer.next_index - 1:
         peer.become_replicate()
 
 
-def member_has(state: RaftState, peer: Progress, match: int) -> None:
-    """Note a member's durable index and draw the conclusions."""
+def on_acknowledged(state: RaftState, peer: Progress, match: int) -> None:
+    """Record a member's durable index; advance commit, catch-up and transfer accordingly."""
     if peer.acknowledged(match):
-        assert match <= state.log.last_index, "nobody has more than its leader"
+        assert match <= state.log.last_index, "a match index is within the leader's log"
         state.matches[peer.node_id] = match
         if match > state.commit_index:
             advance_commit(state)
         if peer.state is DISK:
-            log_paging.member_has(state, peer)
+            log_paging.on_acknowledged(state, peer)
     if peer.state is SNAPSHOT and match >= state.compacted_index:
         peer.become_replicate()
     if state.transfer_target == peer.node_id:
@@ -325,14 +326,14 @@ def on_append_rejected(state: RaftState, sender: int, message: AppendRejected) -
 
 
 def on_install_reply(state: RaftState, sender: int, message: InstallReply) -> None:
-    """A member stored a piece of our snapshot, or all of it, or says where it stands."""
+    """Handle a member's progress report on a snapshot transfer."""
     peer = _answering(state, sender)
     if peer is None:
         return
     if not message.is_done:
         snapshots.stored_up_to(state, peer, message.index, message.next_offset)
     elif message.index <= state.log.last_index:
-        member_has(state, peer, message.index)
+        on_acknowledged(state, peer, message.index)
     else:
         state.ignore("snapshot stored that we do not know")
 
@@ -358,7 +359,7 @@ def on_heartbeat_reply(state: RaftState, sender: int, message: HeartbeatReply) -
 
 
 def on_lease_promise(state: RaftState, sender: int, message: LeasePromise) -> None:
-    """The same, and the member votes for nobody for a while."""
+    """Handle a heartbeat reply that also promises not to vote for a while."""
     on_heartbeat_reply(state, sender, HeartbeatReply(message.term, message.round))
     if sender not in state.progress or message.round > state.round:
         return
@@ -371,7 +372,7 @@ def on_lease_promise(state: RaftState, sender: int, message: LeasePromise) -> No
 
 
 def on_durable(state: RaftState) -> None:
-    """Our own disk has more: count ourselves."""
+    """Advance the leader's own match index to its durable index."""
     if state.matches[state.node_id] < state.durable_index:
         state.matches[state.node_id] = state.durable_index
         advance_commit(state)
@@ -393,8 +394,8 @@ def advance_commit(state: RaftState) -> None:
 
 
 def on_peer_opened(state: RaftState, member: int) -> None:
-    """A new connection: what was under way on the old one may be lost, so probe now."""
+    """Probe a reconnected member now: messages on the old connection may be lost."""
     peer = state.progress.get(member)
     if peer is not None:
         peer.reconnected(state.log.last_index)
-        state.is_heartbeat_due = True  # assert leadership there before anybody campaigns
+        state.is_heartbeat_due = True  # assert leadership there before it campaigns

@@ -1,8 +1,7 @@
-"""A leader's volatile state of a change of membership and of a leadership transfer.
+"""A leader's volatile state for membership changes and leadership transfers.
 
-Nothing of it is needed to go on: a new leader finds the state of a change in the configuration of
-its log. What is lost with a leadership is who asked, and how far new members had caught up.
-Plain values; the rules are in ``membership.py`` and ``transfer.py``.
+A new leader resumes a change from the configuration in its log; only the requesters' tokens and the
+catch-up progress are lost. The rules are in ``membership.py`` and ``transfer.py``.
 """
 
 from __future__ import annotations
@@ -15,28 +14,28 @@ from quorate.consensus.engine import ChangeOutcome, MembershipAnswer
 
 @dataclass(slots=True)
 class Round:
-    """How a member that is to vote is catching up (dissertation §4.2.1)."""
+    """A catch-up round of a future voter (dissertation §4.2.1)."""
 
     number: int
     target_index: int
     started_ms: int
-    mark: tuple[int, int] = (0, 0)  # match index and snapshot offset when it last got further
+    mark: tuple[int, int] = (0, 0)  # match index and snapshot offset at its last progress
     marked_ms: int = 0
     is_ready: bool = False
 
 
 @dataclass(slots=True)
-class ChangeUnderWay:
+class ChangeState:
     """A change of membership as its leader sees it.
 
     Attributes:
-        is_open: the configuration in force is not the last one, or not committed: every commit
-            may be the sign for the next step.
-        tokens: who waits for an answer, and which one they get when the last step is committed.
+        is_open: the configuration in force is not the last one, or not committed: any commit may
+            trigger the next step.
+        tokens: waiting requests, and the answer each gets when the last step is committed.
         catching_up: the members that must catch up first.
-        leaving: members that were removed and still are told so; until when (0: as long as their
-            removal is not committed).
-        last_failure: why the last change was given up.
+        leaving: removed members that still receive the log, each with a deadline (0 until the
+            removal is committed).
+        last_failure: why the last change was aborted.
     """
 
     is_open: bool = False
@@ -46,13 +45,13 @@ class ChangeUnderWay:
     last_failure: str = ""
 
     def answers(self, index: int) -> tuple[MembershipAnswer, ...]:
-        """Everybody who waits gets the answer that is due when the last step is committed."""
+        """Return and clear the answers for all waiting requests."""
         due = [MembershipAnswer(token, what, index, why) for token, what, why in self.tokens]
         self.tokens.clear()
         return tuple(due)
 
     def lost(self) -> tuple[MembershipAnswer, ...]:
-        """Leadership is lost: the next leader goes on, or knows nothing of it."""
+        """Answer all waiting requests with UNKNOWN, because leadership was lost."""
         reason = "leadership was lost; the next leader may go on: look at the configuration"
         self.tokens = [(token, ChangeOutcome.UNKNOWN, reason) for token, _, _ in self.tokens]
         return self.answers(0)
@@ -60,15 +59,15 @@ class ChangeUnderWay:
 
 @dataclass(slots=True)
 class TransferState:
-    """Why and when a leader gives leadership away by itself.
+    """State for transfers that the leader starts on its own.
 
     Attributes:
-        is_resigning: this leader is removed, and leads only until somebody can take over.
+        is_resigning: this leader is removed, and leads only until a successor can take over.
         is_resigned: it stops leading in this turn.
         durable_mark: our durable index when it last moved, and when that was.
-        preferred: the member that should lead rather than we, and since when it could.
-        declined: voters that a leader with a full disk asked in vain.
-        not_before_ms: a hand-over failed; the next one by ourselves not before this.
+        preferred: the higher-priority member, and since when it has been eligible.
+        declined: voters that did not take over from this leader while its disk was full.
+        not_before_ms: earliest time of the next automatic transfer after a failed one.
     """
 
     is_resigning: bool = False

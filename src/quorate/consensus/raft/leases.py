@@ -1,9 +1,8 @@
-"""Leases: what lets a leader answer a read without asking anybody (dissertation §6.4.1).
+"""Leader leases: linearizable reads without a quorum round trip (dissertation §6.4.1).
 
-Two halves that only make sense together. A voter that echoes a heartbeat *promises*: it gives its
-vote to nobody, itself included, until an election timeout has passed on its own clock. A leader
-whose round a quorum has echoed with promises holds a *lease*: until then nobody else can have been
-elected, so nothing can have been committed that it does not know.
+A voter that echoes a heartbeat *promises* not to vote, even for itself, until an election timeout
+has passed on its own clock. A leader whose round a quorum has echoed with promises holds a *lease*:
+until it expires, no other leader can be elected, so nothing can commit without its knowledge.
 
     leader   |sent ............ lease ............|          election timeout / drift bound
     voter        |echoed ............ promise ............|  election timeout
@@ -13,16 +12,16 @@ later; so the lease ends first as long as no clock runs faster than another by m
 bound. Both sides read their clocks so that an error makes the lease shorter and the promise longer:
 
 * a round is stamped with the last tick before it was sent, a promise with the first tick after it
-  was given (a process may have stood still in between, with an old time in its hands)
-* a lease is judged by a clock that was read after the read had come in (``Clock``): by the last
-  tick, a leader that stood still would answer from before its pause (etcd #20418)
+  was given (the process may have paused in between, leaving its time stale)
+* a lease is checked against a clock reading taken after the read arrived (``Clock``): using the
+  last tick, a paused leader would serve stale data (etcd #20418)
 
-What else it takes: a promise outlives its process, so a voter that starts keeps one; a closed
-connection ends none, because a process that looks gone may hold a lease. An order to campaign
-(§3.10) overrides promises, and may arrive at any time after it was sent: so a leader that ever sent
-one gives up its lease, for the rest of its term, before it does.
+A promise outlives its process, so a starting voter honours one. A closed connection does not end
+it, because the leader may still be alive and hold a lease. TimeoutNow (§3.10) overrides promises
+and may be delayed arbitrarily, so a leader gives up its lease for the rest of its term before
+sending it.
 
-Knows numbers only: no roles, no messages, no quorums. Times are milliseconds of one node's clock.
+Roles, messages and quorums are handled elsewhere. Times are milliseconds on one node's clock.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ def lease_ms(election_timeout_ms: int, drift_percent: int) -> int:
 
 
 class Lease:
-    """The leader's half.
+    """The leader's lease.
 
     Args:
         length_ms: see ``lease_ms``; 0: there are no leases.
@@ -62,27 +61,27 @@ class Lease:
         self._rounds: deque[tuple[int, int]] = deque()  # first round of each stamp, and the stamp
 
     def begin_term(self) -> None:
-        """A leadership begins or ends: nothing that was promised before counts."""
+        """Reset when leadership begins or ends: earlier promises no longer count."""
         self.drop()
         self._is_barred = False
 
     def drop(self) -> None:
-        """Hold nothing until a round that is sent from now on is confirmed."""
+        """Drop the lease until a round sent after this call is confirmed."""
         self._from_ms = None
         self._rounds.clear()
 
     def bar(self) -> None:
-        """Hold nothing for the rest of the term: somebody is about to be told to campaign."""
+        """Disable the lease for the rest of the term; called before sending TimeoutNow."""
         self.drop()
         self._is_barred = True
 
     def sent(self, round_: int, now_ms: int) -> None:
-        """A round leaves; ``now_ms`` is at most what the clock shows."""
+        """Record when a round was sent; ``now_ms`` must not be ahead of the clock."""
         if not self._length_ms or self._is_barred:
             return
         rounds = self._rounds
         while rounds and rounds[0][1] + self._length_ms <= now_ms:
-            rounds.popleft()  # worth nothing any more, whoever confirms it
+            rounds.popleft()  # already expired, even if confirmed
         if not rounds or rounds[-1][1] < now_ms:
             rounds.append((round_, now_ms))
 
@@ -93,23 +92,23 @@ class Lease:
             self._from_ms = rounds.popleft()[1]
 
     def is_held(self, now_ms: int) -> bool:
-        """Whether nobody else can lead yet when the clock shows this."""
+        """Whether the lease is valid at ``now_ms``."""
         return now_ms < self.until_ms
 
     @property
     def until_ms(self) -> int:
-        """When it ends if nothing renews it; 0: there is none."""
+        """When the lease expires unless renewed; 0 if there is none."""
         if self._from_ms is None or self._is_barred:
             return 0
         return self._from_ms + self._length_ms
 
 
 class Promise:
-    """The voter's half.
+    """A voter's promise not to vote while the leader's lease may be valid.
 
     Args:
         length_ms: the election timeout; 0: nothing is ever promised.
-        now_ms: what the clock shows, or less.
+        now_ms: the current time, or an earlier one.
     """
 
     __slots__ = ("_is_fresh", "_since_ms", "length_ms")
@@ -124,17 +123,17 @@ class Promise:
         self._is_fresh = self.length_ms > 0
 
     def tick(self, now_ms: int) -> None:
-        """Time passed."""
+        """Start timing a promise given since the last tick."""
         if self._is_fresh:
             self._is_fresh = False
             self._since_ms = now_ms
 
     def is_kept(self, now_ms: int) -> bool:
-        """Whether this node may not vote yet, unless its leader has said that it may."""
+        """Whether the promise still forbids voting, except in a leadership transfer."""
         return self._is_fresh or now_ms - self._since_ms < self.length_ms
 
     def until_ms(self, now_ms: int) -> int:
-        """When it will be over, as far as can be said; not before ``now_ms``."""
+        """The expected expiry of the promise; not before ``now_ms``."""
         if self._is_fresh:
             return now_ms + self.length_ms
         return max(now_ms, self._since_ms + self.length_ms)

@@ -1,22 +1,21 @@
-"""Changing who belongs, by joint consensus (Raft §6, dissertation ch. 4).
+"""Membership changes by joint consensus (Raft §6, dissertation ch. 4).
 
-Which configuration follows which is in ``consensus/change.py``; here is when::
+``consensus/change.py`` computes each configuration; this module decides when to append it::
 
-    asked --(leading, own term committed, nothing under way)--> first configuration in the log
-    planned, committed --(new voters caught up)--> joint        --(given up)--> as before
+    asked --(leading, own term committed, no change pending)--> first configuration in the log
+    planned, committed --(new voters caught up)--> joint        --(aborted)--> as before
     joint, committed --> settled, committed --> done
 
 The configuration in force is the latest in the log (``state.py``), so every step takes effect when
 it is appended, and the next one waits for its commit. A leader that finds an unfinished change in
-its log goes on with it as soon as an entry of its own term is committed.
+its log resumes it as soon as an entry of its own term is committed.
 
 Catching up goes in rounds (§4.2.1): a round ends when the member has what was in our log at its
 beginning; the member is ready after a round shorter than an election timeout, and too slow after
-ROUNDS_MAX rounds. A member that gets no further at all for ``catch_up_patience_ms`` ends the plan.
+ROUNDS_MAX rounds. If it makes no progress for ``catch_up_patience_ms``, the change is aborted.
 
-Who was removed still gets the log until it knows that its removal is committed, for two election
-timeouts at most. If it missed that, it campaigns; whoever is asked says that it was removed, and
-it stops.
+A removed member receives the log until it learns that its removal is committed, for at most two
+election timeouts. If it misses that and campaigns, voters send it a RemovalNotice and it stops.
 
 Invariants:
     * one change at a time, and none before an entry of this term is committed (raft-dev, 2015)
@@ -48,13 +47,13 @@ from quorate.consensus.raft.state import RaftState, Role
 ROUNDS_MAX = 10
 LEAVING_TIMEOUTS = 2
 
-# ---- asked -------------------------------------------------------------------------------------
+# ---- requests ---------------------------------------------------------------------------------
 
 
 def on_change(state: RaftState, event: ChangeMembership) -> None:
-    """Somebody wants other members: begin, or say why not."""
+    """Start a requested membership change, or refuse it with a reason."""
     token, change = event.token, event.change
-    if _gives_up_plan(state, change):
+    if _aborts_plan(state, change):
         gone = ", ".join(map(str, change.remove))
         give_up(state, f"node {gone} was removed before it had caught up")
         _accept(state, token)
@@ -75,7 +74,7 @@ def on_change(state: RaftState, event: ChangeMembership) -> None:
 
 
 def why_not_now(state: RaftState) -> str:
-    """Why no change can begin here and now; empty if one can."""
+    """Why this node cannot start a change now; empty if it can."""
     if state.role is not Role.LEADER:
         return (
             f"this node does not lead: ask node {state.leader}"
@@ -91,13 +90,13 @@ def why_not_now(state: RaftState) -> str:
     return ""
 
 
-def _gives_up_plan(state: RaftState, change: steps.Change) -> bool:
-    """Whether this takes back what a planned change would add."""
+def _aborts_plan(state: RaftState, change: steps.Change) -> bool:
+    """Whether ``change`` only removes members that the planned change would add."""
     configuration = state.configuration
     if state.role is not Role.LEADER or not state.is_established or not configuration.is_planned:
         return False
     if not is_committed(state):
-        return False  # it is the step under way, and steps come one at a time
+        return False  # one step at a time
     kept = {*configuration.voters, *configuration.learners}
     added = set(configuration.members) - kept
     only_removes = change == steps.Change(remove=change.remove)
@@ -135,14 +134,14 @@ def is_committed(state: RaftState) -> bool:
 
 
 def take_over(state: RaftState) -> None:
-    """A new leader: everybody of the configuration in force gets the log, and who just left too."""
+    """Set up a new leader's progress for all members, including those just removed."""
     state.change.is_open = state.configuration.is_changing or not is_committed(state)
     follow_members(state)
-    _tell_those_before(state)
+    _track_removed(state)
 
 
-def _tell_those_before(state: RaftState) -> None:
-    """Members of configurations that may still be in force elsewhere hear of their removal."""
+def _track_removed(state: RaftState) -> None:
+    """Replicate to members of older configurations, so that they learn of their removal."""
     if is_committed(state):
         return
     following = state.log.last_index + 1
@@ -150,13 +149,13 @@ def _tell_those_before(state: RaftState) -> None:
     for _, configuration in state.configurations:
         for node in configuration.members:
             if node not in members and node != state.node_id and node not in state.progress:
-                _welcome(state, node, following)
+                _add_progress(state, node, following)
                 state.progress[node].is_witness = node in configuration.witnesses
                 state.change.leaving[node] = 0
 
 
 def on_commit(state: RaftState) -> None:
-    """Something was committed while a change is open: perhaps the step that we wait for."""
+    """Take the next step of an open change if the current one is committed."""
     assert state.is_term_committed, "nothing is decided before an entry of our own term"
     if not is_committed(state):
         return
@@ -179,7 +178,7 @@ def _finish(state: RaftState) -> None:
     for node in state.change.leaving:
         state.change.leaving[node] = until_ms
     if state.change.leaving:
-        state.is_announce_due = True  # those who leave are told now, not with the next message
+        state.is_announce_due = True  # notify removed members now, not with the next message
     if not configuration.is_voter(state.node_id):
         transfer.begin_resigning(state)
 
@@ -188,19 +187,19 @@ def _finish(state: RaftState) -> None:
 
 
 def follow_members(state: RaftState) -> None:
-    """Keep progress for everybody who must get the log, and for those who are leaving."""
+    """Track progress for all members, and for removed ones that still receive the log."""
     members = set(state.configuration.members)
     leaving = state.change.leaving
     following = state.log.last_index + 1
     for node in sorted(members - {state.node_id}):
         leaving.pop(node, None)
         if node not in state.progress:
-            _welcome(state, node, following)
+            _add_progress(state, node, following)
     for node in state.progress:
         if node not in members:
             leaving.setdefault(node, 0)
     for peer in state.peers:
-        if peer.node_id in members:  # those who leave stay what they were
+        if peer.node_id in members:  # removed members keep their role
             peer.is_witness = peer.node_id in state.configuration.witnesses
     target = state.transfer_target
     if target and target not in state.configuration.voters and not state.is_transfer_sent:
@@ -208,7 +207,7 @@ def follow_members(state: RaftState) -> None:
     reads.release_confirmed(state)  # fewer voters may be needed now
 
 
-def _welcome(state: RaftState, node: int, following: int) -> None:
+def _add_progress(state: RaftState, node: int, following: int) -> None:
     state.progress[node] = Progress(node, following)
     state.matches[node] = 0
     state.rounds[node] = 0
@@ -217,8 +216,8 @@ def _welcome(state: RaftState, node: int, following: int) -> None:
     state.peers.sort(key=lambda peer: peer.node_id)
 
 
-def _let_go(state: RaftState) -> None:
-    """Forget those who know that they were removed, and those who had their time to learn it."""
+def _drop_removed(state: RaftState) -> None:
+    """Stop tracking removed members that know of their removal or whose deadline has passed."""
     index = state.configurations[-1][0]
     for node, until_ms in list(state.change.leaving.items()):
         peer = state.progress[node]
@@ -234,7 +233,7 @@ def _let_go(state: RaftState) -> None:
 
 
 def _begin_catching_up(state: RaftState) -> None:
-    """The plan is committed: no leader forgets it any more, and its new voters know of it."""
+    """Start the first catch-up round, once the planned configuration is committed."""
     catching_up = state.change.catching_up
     if catching_up:
         return
@@ -244,31 +243,26 @@ def _begin_catching_up(state: RaftState) -> None:
 
 
 def on_tick(state: RaftState) -> None:
-    """Follow those who catch up, and forget those who have left."""
+    """Check catch-up progress and drop removed members."""
     if state.change.leaving:
-        _let_go(state)
+        _drop_removed(state)
     if state.change.is_open and state.is_term_committed:
-        on_commit(state)  # a step that waited for the end of a hand-over
+        on_commit(state)  # a step may have waited for a transfer to end
     catching_up = state.change.catching_up
     if not catching_up or state.is_stalled:
         return
     for node, turn in catching_up.items():
-        failure = _judge(state, state.progress[node], turn)
+        failure = _check_catch_up(state, state.progress[node], turn)
         if failure:
             give_up(state, failure)
             return
     if all(turn.is_ready for turn in catching_up.values()):
         plan = state.configuration
-        append(state, steps.joint(plan_base(plan), steps.target_of(plan)))
+        append(state, steps.joint(steps.given_up(plan), steps.target_of(plan)))
 
 
-def plan_base(plan: Configuration) -> Configuration:
-    """The configuration that decides while a change is planned."""
-    return steps.given_up(plan)
-
-
-def _judge(state: RaftState, peer: Progress, turn: Round) -> str:
-    """See how far a member has come; says why it is given up, if it is."""
+def _check_catch_up(state: RaftState, peer: Progress, turn: Round) -> str:
+    """Update a member's catch-up round; return the reason to abort the change, or ""."""
     now, timeout_ms = state.now_ms, state.settings.election_timeout_ms
     node = peer.node_id
     mark = (peer.match_index, peer.snapshot_offset)
@@ -296,21 +290,21 @@ def _judge(state: RaftState, peer: Progress, turn: Round) -> str:
 
 
 def give_up(state: RaftState, reason: str) -> None:
-    """Take a plan back: its new members are members no more."""
+    """Abort the planned change and drop its new members."""
     change = state.change
     change.last_failure = reason
     change.tokens = [(token, ChangeOutcome.GIVEN_UP, reason) for token, _, _ in change.tokens]
     append(state, steps.given_up(state.configuration))
 
 
-# ---- who was removed ---------------------------------------------------------------------------
+# ---- removed members ---------------------------------------------------------------------------
 
 
 def may_vote(state: RaftState) -> bool:
     """Whether this node belongs to a configuration that it knows of.
 
-    Whoever asks is answered (§4.1), but a node that starts empty, new or with a lost disk, has no
-    vote to give before it is told that it is a member.
+    Every request is answered (§4.1), but a node that starts empty (new, or with a lost disk) must
+    not vote before it learns that it is a member.
     """
     node = state.node_id
     if node in state.configuration.members:
@@ -319,7 +313,7 @@ def may_vote(state: RaftState) -> bool:
 
 
 def tell_removed(state: RaftState, sender: int) -> None:
-    """A node that is no member any more asks for votes: tell it, so that it stops."""
+    """Notify a removed node that asks for votes, so that it stops campaigning."""
     if sender in state.configuration.members:
         return
     index, configuration = configuration_at(state.configurations, state.commit_index)
@@ -330,7 +324,8 @@ def tell_removed(state: RaftState, sender: int) -> None:
 def on_removal_notice(state: RaftState, sender: int, message: RemovalNotice) -> None:
     """Another node knows of a committed configuration without us.
 
-    If ours is older we need not campaign: whoever can win has that configuration, or a later one.
+    If ours is older we need not campaign: any possible winner has that configuration, or a later
+    one.
     """
     del sender
     if message.index <= state.configurations[-1][0] or state.role is Role.LEADER:
@@ -341,7 +336,7 @@ def on_removal_notice(state: RaftState, sender: int, message: RemovalNotice) -> 
         state.become_follower(state.term, state.leader)
 
 
-# ---- looking -----------------------------------------------------------------------------------
+# ---- status ------------------------------------------------------------------------------------
 
 
 def standing(state: RaftState) -> str:
@@ -359,7 +354,7 @@ def standing(state: RaftState) -> str:
 
 
 def describe(state: RaftState) -> str:
-    """The change under way in words; empty if there is none."""
+    """Describe the change in progress; empty if there is none."""
     configuration = state.configuration
     if configuration.is_joint:
         return (
@@ -378,7 +373,6 @@ def _ids(nodes: tuple[int, ...]) -> str:
 
 
 def statistics(state: RaftState) -> MembershipStatistics:
-    """Numbers and words for people."""
     return MembershipStatistics(
         index=state.configurations[-1][0],
         is_committed=is_committed(state),

@@ -1,11 +1,11 @@
-"""Raft's messages: what one node's engine says to another's.
+"""Raft message types.
 
 Plain values with one common field, ``term``: the sender's current term (dissertation §3.3), with
 one exception: a request for a pre-vote carries the term that its sender *would* campaign in.
-How they become bytes is ``codec.py``'s business; who said it travels beside the message.
+``codec.py`` encodes them; the sender's id travels outside the message.
 
-The classes are mutable only because frozen dataclasses are three times slower to build; nobody
-changes a message after it was made.
+The classes are mutable only because frozen dataclasses are three times slower to build; a message
+is never modified.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from quorate.consensus.entry import Entry, SnapshotMeta
 
 @dataclass(slots=True)
 class VoteRequest:
-    """May I lead in ``term``? My log ends so. (§5.2, §5.4.1; pre-vote: dissertation §9.6.)"""
+    """RequestVote for ``term`` (§5.2, §5.4.1), or a pre-vote (dissertation §9.6)."""
 
     term: int
     last_index: int
@@ -76,7 +76,7 @@ class AppendRejected:
 
 @dataclass(slots=True)
 class Heartbeat:
-    """I lead; this much is committed. Round 0 wants no answer, others are echoed (§6.4)."""
+    """Asserts leadership and carries the commit index. Rounds other than 0 are echoed (§6.4)."""
 
     term: int
     commit_index: int
@@ -102,7 +102,7 @@ class LeasePromise:
 
 @dataclass(slots=True)
 class TermNotice:
-    """Your message was of an older term; this is mine."""
+    """Reply to a message from an older term, carrying the current one."""
 
     term: int
 
@@ -117,7 +117,7 @@ class ReadRequest:
 
 @dataclass(slots=True)
 class ReadReply:
-    """The read point for ``number``; ``index`` 0 means: ask again, I cannot confirm that I lead."""
+    """The read point for request ``number``; ``index`` 0: leadership is unconfirmed, retry."""
 
     term: int
     number: int
@@ -126,9 +126,9 @@ class ReadReply:
 
 @dataclass(slots=True)
 class InstallChunk:
-    """A piece of the leader's snapshot (InstallSnapshot, Fig. 13).
+    """A chunk of the leader's snapshot (InstallSnapshot, Fig. 13).
 
-    ``identity`` says of exactly which bytes: two nodes' snapshots of one index may differ in them.
+    ``identity`` fingerprints the bytes, which may differ between two nodes' snapshots of one index.
     """
 
     term: int
@@ -141,7 +141,7 @@ class InstallChunk:
 
 @dataclass(slots=True)
 class InstallReply:
-    """How much of the snapshot at ``index`` is stored; ``is_done``: all of it is in force."""
+    """How much of the snapshot at ``index`` is stored; ``is_done``: it is installed."""
 
     term: int
     index: int
@@ -151,16 +151,16 @@ class InstallReply:
 
 @dataclass(slots=True)
 class TimeoutNow:
-    """Campaign at once: I hand leadership to you (dissertation §3.10)."""
+    """Tells the target of a leadership transfer to campaign at once (dissertation §3.10)."""
 
     term: int
 
 
 @dataclass(slots=True)
 class RepairQuery:
-    """My disk lost something (``repair.py``): what is your term, and where does your log end?
+    """A damaged node's request for a peer's term and last index (``repair.py``).
 
-    ``number`` is drawn at each start; ``last_index`` is how far the asking node's own log goes.
+    ``number`` is a nonce drawn at each start; ``last_index`` is the end of the sender's log.
     """
 
     term: int
@@ -169,13 +169,13 @@ class RepairQuery:
 
     @property
     def tells_of_loss(self) -> bool:
-        """For those who judge runs of any engine."""
+        """Marks this message as a report of data loss, for engine-neutral checkers."""
         return True
 
 
 @dataclass(slots=True)
 class RepairAnswer:
-    """This is my term; a leader adds the end of its log, others 0."""
+    """Reply to a RepairQuery; ``end_index`` is a leader's last index, and 0 from other nodes."""
 
     term: int
     number: int
@@ -184,7 +184,7 @@ class RepairAnswer:
 
 @dataclass(slots=True)
 class RemovalNotice:
-    """You are no member of the configuration at ``index``, which is committed (§4.2.3)."""
+    """The committed configuration at ``index`` excludes the recipient (§4.2.3)."""
 
     term: int
     index: int

@@ -5,18 +5,18 @@ still the leader *after* that: a majority must echo a heartbeat round that was s
 request. One round serves every read that waits when it starts. A leader whose term has no
 committed entry yet does not know the commit index, so reads wait for that first.
 
-With ``lease_reads`` a leader that holds a lease (``leases.py``) needs no round: it answers when a
-clock that was read after the request came in says that the lease still runs.
+With ``lease_reads`` a leader that holds a lease (``leases.py``) needs no round: it answers if a
+clock reading taken after the request arrived is within the lease.
 
 Followers ask their leader for a read point; all reads of one turn share one request.
 
-Numbers are what a stale answer could hide behind, so none is ever used twice: rounds count up
-for the life of the process and are only valid within one term (a process leads a term at most
-once); a follower's request numbers start at a random point in each life of the process.
+Numbers are never reused, so a stale reply cannot match: rounds count up for the life of the process
+and are only valid within one term (a process leads a term at most once); a follower's request
+numbers begin at a random value after each restart.
 
 Invariants:
     * a read released at ``index`` was requested before a round that a quorum echoed, or before a
-      look at the clock that found the lease running
+      clock reading at which the lease was valid
     * no read waits across a change of leadership: it fails, and the driver asks again
     * the number of waiting reads is bounded
 """
@@ -30,7 +30,7 @@ from quorate.consensus.raft.messages import ReadReply, ReadRequest
 from quorate.consensus.raft.state import RaftState, Role
 
 READS_WAITING_MAX = 100_000
-"""Beyond this, reads fail at once: whoever asks must slow down."""
+"""Maximum number of waiting reads; further reads fail at once."""
 
 
 def on_read_barrier(state: RaftState, token: Hashable) -> None:
@@ -113,12 +113,12 @@ def _answer(state: RaftState, index: int, readers: list[tuple[int, Hashable]]) -
 
 
 def renew_lease(state: RaftState) -> None:
-    """A voter promised: the lease counts from the latest round that a quorum echoed so."""
+    """Renew the lease from the latest round that a quorum echoed with promises."""
     state.lease.confirmed(state.quorum.committed(state.promised))
 
 
 def answer_by_lease(state: RaftState, clock_ms: int) -> None:
-    """Answer all reads that have come in, if the lease runs at ``clock_ms``, read after them."""
+    """Answer all waiting reads if the lease is valid at ``clock_ms``, read after they arrived."""
     if not state.reads_waiting or not state.is_term_committed:
         return
     if state.lease.is_held(max(clock_ms, state.now_ms)):
@@ -142,7 +142,7 @@ def forward(state: RaftState) -> None:
 
 
 def on_read_reply(state: RaftState, sender: int, message: ReadReply) -> None:
-    """The leader gave a read point, or could not."""
+    """Complete or fail the forwarded reads that this reply answers."""
     del sender  # the number is proof enough: only the leader we asked knows it
     waiting = state.reads_forwarded.pop(message.number, None)
     if waiting is None:

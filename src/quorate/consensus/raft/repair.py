@@ -1,46 +1,36 @@
-"""Coming back with a damaged disk: a node that lost entries, or its vote, and knows that it did.
+"""Protocol-aware recovery of a node whose disk lost entries or its vote.
 
-The disk says what it can no longer vouch for (``Damage``). From then on, through every restart, the
-node holds back exactly what its losses could spoil, until a leader has given it everything back:
+Storage reports the loss (``Damage``). From then on, across restarts, the node refrains from
+whatever the loss makes unsafe, until a leader has restored its log:
 
-    MUTE       term and vote may be lost     asks every other voter for its term; says nothing else
+    MUTE       term and vote may be lost     asks every other voter for its term; otherwise silent
     REPAIRING  entries may be lost           follows and acknowledges; neither votes nor campaigns
-    healthy    the leader's log is here, up to where it ended at some moment after this start
+    healthy    holds the leader's log up to where it ended at some moment after this start
 
-Why nothing committed is ever lost (after protocol-aware recovery, Alagappan et al., FAST '18):
+Why no committed entry is lost (after Alagappan et al., FAST '18):
 
-    *No vote, no harm.* What a lost entry was needed for is the vote: whoever is elected must have
-    met, among its voters, one that holds each committed entry (Raft §5.4.1). A damaged node votes
-    for nobody, so each majority of voters consists of nodes that still hold what they acknowledged,
-    and meets each committing majority in one of them, however many others are damaged.
+* Votes. An election is safe if, for each committed entry, one of the winner's voters holds it (Raft
+  §5.4.1). Damaged nodes do not vote, so every electing majority consists of nodes that still hold
+  what they acknowledged and intersects every committing majority, however many nodes are damaged.
+* New acknowledgements. As on any node, they cover only entries that are verified and durable. The
+  term is exact, so none goes to a leader older than one of our votes.
+* Completion. This node acknowledged entries only in terms up to its current one. If such an entry
+  is committed, or will be because an old acknowledgement is in flight, this term's leader has it:
+  since its election, or because it sent it. So it suffices to hold the leader's log up to where it
+  ended at one moment after this start. The query for that index carries a nonce, so that no old
+  reply matches. The leader's commit index would not do: an old acknowledgement may yet raise it.
+* A lost vote may be from a term T above the one on disk, and its candidate may win with it, so
+  following a leader older than T is unsafe. Candidates persist their term before they ask for
+  votes. So once every other voter has reported its term after this start, T is at most the highest
+  of these, which is ours by then. Mute nodes do not answer. On completion, this term's possibly
+  lost vote is set to the term's leader, so no other node can be elected in it.
 
-    *New acknowledgements are true.* They are the smaller of what the leader verified and what this
-    disk has confirmed, as on any node, and what they cover is held from then on. The term is exact,
-    so none is given to a leader older than a vote of ours.
+Cost: a node under repair counts for commits but not for elections. A mute node stays mute while any
+other voter is down; two mute nodes need an operator. With a majority damaged at once, no leader is
+elected, nothing is discarded, and an operator decides (``quorate cluster recover``).
 
-    *When it is over.* Every entry that this node ever acknowledged was acknowledged in a term no
-    higher than its own now. If it was committed, or still will be because an old acknowledgement is
-    on its way, then the leader of this term has it: from its election, or because it sent it. So
-    it suffices to hold the leader's log up to where it ended at one moment after this start. The
-    leader is asked; the question carries a number of this life, so that no old answer matches. Its
-    commit index would not do: an old acknowledgement may yet raise it.
-
-    *A lost vote* may be of a term T that is higher than the one on disk, and its candidate may win
-    with it. Following a leader older than T would then be a lie to that candidate. Candidates know
-    their own term durably before they ask for votes. So when every other voter has told its term
-    after this start, T is not above the highest of these, which is ours by then. Nodes that are
-    mute themselves do not answer. At the end the vote of this term, which we may have forgotten, is
-    given to the term's leader: nobody else can be elected in it.
-
-What it costs: while a node is repaired it does not count for elections (it does for commits). A
-mute node stays mute while any other voter is down; two mute nodes wait for a person. With a
-majority damaged at once nobody is elected, nothing is forgotten, and people decide
-(``quorate cluster recover``).
-
-The leader has one duty: it believed that this node has what it once acknowledged, and must forget
-that, or it would never send it again.
-
-This module does not know files, and not how the damage came about.
+The leader must reset the node's match index, or it would never resend the lost entries. The damaged
+files are handled by ``storage/repair.py``.
 """
 
 from __future__ import annotations
@@ -57,11 +47,11 @@ from quorate.errors import CorruptData
 
 @dataclass(slots=True)
 class Repair:
-    """What a damaged disk took, and how far its return is."""
+    """Progress of this node's repair."""
 
-    number: int  # of this life: answers to an earlier one mean nothing
+    number: int  # nonce: replies to queries from before the restart do not match
     is_term_known: bool
-    heard: set[int] = field(default_factory=set)  # voters that told their term in this life
+    heard: set[int] = field(default_factory=set)  # voters that reported their term since start
     ask_at_ms: int = 0
     goal_term: int = 0  # of the leader whose log we must have
     goal_leader: int = 0
@@ -69,10 +59,10 @@ class Repair:
 
 
 def begin(state: RaftState, damage: Damage) -> None:
-    """Start as a node whose disk lost something.
+    """Enter repair mode at start-up.
 
     Raises:
-        CorruptData: nobody else has what was lost.
+        CorruptData: this is the only voter, so no other node has the lost data.
     """
     if state.configuration.is_voter(state.node_id) and not _others(state):
         raise CorruptData(
@@ -85,7 +75,7 @@ def begin(state: RaftState, damage: Damage) -> None:
 
 
 def may_hear(state: RaftState, kind: type[Any]) -> bool:
-    """Whether a message of this kind is looked at: a mute node hears next to nothing."""
+    """Whether to process this kind of message; a mute node ignores almost all."""
     repair = state.repair
     assert repair is not None, "only a damaged node is asked"
     return repair.is_term_known or kind is RepairAnswer or kind is VoteRequest
@@ -95,7 +85,7 @@ def may_hear(state: RaftState, kind: type[Any]) -> bool:
 
 
 def on_tick(state: RaftState) -> None:
-    """Ask (again), once per heartbeat interval."""
+    """Send the repair query, once per heartbeat interval."""
     repair = state.repair
     assert repair is not None, "only a damaged node asks"
     if state.now_ms < repair.ask_at_ms:
@@ -116,7 +106,7 @@ def _ask(state: RaftState) -> None:
 
 
 def _others(state: RaftState) -> set[int]:
-    """Everybody else who votes in a configuration that may be in force."""
+    """The other voters of every configuration that may be in force."""
     voters: set[int] = set()
     for _, configuration in state.configurations:
         voters.update(configuration.voters, configuration.outgoing)
@@ -124,7 +114,7 @@ def _others(state: RaftState) -> set[int]:
 
 
 def on_answer(state: RaftState, sender: int, message: RepairAnswer) -> None:
-    """Another node tells its term; a leader also where its log ends."""
+    """Record a peer's term and, from a leader, the index to catch up to."""
     assert message.term == state.term, "terms are settled before"
     repair = state.repair
     if repair is None or message.number != repair.number:
@@ -143,7 +133,7 @@ def on_answer(state: RaftState, sender: int, message: RepairAnswer) -> None:
 
 
 def advance(state: RaftState) -> None:
-    """Once per turn: is everything back?"""
+    """Once per turn: end the repair if the goal index is verified and durable."""
     repair = state.repair
     assert repair is not None, "only a damaged node is repaired"
     if not repair.is_term_known or repair.goal_term != state.term or state.installing is not None:
@@ -158,11 +148,11 @@ def advance(state: RaftState) -> None:
     state.reset_election_timer()
 
 
-# ---- everybody else ------------------------------------------------------------------------------
+# ---- other nodes ---------------------------------------------------------------------------------
 
 
 def on_query(state: RaftState, sender: int, message: RepairQuery) -> None:
-    """A damaged node asks for our term. If we lead: forget what it once acknowledged."""
+    """Report our term to a damaged node; a leader also resets that node's match index."""
     end_index = 0
     if state.role is Role.LEADER:
         end_index = state.log.last_index

@@ -1,21 +1,20 @@
-"""Snapshots: sending ours to a member that is too far behind, and taking one over (§7, Fig. 13).
+"""Snapshot transfer: sending to a lagging member, and installing on a follower (§7, Fig. 13).
 
-A snapshot travels in pieces, one at a time: the next piece is read from disk when the one before
-is stored at the other side, so that no memory depends on the snapshot's size. Each piece resets
-the receiver's election timer. A piece says which snapshot it is of, to the byte (its identity), and
-its offset; whatever does not continue what we have is answered with where we are. So a receiver
-that restarts, or gets another leader, goes on with what it has if the snapshot is the same one, and
-from the beginning if not. How much a leader sends in a second is bounded, for all members together.
+The leader sends one chunk at a time and reads the next once the receiver has stored it, so memory
+use does not depend on the snapshot's size. Each chunk resets the receiver's election timer and
+carries its offset and the snapshot's identity. The receiver answers an unexpected chunk with its
+own offset, so after a restart or a leader change it resumes a byte-identical snapshot and starts
+over otherwise. One rate limit covers all of a leader's transfers.
 
-The last piece is special. Until the disk confirms it, the receiver's log stands still: Appends are
-ignored, and the node does not campaign. Then the snapshot replaces state and log together; entries
-behind it are kept only if the log agrees with it (Fig. 13 rules 6 and 7).
+While the last chunk is being persisted, the receiver ignores Appends and does not campaign. Then
+the snapshot replaces state and log together; later entries are kept only if the log agrees with the
+snapshot (Fig. 13 rules 6 and 7).
 
 Invariants:
     * a snapshot that covers less than what is committed here changes nothing
     * the log on disk is dropped only by the step that makes the snapshot durable
-    * at most one snapshot is taken over at a time, and at most one piece per turn
-    * pieces of two snapshots are never put together, not even of the same index
+    * at most one snapshot is received at a time, and at most one chunk per turn
+    * chunks of two snapshots are never mixed, even at the same index
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ from quorate.consensus.raft.messages import InstallChunk, InstallReply
 from quorate.consensus.raft.state import IncomingSnapshot, Installing, RaftState, Role
 
 BUDGET_MS_MAX = 100
-"""How much time's worth of sending may be saved up."""
+"""Maximum burst of the rate limiter, in milliseconds of sending."""
 
 # ---- our own snapshots -------------------------------------------------------------------------
 
@@ -43,7 +42,7 @@ def meta_at(state: RaftState, index: int) -> SnapshotMeta:
 
 
 def on_saved(state: RaftState, event: SnapshotSaved) -> None:
-    """Our own snapshot is durable: forget the log before it, but for a few entries."""
+    """Compact the log covered by our new durable snapshot, keeping a short tail."""
     meta = event.meta
     if state.snapshot is not None and meta.index <= state.snapshot.index:
         state.ignore("snapshot saved that is not newer")
@@ -74,7 +73,7 @@ def begin_sending(state: RaftState, peer: Progress) -> None:
 
 
 def read_next(state: RaftState, peer: Progress) -> None:
-    """Ask for the next piece, now or when the budget allows."""
+    """Request the next chunk, now or when the rate limit allows."""
     assert peer.snapshot is not None, "a snapshot is being sent"
     if peer.is_witness:  # it keeps no data: the position and the configuration are all it needs
         peer.snapshot_sent_ms = state.now_ms
@@ -90,7 +89,7 @@ def read_next(state: RaftState, peer: Progress) -> None:
 
 
 def may_send(state: RaftState, peer: Progress, size_bytes: int) -> bool:
-    """Whether the next piece for a member may be read now; else it is when there is budget."""
+    """Charge a chunk to the rate limit; if no budget is left, queue the member and return False."""
     peer.snapshot_sent_ms = state.now_ms
     if state.settings.snapshot_send_bytes_per_second:
         if state.snapshot_budget_millibytes <= 0:
@@ -100,19 +99,19 @@ def may_send(state: RaftState, peer: Progress, size_bytes: int) -> bool:
     return True
 
 
-def earn_budget(state: RaftState) -> None:
-    """Time passed: so much more may be sent."""
+def refill_budget(state: RaftState) -> None:
+    """Refill the rate limiter's budget for the elapsed time."""
     rate = state.settings.snapshot_send_bytes_per_second
     elapsed_ms = state.now_ms - state.snapshot_budget_ms
     state.snapshot_budget_ms = state.now_ms
-    # Not saved up for long, and a leader that was held up does not make up for it: no bursts.
+    # Capped, so that an idle or paused leader does not send a burst.
     earned = rate * min(elapsed_ms, BUDGET_MS_MAX)
     budget = min(state.snapshot_budget_millibytes + earned, rate * BUDGET_MS_MAX)
     state.snapshot_budget_millibytes = budget
 
 
 def on_read(state: RaftState, event: SnapshotRead) -> None:
-    """A piece of our snapshot was read for a member: send it on."""
+    """Send a member the snapshot chunk that was read for it."""
     peer = state.progress.get(event.peer)
     if peer is None or peer.snapshot != event.meta or peer.snapshot_offset != event.offset:
         state.ignore("piece of a snapshot that nobody waits for")
@@ -121,7 +120,7 @@ def on_read(state: RaftState, event: SnapshotRead) -> None:
         if state.snapshot is not None and state.snapshot != event.meta:
             begin_sending(state, peer)  # replaced by a newer one: start over with that
         else:
-            # Tried again after a timeout, and from the beginning, whatever was asked for.
+            # Retried from offset 0 after a timeout.
             state.ignore("our newest snapshot cannot be read")
             peer.snapshot_offset = 0
         return
@@ -133,7 +132,7 @@ def on_read(state: RaftState, event: SnapshotRead) -> None:
 
 
 def stored_up_to(state: RaftState, peer: Progress, index: int, next_offset: int) -> None:
-    """A member says how much it has of the snapshot at ``index``: go on from there."""
+    """Continue the snapshot at ``index`` from the offset that the member reports."""
     if peer.state is not SNAPSHOT or peer.snapshot is None or index != peer.snapshot.index:
         state.ignore("answer about a snapshot that is not being sent")
         return
@@ -143,22 +142,22 @@ def stored_up_to(state: RaftState, peer: Progress, index: int, next_offset: int)
 
 
 def resend_if_silent(state: RaftState, peer: Progress) -> None:
-    """Once per heartbeat: repeat a piece that was not answered for an election timeout."""
+    """Once per heartbeat: repeat a chunk that was not answered for an election timeout."""
     if state.now_ms - peer.snapshot_sent_ms < state.settings.election_timeout_ms:
         return
     if peer.node_id in state.snapshots_waiting:
-        return  # it is we who let it wait
+        return  # held back by our own rate limit
     if state.snapshot is not None and state.snapshot != peer.snapshot:
         begin_sending(state, peer)
     else:
         read_next(state, peer)
 
 
-# ---- taking over (follower) --------------------------------------------------------------------
+# ---- installing (follower) ---------------------------------------------------------------------
 
 
 def on_chunk(state: RaftState, sender: int, message: InstallChunk) -> None:
-    """The leader sends a piece of its snapshot (InstallSnapshot)."""
+    """Handle a chunk of the leader's snapshot (InstallSnapshot)."""
     assert message.term == state.term, "terms are settled before"
     follower.hear_leader(state, sender)
     meta = message.meta
@@ -168,7 +167,7 @@ def on_chunk(state: RaftState, sender: int, message: InstallChunk) -> None:
     if meta.index <= state.commit_index:
         # Everything it covers is committed here, so our log agrees with the leader's so far.
         state.verified_index = max(state.verified_index, meta.index)
-        # Committed by the others' disks is not stored on ours: until it is, Persisted answers.
+        # Committed does not imply durable here; if it is not, Persisted triggers the reply.
         if meta.index <= state.durable_index:
             state.send(sender, InstallReply(state.term, meta.index, 0, is_done=True))
         return
@@ -191,11 +190,11 @@ def on_chunk(state: RaftState, sender: int, message: InstallChunk) -> None:
 
 
 def _same_snapshot(state: RaftState, message: InstallChunk) -> IncomingSnapshot | None:
-    """What is here already of the very bytes that this piece belongs to."""
+    """The partly received snapshot that this chunk belongs to, if any."""
     incoming = state.incoming
     if incoming is None or (incoming.meta, incoming.identity) != (message.meta, message.identity):
         return None
-    # Without an identity only one leader's word says that the bytes are the same.
+    # Without an identity, only chunks from the same term are known to match.
     return incoming if message.identity or incoming.term == state.term else None
 
 
@@ -208,7 +207,7 @@ def _store_chunk(state: RaftState, incoming: IncomingSnapshot, message: InstallC
     )
     if message.is_last:
         state.incoming = None
-        sequence = state.sequence + 1  # hand_to_disk of this turn carries the piece
+        sequence = state.sequence + 1  # hand_to_disk of this turn carries the chunk
         state.installing = Installing(meta, sequence, discard_log, incoming.sender)
     else:
         reply = InstallReply(state.term, meta.index, incoming.next_offset, is_done=False)
@@ -216,7 +215,7 @@ def _store_chunk(state: RaftState, incoming: IncomingSnapshot, message: InstallC
 
 
 def on_durable(state: RaftState) -> None:
-    """The last piece is on disk: the snapshot takes the place of state and log."""
+    """Install the snapshot in place of state and log, once its last chunk is durable."""
     installing = state.installing
     assert installing is not None, "a snapshot is being stored"
     if state.persisted_sequence < installing.sequence:
@@ -240,7 +239,7 @@ def on_durable(state: RaftState) -> None:
 
 
 def _replace_log(state: RaftState, meta: SnapshotMeta) -> None:
-    assert state.handed_index == state.log.last_index, "the log stood still meanwhile"
+    assert state.handed_index == state.log.last_index, "the log is frozen during an install"
     state.log.reset(meta.index, meta.epoch)
     state.compacted_index = meta.index
     state.handed_index = state.durable_index = meta.index

@@ -1,19 +1,17 @@
-"""A node whose disk is full: what it still does, and what it leaves to the others.
+"""Raft's behaviour when the local disk is full.
 
-The driver says that little space is left (``DiskSpace``) before there is none. From then on
+The driver reports low space (``DiskSpace``) before it runs out. From then on
 
-    a leader     proposes nothing and hands leadership over to one voter after the other until one
-                 takes it; whoever is full itself does not
+    a leader     proposes nothing and offers leadership to each voter in turn; full voters decline
     a follower   stores no batches and no snapshots, as if these messages had been lost
 
-Everybody else's entries (a new leader's first one, configurations) are few and small, votes smaller
-still: these are stored, so elections work with full disks too. Entries are never taken out of their
-order, so a batch for which there is no space holds up those behind it. It does not hold up votes:
-the driver writes them ahead of it and says so (``HardStatePersisted``).
+Votes, no-ops and configurations are small and are still stored, so elections work with full disks.
+Entries are never reordered, so a batch that does not fit blocks later entries. It does not block
+votes: the driver writes them ahead of it and reports ``HardStatePersisted``.
 
 Invariants:
-    * what was acknowledged stays acknowledged: being full takes nothing back
-    * a batch is stored whole or not at all, and nothing behind it before it
+    * a full disk never retracts an acknowledgement
+    * a batch is stored whole or not at all, and before any later entry
     * nothing here is needed for safety: a full follower is one whose messages get lost
 """
 
@@ -25,20 +23,19 @@ from quorate.consensus.progress import Progress
 from quorate.consensus.raft.state import RaftState
 
 REJECT_TIMEOUTS = 4
-"""A full follower asks for what it lacks once in so many election timeouts, or it would be sent the
-same entries again and again."""
+"""Election timeouts between a full follower's rejections, each of which triggers a resend."""
 
 NEXT_TIMEOUTS = 2
-"""So long a full leader waits before it asks the next voter to take over."""
+"""Election timeouts that a full leader waits before it asks the next voter to take over."""
 
 
 def on_disk_space(state: RaftState, *, is_full: bool) -> None:
-    """The driver looked at the disk."""
+    """Record whether the disk is full."""
     state.is_disk_full = is_full
     state.transfer.declined.clear()
 
 
-def what_fits(state: RaftState, entries: list[Entry]) -> int:
+def storable_count(state: RaftState, entries: list[Entry]) -> int:
     """How many of these entries a full node may store: those up to the first new batch."""
     assert state.is_disk_full, "all entries fit elsewhere"
     log = state.log
@@ -62,7 +59,7 @@ def may_ask_for_more(state: RaftState) -> bool:
 
 
 def successor(state: RaftState, able: list[Progress]) -> int:
-    """Who is asked next to lead instead of this full leader; 0: nobody now."""
+    """The next transfer target of a leader with a full disk; 0 if there is none now."""
     declined = state.transfer.declined
     active_since = state.now_ms - state.settings.election_timeout_ms
     left = [
@@ -72,5 +69,5 @@ def successor(state: RaftState, able: list[Progress]) -> int:
     ]
     if left:
         return -max(left)[2]
-    declined.clear()  # all are full or gone: begin anew, but not at once
+    declined.clear()  # all are full or unreachable: start over after a delay
     return NO_LEADER

@@ -1,14 +1,14 @@
-"""One Raft node's whole state, and the few changes that everything else is made of.
+"""The state of one Raft node, and the primitive operations on it.
 
 The modules beside this one hold the rules (election, leader, follower, reads, snapshots) as
-functions over this state; ``engine.py`` decides which function an event goes to. What is written
-here are the operations that several of them need and that must not be done in two ways: changing
-term and role, changing the log, and handing work to the disk.
+functions over this state; ``engine.py`` decides which function an event goes to. This module has
+the operations that they share: changing term and role, changing the log, and handing work to the
+disk.
 
-Durability in one paragraph: memory is ahead of the disk. ``handed_index`` is how much of the log
-was given to the disk, ``durable_index`` how much the disk has confirmed. Each step of persistence
-remembers the end of the log it made durable; a truncation lowers what all unconfirmed steps will
-be worth, so that a late confirmation never speaks for entries that are gone.
+Memory is ahead of the disk. ``handed_index`` is how much of the log was submitted to the disk,
+``durable_index`` how much the disk has confirmed. Each persistence step records the last index it
+makes durable; a truncation lowers that index in all unconfirmed steps, so that a late confirmation
+never covers removed entries.
 
 Invariants (all of them checked by ``invariants.py`` after every step of every test):
     * term and vote reach the disk before any message that reveals them (``send``)
@@ -51,8 +51,8 @@ from quorate.consensus.raft.configurations import (
     forget_before,
     roll_back,
 )
-from quorate.consensus.raft.earlier_lives import may_have_promised
-from quorate.consensus.raft.leader_state import ChangeUnderWay, TransferState
+from quorate.consensus.raft.leader_state import ChangeState, TransferState
+from quorate.consensus.raft.lease_restart import may_have_promised
 from quorate.consensus.raft.leases import Lease, Promise, lease_ms
 from quorate.consensus.raft.messages import Append, RaftMessage, ReadReply
 from quorate.consensus.settings import EngineSettings
@@ -76,7 +76,7 @@ ROLE_CHANGES = (
 
 
 class Role(Enum):
-    """What a node is in its term."""
+    """A node's role in its term."""
 
     FOLLOWER = "follower"
     PRE_CANDIDATE = "pre_candidate"
@@ -86,18 +86,18 @@ class Role(Enum):
 
 @dataclass(slots=True)
 class IncomingSnapshot:
-    """A snapshot of which the beginning is here; ``sender`` is whoever sent the last piece."""
+    """A partly received snapshot; ``sender`` sent its latest chunk."""
 
     meta: SnapshotMeta
     identity: bytes
-    term: int  # of the last piece
+    term: int  # of the latest chunk
     sender: int
     next_offset: int = 0
 
 
 @dataclass(slots=True)
 class Installing:
-    """A complete snapshot on its way to the disk; until then the log stands still."""
+    """A fully received snapshot being persisted; the log is frozen until it is durable."""
 
     meta: SnapshotMeta
     sequence: int  # the persistence step that completes it
@@ -134,7 +134,7 @@ class RaftState:
         self.is_hard_dirty = False  # changed since the last persistence step
         self.hard_sequence = 0  # the step that carries the latest hard state
 
-        # The log, and how far the disk is.
+        # The log and its durability.
         self.log = Log()
         self.commit_index = 0
         self.delivered_index = 0
@@ -145,12 +145,12 @@ class RaftState:
         self.unconfirmed: deque[list[int]] = deque()  # [sequence, last index it makes durable]
         self.truncate_from: int | None = None
         self.compact_to: int | None = None
-        self.compacted_index = 0  # up to here the disk may forget; memory may be further
+        self.compacted_index = 0  # compaction point on disk; memory may have evicted more
         self.snapshot: SnapshotMeta | None = None  # the newest durable snapshot here
-        self.repair: Repair | None = None  # the disk lost something that it had vouched for
-        self.is_repair_done = False  # to be told to the disk
+        self.repair: Repair | None = None  # set while the disk is missing acknowledged data
+        self.is_repair_done = False  # reported to storage with the next step
         self.is_disk_full = False  # ``space.py``
-        self.reject_not_before_ms = 0  # while it is
+        self.reject_not_before_ms = 0  # limits rejections while the disk is full
 
         # Configurations in the log: (index, configuration), the first one is the base.
         self.configurations: Configurations = [(0, configuration)]
@@ -166,7 +166,7 @@ class RaftState:
         self.read_rounds: deque[tuple[int, int, list[tuple[int, Hashable]]]] = deque()
         self.reads_unsent: list[Hashable] = []  # to be forwarded at the next take
         self.reads_forwarded: dict[int, tuple[int, list[Hashable]]] = {}  # number -> deadline
-        # A number of an earlier life must never match: the answer to it may be outdated.
+        # Random, so that a stale reply from before a restart never matches.
         self.read_number = draw(1 << 62)
 
         self.announced: Leadership | None = None
@@ -174,9 +174,9 @@ class RaftState:
         self.reset_election_timer()
         is_alone = self.configuration.voters == (node_id,) and not self.configuration.outgoing
         if is_alone:
-            self.election_deadline_ms = now_ms  # nobody to wait for, nobody to disturb
+            self.election_deadline_ms = now_ms  # a sole voter campaigns at once
         if not is_alone or may_have_promised(self, recovered):
-            self.promise.give()  # in an earlier life; only leases need to know
+            self.promise.give()  # it may have promised before the restart; matters only for leases
 
     # ---- start ---------------------------------------------------------------------------------
 
@@ -184,14 +184,14 @@ class RaftState:
         """Role, votes and timers."""
         self.role = Role.FOLLOWER
         self.leader = NO_LEADER
-        self.is_leader_gone = False  # the operating system says that its process ended
+        self.is_leader_gone = False  # the leader's connection was closed
         self.heard_leader_ms = now_ms
-        self.is_fresh = True  # no leader was ever heard in this life of the process
+        self.is_fresh = True  # no leader was heard since start-up
         self.votes: dict[int, bool] = {}
         self.fast_retries_left = 0  # rounds left with short timeouts
-        self.fast_retry_ms = 0  # how short the next of them is, at least
+        self.fast_retry_ms = 0  # minimum timeout of the next such round
         self.is_campaign_forced = False
-        self.campaign_cause = ""  # why this node asks for votes, in words
+        self.campaign_cause = ""  # why this node campaigns
         self.election_timeout_ms = 0
         self.election_deadline_ms = 0
         promised_ms = self.settings.election_timeout_ms if self.settings.lease_reads else 0
@@ -231,14 +231,14 @@ class RaftState:
             else 0
         )
         self.promised: dict[int, int] = {}  # node -> latest round it echoed with a promise
-        self.change = ChangeUnderWay()
+        self.change = ChangeState()
         self.transfer = TransferState()
-        self.snapshots_waiting: dict[int, None] = {}  # members whose next piece is throttled
+        self.snapshots_waiting: dict[int, None] = {}  # members whose next chunk is throttled
         self.snapshot_budget_millibytes = self.settings.snapshot_send_bytes_per_second * 100
         self.snapshot_budget_ms = self.now_ms
 
     def _recover(self, recovered: Recovered) -> None:
-        """Take over what the disk held; a snapshot's index is committed and applied."""
+        """Load the recovered state; a snapshot's index is committed and applied."""
         if recovered.hard_state is not None:
             decoded = decode_hard_state(recovered.hard_state)
             if decoded is None:
@@ -250,7 +250,7 @@ class RaftState:
             self.snapshot = meta
             if meta.epoch > self.term:
                 # A snapshot of applied entries can be durable before our own log and term are. A
-                # vote of that term would have been on disk before anybody learned of it.
+                # vote of that term would have been on disk before another node learned of it.
                 self.set_vote(meta.epoch, 0)
             base = self.configurations
             base[0] = (meta.index, Configuration.decode(meta.configuration))
@@ -285,7 +285,7 @@ class RaftState:
         self.compacted_index = self.log.base_index
         assert self.commit_index <= self.log.last_index, "a snapshot beyond the log"
 
-    # ---- small questions -----------------------------------------------------------------------
+    # ---- queries -------------------------------------------------------------------------------
 
     @property
     def configuration(self) -> Configuration:
@@ -294,7 +294,7 @@ class RaftState:
 
     @property
     def is_told_removed(self) -> bool:
-        """Whether others know a later configuration, committed, that has no place for us."""
+        """Whether a peer reported a later committed configuration that excludes us."""
         return self.removed_index > self.configurations[-1][0]
 
     def configuration_at(self, index: int) -> Configuration:
@@ -308,7 +308,7 @@ class RaftState:
 
     @property
     def is_established(self) -> bool:
-        """Whether proposals are welcome."""
+        """Whether this node leads and accepts proposals."""
         return self.role is Role.LEADER and self.is_term_committed and not self.transfer_target
 
     def ignore(self, reason: str) -> None:
@@ -316,7 +316,7 @@ class RaftState:
         self.ignored[reason] = self.ignored.get(reason, 0) + 1
 
     def note_role(self, role: str, cause: str) -> None:
-        """Count and tell why this node's part in leadership changed."""
+        """Count and report a role change with its cause."""
         self.role_changes[role, cause] = self.role_changes.get((role, cause), 0) + 1
         self.out.role_changes.append(RoleChange(role, self.term, cause))
 
@@ -332,7 +332,7 @@ class RaftState:
     # ---- terms and roles -----------------------------------------------------------------------
 
     def reset_election_timer(self) -> None:
-        """Start waiting anew, for a freshly drawn time, [T, 2T) unless set otherwise (§5.2)."""
+        """Restart the timer with a new random timeout, by default in [T, 2T) (§5.2)."""
         timeout = self.settings.election_timeout_ms
         spread = self.settings.election_timeout_spread_ms
         if spread is None:
@@ -360,10 +360,11 @@ class RaftState:
     def become_follower(
         self, term: int, leader: int, cause: str = "another node has a newer epoch"
     ) -> None:
-        """Follow: because of a newer term, a live leader, or a lost majority.
+        """Become a follower because of a newer term, a live leader, or a lost majority.
 
-        Keeps the election timer, which only a current leader, a granted vote or an own campaign
-        may reset; except for a deposed leader, which had none. ``cause`` says why a leader ceased.
+        Only a current leader, a granted vote or a campaign may reset the election timer, so it
+        keeps running; a deposed leader had none and starts one. ``cause`` is why a leader stepped
+        down.
         """
         assert term >= self.term, "terms never fall"
         was_leader = self.role is Role.LEADER
@@ -371,7 +372,7 @@ class RaftState:
             cause = "leadership handed over"
         if term > self.term:
             self.set_vote(term, 0)
-            self.forget_leaders_word()
+            self.reset_follower_state()
             self.fail_forwarded_reads()
             self.is_leader_gone = False
         self.role = Role.FOLLOWER
@@ -382,8 +383,8 @@ class RaftState:
             self.note_role("follower", cause)
             self._drop_leadership()
 
-    def forget_leaders_word(self) -> None:
-        """What an earlier leader showed us means nothing in a new term."""
+    def reset_follower_state(self) -> None:
+        """Reset the replication state learned from the previous term's leader."""
         self.verified_index = 0
         self.leader_commit = 0
         self.acknowledged_index = 0
@@ -402,7 +403,7 @@ class RaftState:
         self.is_term_committed = False
         self.transfer_target = 0
         self.out.membership += self.change.lost()
-        self.change = ChangeUnderWay()
+        self.change = ChangeState()
         self.transfer = TransferState()
         self.snapshots_waiting.clear()
         waiting = self.reads_waiting
@@ -473,7 +474,7 @@ class RaftState:
         self._act_on_configuration()
 
     def _act_on_configuration(self) -> None:
-        """Another configuration is in force now: count by it, and tell the driver."""
+        """Switch quorums to the latest configuration and notify the driver."""
         index, configuration = self.configurations[-1]
         if configuration != self.quorum.configuration:
             self.out.configuration = ConfigurationInForce(index, configuration)
@@ -481,7 +482,7 @@ class RaftState:
         self.lease.drop()  # it was given by another quorum
 
     def compact(self, to: int) -> None:
-        """Forget the log up to ``to``, which a durable snapshot covers."""
+        """Discard the log up to ``to``, which a durable snapshot covers."""
         assert to <= self.delivered_index, "only what was delivered may be forgotten"
         self.log.compact(to)
         if to > self.compacted_index:
@@ -522,7 +523,7 @@ class RaftState:
         self.out.persist = persist
 
     def deliver(self) -> None:
-        """Hand out what became committed, in order, each entry once."""
+        """Deliver newly committed entries, in order, each once."""
         delivered = self.delivered_index
         if self.commit_index > delivered:
             self.out.committed = self.log.between(delivered + 1, self.commit_index)

@@ -1,21 +1,19 @@
-"""Handing leadership over: on request, to a preferred member, and by a leader that must go.
+"""Leadership transfer: on request, by priority, on disk trouble, and on removal.
 
-A hand-over (dissertation §3.10) stops proposals, brings the target up to date and tells it to
-campaign at once; voters grant it although they heard a leader a moment ago. So leadership moves
-within a round trip and a disk write, without an election timeout. It is given up after one, or
-when the target's connection closes.
+A transfer (dissertation §3.10) stops proposals, brings the target up to date and tells it to
+campaign at once; voters grant their votes despite stickiness. So it takes a round trip and a disk
+write. It is aborted after an election timeout, or when the target's connection closes.
 
-A leader begins one by itself when
-
+A leader starts one on its own when
     * a voter of higher priority has been active and caught up for an election timeout
-    * its own disk has stood still for an election timeout while the others' went on
+    * its own disk has stalled for an election timeout while the others made progress
     * its own disk is full (``space.py``)
-    * it was removed and its removal is committed (§4.2.2): then it stops leading in any case
+    * its removal is committed (§4.2.2): then it steps down even if the transfer fails
 
 Invariants:
-    * nothing is proposed during a hand-over
-    * only a voter that keeps data and stays a voter is handed leadership
-    * a hand-over that failed is not tried again by the leader itself for several timeouts
+    * nothing is proposed during a transfer
+    * the target is a voter that keeps data and stays a voter
+    * a failed transfer is not retried automatically for several timeouts
 """
 
 from __future__ import annotations
@@ -27,11 +25,11 @@ from quorate.consensus.raft.messages import TimeoutNow
 from quorate.consensus.raft.state import RaftState, Role
 
 RETRY_TIMEOUTS = 10
-"""So many election timeouts after a failed hand-over the leader may try one by itself again."""
+"""Election timeouts between a failed transfer and the next automatic one."""
 
 
 def on_transfer(state: RaftState, to: int) -> None:
-    """Begin to hand leadership over: no more proposals until it is done or given up."""
+    """Start a transfer; proposals are refused until it completes or is aborted."""
     if state.role is not Role.LEADER or state.transfer_target:
         state.ignore("transfer while not leading or already handing over")
         return
@@ -53,7 +51,7 @@ def _begin(state: RaftState, target: int) -> None:
 
 
 def _may_take_over(state: RaftState, node: int) -> bool:
-    """Whether this member can lead now and after a change that is under way."""
+    """Whether this member can lead both now and after any change in progress."""
     configuration = state.configuration
     return node in configuration.voters and configuration.may_lead(node)
 
@@ -75,19 +73,19 @@ def best_successor(state: RaftState) -> int:
 def transfer_if_ready(state: RaftState) -> None:
     """Tell the target to campaign once it has our whole log."""
     target = state.transfer_target
-    assert target, "no transfer is under way"
+    assert target, "no transfer is in progress"
     if state.is_transfer_sent or state.progress[target].match_index != state.log.last_index:
         return
     state.is_transfer_sent = True
-    state.lease.bar()  # whoever is told to campaign is promised nothing, however late it hears
+    state.lease.bar()  # TimeoutNow overrides promises, however late it arrives
     state.send(target, TimeoutNow(state.term))
     if state.transfer.is_resigning:
         _stop_leading(state)
 
 
 def abort_transfer(state: RaftState) -> None:
-    """The target did not take over in time: lead on, and take proposals again."""
-    assert state.transfer_target, "no transfer is under way"
+    """Abort the transfer and accept proposals again; a removed leader steps down instead."""
+    assert state.transfer_target, "no transfer is in progress"
     transfer, timeouts = state.transfer, RETRY_TIMEOUTS
     if state.is_disk_full:
         transfer.declined.add(state.transfer_target)
@@ -104,7 +102,7 @@ def abort_transfer(state: RaftState) -> None:
 
 
 def begin_resigning(state: RaftState) -> None:
-    """Our removal is committed: lead until somebody has our log, an election timeout at most."""
+    """Our removal is committed: lead until a successor has our log, for one timeout at most."""
     transfer = state.transfer
     if transfer.is_resigning:
         return
@@ -120,30 +118,30 @@ def begin_resigning(state: RaftState) -> None:
 
 
 def _stop_leading(state: RaftState) -> None:
-    """Tell everybody what is committed, and be a follower from the end of this turn on."""
+    """Broadcast the commit index, then step down at the end of this turn."""
     state.transfer.is_resigned = True
     state.is_heartbeat_due = True
 
 
 def resign(state: RaftState) -> None:
-    """The last messages of this leadership are written."""
-    assert state.transfer.is_resigned, "nobody resigned"
+    """Step down, now that the final heartbeats are queued."""
+    assert state.transfer.is_resigned, "the leader has not resigned"
     state.ignore("stepped down: removed from the cluster")
     state.become_follower(state.term, NO_LEADER, "removed from the cluster")
 
 
-# ---- by ourselves ------------------------------------------------------------------------------
+# ---- automatic transfers -----------------------------------------------------------------------
 
 
 def on_tick(state: RaftState) -> None:
-    """Look whether somebody else should lead."""
+    """Abort an overdue transfer, or start one if another member should lead."""
     assert state.role is Role.LEADER, "only a leader hands over"
     if state.transfer_target:
         if state.now_ms >= state.transfer_deadline_ms:
             abort_transfer(state)
         return
     if state.is_disk_full:
-        _leave_it_to_others(state)
+        _transfer_for_full_disk(state)
     elif is_disk_stalled(state):
         state.ignore("handed over: our disk stands still")
         on_transfer(state, NO_LEADER)
@@ -151,7 +149,7 @@ def on_tick(state: RaftState) -> None:
         _prefer(state)
 
 
-def _leave_it_to_others(state: RaftState) -> None:
+def _transfer_for_full_disk(state: RaftState) -> None:
     """Our disk is full: ask one voter after the other, until one has space."""
     if state.now_ms < state.transfer.not_before_ms:
         return
@@ -166,7 +164,7 @@ def _leave_it_to_others(state: RaftState) -> None:
 
 
 def is_disk_stalled(state: RaftState) -> bool:
-    """Whether our disk stood still for an election timeout while a quorum of others went on."""
+    """Whether our disk stalled for an election timeout while the others committed more."""
     durable = state.durable_index
     mark, since_ms = state.transfer.durable_mark
     if durable != mark or durable >= state.commit_index:
@@ -178,7 +176,7 @@ def is_disk_stalled(state: RaftState) -> bool:
 
 
 def _prefer(state: RaftState) -> None:
-    """Hand over to the voter of the highest priority, if it has been able to lead for a while."""
+    """Transfer to the highest-priority voter once it has been eligible for an election timeout."""
     node = _preferred(state)
     known, since_ms = state.transfer.preferred
     if node != known:
@@ -191,7 +189,7 @@ def _prefer(state: RaftState) -> None:
 
 
 def _preferred(state: RaftState) -> int:
-    """The voter that should lead rather than we and could; 0 if there is none."""
+    """The eligible voter with the highest priority above ours; 0 if there is none."""
     if not state.is_established or state.configuration.is_changing:
         return NO_LEADER
     rank = state.configuration.priority
@@ -208,7 +206,7 @@ def _preferred(state: RaftState) -> int:
 
 
 def _keeps_up(state: RaftState, peer: Progress) -> bool:
-    """Whether a member answers, and has stored all that is committed but for the newest."""
+    """Whether a member is active and within one window of the commit index."""
     active_since = state.now_ms - 2 * state.settings.heartbeat_ms
     window = state.settings.inflight_messages_max
     return (

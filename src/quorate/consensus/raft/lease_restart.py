@@ -1,19 +1,18 @@
-"""What a node that starts may have promised in an earlier life, and when it surely has not.
+"""Lease promises across restarts: whether a sole voter must wait before it campaigns.
 
-With leases a promise outlives its process (``leases.py``): whoever starts keeps one for an election
-timeout. The only voter of a cluster is no exception. It may be that since a moment only: the leader
-that removed itself may not know yet that this is committed, and still read by a lease. The only
-voter needs nobody else to win an election, so nothing but its promise keeps it from committing what
-that leader does not know.
+A lease promise outlives its process (``leases.py``), so a starting node honours one for an election
+timeout. This includes a sole voter, which may have become one only a moment ago: a leader that
+removed itself may not know yet that the removal is committed, and still serve lease reads. A sole
+voter elects itself, so only its promise keeps it from committing entries that this leader lacks.
 
-A node that has always been alone would wait for nothing. Its disk shows that, if
+A node that has always been alone need not wait. Its disk proves that if
 
     * its newest vote is for itself, and
     * the configuration in force when the term of that vote began had no other voter.
 
-Then nobody else can have led in that term, so it promised nothing since it voted; and it voted only
-when all earlier promises were over, or the leader that held them had given its lease up. Where a
-snapshot covers the beginning of the term, the disk does not show it, and the node waits.
+Then no other node can have led in that term, so this node promised nothing since it voted; and it
+voted only after all earlier promises had expired or their leader had given up its lease. If a
+snapshot covers the beginning of the term, there is no proof, and the node waits.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ if TYPE_CHECKING:
 
 
 def may_have_promised(state: RaftState, recovered: Recovered) -> bool:
-    """Whether somebody may still read by a promise of this node, which starts from its disk."""
+    """Whether a leader may still hold a lease based on a promise from before this restart."""
     log, term, node_id = state.log, state.term, state.node_id
     if recovered.damage is not None or (term and state.voted_for != node_id):
         return True

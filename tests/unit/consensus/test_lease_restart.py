@@ -8,7 +8,7 @@ from raft_cluster import RaftCluster
 from quorate.consensus.entry import Damage, Entry, EntryKind, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.consensus.raft.codec import encode_hard_state
-from quorate.consensus.raft.earlier_lives import may_have_promised
+from quorate.consensus.raft.lease_restart import may_have_promised
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
 
