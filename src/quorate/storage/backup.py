@@ -1,12 +1,12 @@
-"""Backup files: one snapshot in a file of its own, for any machine, checked before it is believed.
+"""Backup file format: one portable, checksummed snapshot.
 
     head      "QUORBACK", u32 version, u32 length of the text, text (JSON), u32 CRC of all that
     piece     u32 length (not 0), u32 CRC of the piece that continues the CRC before it, bytes
     end       u32 0, u32 CRC before it continued over the u64 length of the payload, u64 length
 
-The text says from where and when; programs need only ``index``, ``epoch`` and ``configuration``.
-A file that was cut short has no end, pieces cannot change places, and nothing is handed out before
-its CRC was right. All numbers are big-endian.
+The text records origin and time; programs need only ``index``, ``epoch`` and ``configuration``.
+Truncation and reordered pieces are detected, and no data is returned before its CRC is verified.
+All numbers are big-endian.
 
 Invariant: lengths are checked before anything is allocated.
 """
@@ -36,13 +36,13 @@ _CRC = struct.Struct(">I")
 
 @dataclass(frozen=True, slots=True)
 class BackupHead:
-    """What a backup says about itself.
+    """A backup's metadata.
 
     Attributes:
         meta: the snapshot's place in the log, and the membership at that time.
         cluster_id: of the cluster that it was taken from, in hex.
         node_id: the node that it was taken from.
-        taken_at: ISO 8601, for people.
+        taken_at: ISO 8601; informational.
         format_version: of the file.
     """
 
@@ -83,14 +83,14 @@ def write_backup(file: BinaryIO, head: BackupHead, pieces: Iterable[bytes]) -> i
 
 
 def read_backup(file: BinaryIO, name: str) -> tuple[BackupHead, Iterator[bytes]]:
-    """Read a backup's head; the pieces are checked one by one as they are taken.
+    """Read a backup's header; the returned iterator verifies each piece.
 
     Raises:
-        BadInput: it is no backup, or it is damaged or cut short; also while taking pieces.
+        BadInput: the file is not a backup, or is damaged or truncated; also while iterating.
     """
     fixed = file.read(_HEAD.size)
     if not fixed.startswith(_MAGIC):
-        raise BadInput(name, 0, "this is no backup of quorate (quorate snapshot save makes them)")
+        raise BadInput(name, 0, "not a quorate backup (quorate snapshot save makes them)")
     if len(fixed) < _HEAD.size:
         raise _cut_short(name)
     _, version, size = _HEAD.unpack(fixed)
@@ -101,11 +101,11 @@ def read_backup(file: BinaryIO, name: str) -> tuple[BackupHead, Iterator[bytes]]
             f"format version {version} where this program knows {_VERSION}; use a newer one",
         )
     if size > TEXT_BYTES_MAX:
-        raise BadInput(name, 0, "the backup is damaged in its head; use another one")
+        raise BadInput(name, 0, "the backup is damaged in its header; use another one")
     text = _take(file, size, name)
     chain = crc32(fixed + text)
     if _take(file, _CRC.size, name) != _CRC.pack(chain):
-        raise BadInput(name, 0, "the backup is damaged in its head; use another one")
+        raise BadInput(name, 0, "the backup is damaged in its header; use another one")
     known = json.loads(text)
     meta = SnapshotMeta(known["index"], known["epoch"], bytes.fromhex(known["configuration"]))
     head = BackupHead(meta, known["cluster_id"], known["node_id"], known["taken_at"], version)
@@ -132,7 +132,7 @@ def _pieces(file: BinaryIO, chain: int, name: str) -> Iterator[bytes]:
 
 
 def _damaged(name: str, at: int) -> BadInput:
-    return BadInput(name, 0, f"the backup is damaged behind byte {at} of its payload; use another")
+    return BadInput(name, 0, f"the backup is damaged after byte {at} of its payload; use another")
 
 
 def _take(file: BinaryIO, size: int, name: str) -> bytes:

@@ -1,4 +1,4 @@
-"""The Disk interface: the few file operations that storage needs, so that a simulator can lie.
+"""The Disk interface: the file operations that storage needs, real or simulated.
 
 One Disk is one node's data directory, flat, with short ASCII file names. The real one
 (``real_disk.py``) calls the operating system; the simulator's keeps bytes in memory and loses
@@ -10,7 +10,7 @@ Invariants that callers rely on, and nothing more:
     * a created, renamed or removed name may be lost until ``sync_directory`` returned
     * bytes that cannot be read (``Unreadable``) are lost, and nothing else is
     * any other call may raise DiskFailed; after that the node must not use the directory again,
-      unless it was DiskFull and the file in question can be given up
+      unless it was DiskFull and the file in question can be discarded
 """
 
 from __future__ import annotations
@@ -46,24 +46,24 @@ class File(Protocol):
         """Current size in bytes."""
 
     def close(self) -> None:
-        """Close; durable is only what was synced."""
+        """Close the file without syncing it."""
 
 
 UNREADABLE_PIECE_BYTES = 4_096
 
 
 class Holes(NamedTuple):
-    """A whole file, zeros where the disk does not give bytes back, and where that is."""
+    """A file's contents with unreadable ranges zeroed, and those ranges."""
 
     data: bytes
     holes: list[tuple[int, int]]  # from, to
 
 
 def read_around_holes(file: File) -> Holes:
-    """Read a whole file, as far as the disk gives it back.
+    """Read a whole file, tolerating unreadable ranges.
 
     Raises:
-        DiskFailed: something else went wrong than bytes that cannot be read.
+        DiskFailed: an error other than unreadable bytes.
     """
     size = file.size()
     with suppress(Unreadable):
@@ -100,4 +100,4 @@ class Disk(Protocol):
         """Make creations, renames and removals durable."""
 
     def free_bytes(self) -> int:
-        """How many bytes more could be written now; others may use them before we do."""
+        """Free space in bytes; other processes may use it first."""

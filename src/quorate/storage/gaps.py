@@ -1,26 +1,20 @@
-"""Gaps: places of a damaged log that cannot be read, and exactly what belongs there.
+"""Gap analysis of a damaged WAL: which ranges are unreadable, and the bytes that fill them.
 
-A damaged log is still readable behind the damage: each group has a sequence number and says which
-CRC it continues. So it is known which groups are missing, where they were, and between which two
-entries. This module works that out from a survey, and makes the bytes that close a gap when
-somebody else has handed in the entries. It reads no file, asks nobody and decides nothing about
-votes.
+The WAL is still readable after the damage, because each group has a sequence number and names the
+CRC it continues. From a survey, this module derives which groups are missing, where, and between
+which two entries; given these entries from a peer, it encodes the replacement. It does no I/O.
 
-Why another node's entries are the very ones that were lost (Log Matching, Raft §5.3): an entry is
-made once, by the leader of its epoch, behind one particular log. So any two logs that have an entry
-of the same index and epoch, at whatever time, are equal up to there. A gap lies between an entry
-that was read before it and one that was read behind it. Whoever has both, in one log, has between
-them what was here; an answer like that also confirms what is *before* the gap, which a truncation
-among the lost groups could have removed.
+A peer's entries equal the lost ones by Log Matching (Raft §5.3): two logs that have an entry of the
+same index and epoch, at any time, are equal up to it. A gap lies between two readable entries, so a
+peer whose log has both has the lost entries between them. Its answer also confirms the entries
+*before* the gap, which a truncation among the lost groups could have removed.
 
-What closes a gap is, wherever possible, the group that was there, to the last byte: the CRC that
-the next group continues tells whether it is. Otherwise (several groups are gone, or one that did
-more than to add entries) it is one group with the same effect, whose last record, a SPLICE, says
-which group comes next and which CRC that continues.
+Where possible the original group is rebuilt byte for byte, verified by the CRC that the next group
+continues. Otherwise (several groups are lost, or one that did more than append) the gap is filled
+with one equivalent group whose last record, a SPLICE, gives the next group's sequence and CRC.
 
-Not everything can be closed: ``find_gaps`` gives None, and the node is repaired in the other way
-(``repair.py``). So when the newest term and vote may be lost, when nothing behind a gap says where
-the log went on, when a group is at a place where it does not belong, and on a witness.
+``find_gaps`` returns None, and ``repair.py`` takes over, if the newest term and vote may be lost,
+if nothing after a gap shows where the log resumes, if a group is misplaced, and on a witness.
 """
 
 from __future__ import annotations
@@ -56,7 +50,7 @@ class Place:
 
 
 class Wanted(NamedTuple):
-    """The entries between these two, for whoever has both in one log; there may be none."""
+    """A request for the entries, possibly none, strictly between two entries of one log."""
 
     after: Place
     before: Place
@@ -74,21 +68,21 @@ class Wanted(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """A place in a segment's file that cannot be read.
+    """An unreadable range of a segment file.
 
     Attributes:
         segment: number of the file.
-        begin: first byte that cannot be believed; 0: the segment's header, too.
-        end: first byte behind it that can; None: the file's end.
+        begin: first invalid byte; 0: the segment's header, too.
+        end: first valid byte after it; None: the file's end.
         header: what the lost segment header says; None: it is not lost.
-        stamp: whose log it is.
+        stamp: the log's owner.
         sequence: of the first lost group.
         chain: the CRC that it continued.
         following: sequence number of the next group.
         following_chain: the CRC that this one continues.
         removal: a record that stands for what the lost groups removed; None: nothing.
         hard_states: what the lost group may have carried.
-        wanted: what is missing; None: nothing that others would have to tell.
+        wanted: the entries to fetch from peers; None: none are needed.
     """
 
     segment: int
@@ -105,40 +99,40 @@ class Gap:
     wanted: Wanted | None
 
     def close(self, entries: Sequence[Entry]) -> bytes | None:
-        """The bytes that belong here; None when they do not fit."""
+        """Encode the bytes that fill this gap; None if they do not fit."""
         head, chain = b"", self.chain
         if self.header is not None:
             head, chain = encode_segment_header(self.stamp, self.header)
-        room = None if self.end is None else self.end - self.begin - len(head)
+        space = None if self.end is None else self.end - self.begin - len(head)
         if self.following == self.sequence:  # nothing is lost but the header
-            return head if room == 0 and chain == self.following_chain else None
+            return head if space == 0 and chain == self.following_chain else None
         records: list[Record] = [
             (RecordKind.ENTRY, entry.kind, entry.epoch, entry.index, entry.payload)
             for entry in entries
         ]
-        body = self._as_it_was(records, chain, room) or self._splice(records, chain, room)
+        body = self._rebuild(records, chain, space) or self._splice(records, chain, space)
         return None if body is None else head + body
 
-    def _as_it_was(self, records: Sequence[Record], chain: int, room: int | None) -> bytes | None:
-        """The single group that was here, if its CRC says that this is it."""
+    def _rebuild(self, records: Sequence[Record], chain: int, space: int | None) -> bytes | None:
+        """Rebuild the single original group; None unless its CRC matches."""
         if self.removal is not None or self.following != self.sequence + 1:
             return None
         carried = [[(RecordKind.HARD_STATE, 0, 0, 0, state)] for state in self.hard_states]
         for before in ([], *carried):
             group: list[Record] = [*before, *records]
-            if room is None or group_size(group) == room:
+            if space is None or group_size(group) == space:
                 data, after = self._encode(group, chain)
                 if after == self.following_chain:
                     return data
         return None
 
-    def _splice(self, records: Sequence[Record], chain: int, room: int | None) -> bytes | None:
+    def _splice(self, records: Sequence[Record], chain: int, space: int | None) -> bytes | None:
         """One group with the same effect as all that are lost."""
         removal = [self.removal] if self.removal is not None else []
         splice: Record = (RecordKind.SPLICE, 0, self.following_chain, self.following, b"")
         size = group_size([*removal, *records, splice])
-        filler = bytes(room - size) if room is not None and room >= size else b""
-        if room is not None and size + len(filler) != room:
+        filler = bytes(space - size) if space is not None and space >= size else b""
+        if space is not None and size + len(filler) != space:
             return None
         return self._encode([*removal, *records, (*splice[:4], filler)], chain)[0]
 
@@ -154,7 +148,7 @@ class _Piece(NamedTuple):
     segment: int
     begin: int
     end: int
-    sequence: int  # of this group, or of the first one behind this header
+    sequence: int  # of this group, or of the first one after this header
     before: int
     following: int
     chain: int
@@ -168,22 +162,22 @@ class _Piece(NamedTuple):
 def find_gaps(
     found: Sequence[SegmentFound], stamp: Stamp, snapshot: SnapshotMeta | None
 ) -> tuple[list[Gap], LogImage] | None:
-    """What is missing in a log, and what is there.
+    """Find the gaps in a damaged log.
 
     Args:
         found: all of its files.
-        stamp: whose it is.
-        snapshot: the newest that is whole.
+        stamp: its owner.
+        snapshot: the newest intact one.
 
     Returns:
         The gaps, and the log with entries of epoch 0 where some are missing. None: it cannot be
-        put together like this.
+        backfilled.
     """
     pieces = list(_pieces(found))
     if not newest_hard_state(found)[1] or not pieces or pieces[0].header is None:
         return None
     if any(later.sequence < one.following for one, later in pairwise(pieces)):
-        return None  # a write that went astray
+        return None  # a misdirected write
     breaks = [n for n in range(1, len(pieces)) if not pieces[n].continues(pieces[n - 1])]
     if not breaks:
         return None  # it is not the log that is damaged
@@ -206,7 +200,7 @@ def find_gaps(
 
 
 def _pieces(found: Sequence[SegmentFound]) -> Iterator[_Piece]:
-    """Headers and whole groups of the segments in use, as they lie on the disk."""
+    """Headers and whole groups of the segments in use, in disk order."""
     used = [segment for segment in found if segment.header is not None or segment.groups]
     begin = len(used) - 1
     while begin > 0 and used[begin - 1].number == used[begin].number - 1:
@@ -227,10 +221,10 @@ def _pieces(found: Sequence[SegmentFound]) -> Iterator[_Piece]:
 
 
 def _add(image: LogImage, pieces: Sequence[_Piece]) -> None:
-    """Read on.
+    """Apply the pieces to the image.
 
     Raises:
-        InvariantBroken: it does not fit to what came before.
+        InvariantBroken: a piece is inconsistent with the preceding log.
     """
     for piece in pieces:
         if piece.header is not None and piece.header.next_index != image.state.next_index:
@@ -245,7 +239,7 @@ def _gap(
     image: LogImage,
     snapshot: SnapshotMeta | None,
 ) -> Gap | None:
-    """The gap between the last piece read and what is behind it; the image steps over it."""
+    """Build the gap between ``last`` and ``stretch``, and advance the image past it."""
     behind = stretch[0]
     header = None
     if behind.segment == last.segment:
@@ -260,11 +254,11 @@ def _gap(
     else:
         return None
     records = [record for piece in stretch for record in piece.records]
-    goes_on = next((r for r in records if r[0] in (RecordKind.ENTRY, RecordKind.RESET)), None)
-    if goes_on is None:
+    next_record = next((r for r in records if r[0] in (RecordKind.ENTRY, RecordKind.RESET)), None)
+    if next_record is None:
         return None
     carried = [image.state.hard_state, *(r[4] for r in records if r[0] == RecordKind.HARD_STATE)]
-    removal, wanted = _step_over(image, goes_on, snapshot)
+    removal, wanted = _step_over(image, next_record, snapshot)
     return Gap(
         segment=last.segment if header is None else behind.segment,
         begin=begin,
@@ -282,12 +276,12 @@ def _gap(
 
 
 def _step_over(
-    image: LogImage, goes_on: Record, snapshot: SnapshotMeta | None
+    image: LogImage, next_record: Record, snapshot: SnapshotMeta | None
 ) -> tuple[Record | None, Wanted | None]:
-    """Bring the image to where the log goes on; what was removed, and what is missing."""
-    kind, _, epoch, index, _ = goes_on
+    """Advance the image to where the log resumes; return the removal record and what to fetch."""
+    kind, _, epoch, index, _ = next_record
     if kind == RecordKind.RESET:
-        return None, None  # nothing of before is needed
+        return None, None  # no earlier entry is needed
     removal: Record | None = None
     if index < image.state.next_index:
         removal = (RecordKind.TRUNCATE, 0, 0, index, b"")
@@ -308,19 +302,19 @@ def _step_over(
 
 
 def entries_between(held: Sequence[Entry], first: int, wanted: Wanted) -> list[Entry] | None:
-    """The entries between two places of a log without gaps; None: it has not both.
+    """The entries between the two ends of ``wanted``; None if the log lacks any of them.
 
     Args:
-        held: its entries; one of epoch 0 stands for one that is missing.
+        held: the log's entries; one of epoch 0 stands for one that is missing.
         first: index of the first.
-        wanted: between what.
+        wanted: the requested range.
     """
     after, before = wanted.after, wanted.before
     if not first <= before.index < first + len(held):
         return None
     if held[before.index - first].epoch != before.epoch:
         return None
-    if after.epoch:  # else: it has nothing before that could be another
+    if after.epoch:  # else: the requester has no earlier entry that could differ
         if after.index < first or held[after.index - first].epoch != after.epoch:
             return None
     elif after.index + 1 < first:
@@ -330,7 +324,7 @@ def entries_between(held: Sequence[Entry], first: int, wanted: Wanted) -> list[E
 
 
 def describe_gaps(gaps: Sequence[Gap]) -> str:
-    """What is missing, for people: ``entries 5 to 6, entry 13``."""
+    """Describe what is missing: ``entries 5 to 6, entry 13``."""
     parts: list[str] = []
     for gap in gaps:
         wanted = gap.wanted

@@ -1,19 +1,16 @@
-"""Identity: whose data directory this is, and which directories the peers have.
+"""The identity file: the cluster and node that own a data directory, and peers' directory ids.
 
-One small file, ``identity.q``, replaced as a whole (``whole_file.py``), and a second one with the
-same bytes, ``identity-copy.q``, so that a damaged sector does not end a node. They are written one
-after the other and read as one: the newest that is whole counts. It knows nothing of logs and
-snapshots.
+``identity.q`` is replaced atomically (``whole_file.py``). A second copy, ``identity-copy.q``,
+protects against a damaged sector. They are written one after the other; the newest intact one wins.
 
 Why: a member that lost its disk must not return under its old identity (Raft dissertation §3.8):
-it has forgotten votes and entries it vouched for. Its wiped directory looks like a new one, so
+it has forgotten votes and acknowledged entries. Its wiped directory looks like a new one, so
 only the others can tell: each remembers the *directory id* of every peer it ever met.
 
 Invariants:
     * cluster id, node id, directory id and founding text never change once the cluster has begun
     * ``incarnation`` is higher at every start, durably, before anything else happens
-    * nothing is built on an identity before it is in both files, so whichever is lost, the other
-      says as much as anybody was ever told
+    * an identity is used only once it is in both files, so losing either loses nothing
     * ``is_initialised`` becomes true, durably, only after the first log segment is durable;
       before that nothing was ever promised and initialisation may start again
     * a directory gets a cluster id once: until then it has not begun, and no log is written to it
@@ -35,7 +32,7 @@ IDENTITY_NAME = "identity.q"
 COPY_NAME = "identity-copy.q"
 TEMPORARY_NAME = "identity.tmp"
 VOTES_NAME = "founding.q"
-"""What a founder has promised to the others; there until its cluster begins."""
+"""A founder's votes during bootstrap; kept until its cluster exists."""
 
 _MAGIC = b"QUORIDEN"
 _VERSION = 2
@@ -44,7 +41,7 @@ NOT_BEGUN = bytes(16)
 """Cluster id of a directory whose cluster does not exist yet."""
 FOUNDING_BYTES_MAX = 1 << 16
 PEERS_MAX = 10_000
-"""So many peers are remembered: more than a cluster replaces in its life, and a bound."""
+"""Maximum number of peers remembered; more than a cluster ever replaces."""
 _HEAD = struct.Struct(">8sI16s16sQQ?xH")
 _PEER = struct.Struct(">Q16s")
 _LENGTH = struct.Struct(">I")
@@ -53,7 +50,7 @@ _CRC = struct.Struct(">I")
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """Who a data directory belongs to.
+    """The owner of a data directory.
 
     Attributes:
         cluster_id: 16 bytes, the same on all nodes; ``NOT_BEGUN`` until the cluster exists.
@@ -62,7 +59,7 @@ class Identity:
         incarnation: how often the directory was opened, from 1.
         is_initialised: the log exists; its absence would be a loss.
         peers: ``(node id, directory id)`` of every peer ever met, sorted.
-        founding: from which members this node began, as its owner words it; nothing here reads it.
+        founding: the caller's description of the initial members; opaque here.
         files_id: 16 bytes in the header of every log segment and snapshot of this directory. The
             cluster id, unless the files are older than the cluster: then a digest of what the
             directory was made from, equal on all members that were made from the same.
@@ -86,7 +83,7 @@ class Identity:
 
     @property
     def has_begun(self) -> bool:
-        """Whether the cluster exists that this directory belongs to."""
+        """Whether this directory's cluster has been founded."""
         return self.cluster_id != NOT_BEGUN
 
     @property
@@ -95,7 +92,7 @@ class Identity:
         return self.files_id != self.cluster_id
 
     def begun(self, cluster_id: bytes, peers: Iterable[tuple[int, bytes]]) -> Identity:
-        """The identity from the moment on at which the cluster exists.
+        """Return this identity as a member of the newly founded cluster.
 
         Args:
             cluster_id: of the cluster.
@@ -118,7 +115,7 @@ class Identity:
         return (self.node_id, self.directory_id) == (other.node_id, other.directory_id)
 
     def check_owner(self, cluster_id: bytes, node_id: int) -> None:
-        """Refuse to serve as somebody else.
+        """Check that the directory belongs to this cluster and node.
 
         Raises:
             WrongDirectory: the directory is another cluster's or node's; nothing happened.
@@ -163,7 +160,7 @@ class Identity:
         return replace(self, peers=tuple(sorted((*self.peers, (node_id, directory_id)))))
 
     def encode(self) -> bytes:
-        """Stable bytes with a CRC at the end."""
+        """Encode in a stable format, with a trailing CRC."""
         founding = self.founding.encode()
         has_files_id = self.is_made or not self.has_begun
         parts = [
@@ -226,7 +223,7 @@ class Identity:
 
 
 class IdentityFound(NamedTuple):
-    """What the two files say; ``problem`` is what is wrong with one while the other is good."""
+    """The identity read from disk; ``problem`` is set if one of the two copies is damaged."""
 
     identity: Identity
     problem: CorruptData | None
@@ -244,7 +241,7 @@ def load_identity(disk: Disk) -> Identity | None:
 
 
 def find_identity(disk: Disk) -> IdentityFound | None:
-    """The same, and what is wrong with one of the files."""
+    """Like ``load_identity``, but also report a damaged copy."""
     good: dict[str, Identity] = {}
     problem: CorruptData | None = None
     for name in (IDENTITY_NAME, COPY_NAME):
@@ -269,13 +266,13 @@ def find_identity(disk: Disk) -> IdentityFound | None:
 
 
 def refuse_foreign(names: Sequence[str]) -> None:
-    """Where no identity is there must be no data, neither ours nor anybody else's.
+    """Refuse a directory that holds files but no identity.
 
     Args:
         names: of all files in a directory.
 
     Raises:
-        WrongDirectory: there is some.
+        WrongDirectory: it holds such files.
     """
     if IDENTITY_NAME in names or COPY_NAME in names:
         return
@@ -286,7 +283,7 @@ def refuse_foreign(names: Sequence[str]) -> None:
             "copied by hand. Restore the whole directory, or start with an empty one and let "
             "this node join as a new member"
         )
-    # What file systems put there, and what an interrupted first start left, is no data.
+    # Ignore file system artefacts and leftovers of an interrupted first start.
     harmless = ("lost+found", TEMPORARY_NAME)
     foreign = [name for name in names if not name.startswith(".") and name not in harmless]
     if foreign:
@@ -297,7 +294,7 @@ def refuse_foreign(names: Sequence[str]) -> None:
 
 
 def forget_founder(disk: Disk) -> None:
-    """Make a directory that has not begun an empty one again.
+    """Empty a directory whose cluster was never founded.
 
     Raises:
         DiskFailed: some of it may still be there; calling again is safe.

@@ -1,18 +1,17 @@
-"""A snapshot that arrives from a peer in pieces, and goes on after a restart where it was.
+"""Receiving a snapshot from a peer in chunks, resumable after a restart.
 
-Once a block is complete, a list of the blocks' CRCs lies beside the temporary file. At a start the
-blocks that fit their CRCs are kept and the rest is asked for again, so it does not matter which of
-the two files a crash left further behind. Pieces are stored as they come, compressed or not;
-whether all of them together are what the sender has is checked before the file gets its name.
+A second file lists the CRCs of the completed blocks. At start-up, blocks that match their CRCs are
+kept and the rest is requested again, so a crash may leave either file ahead. Chunks are stored as
+received, compressed or not; the whole is verified against the sender's identity before the rename.
 
-    incoming.tmp         the snapshot file as far as it is there
+    incoming.tmp         the snapshot file received so far
     incoming-list.tmp    magic, sizes, metadata and identity, CRC; then u32 per block
 
 Invariants:
-    * pieces are taken in order, without gaps
+    * chunks are accepted in order, without gaps
     * what is kept at a restart belongs to the snapshot whose identity is in the list, and is
-      written again: that a file can be read does not mean that its disk has it
-    * a snapshot that does not fit its identity never gets a name
+      rewritten: readable data may exist only in the page cache
+    * a snapshot that does not match its identity never gets its final name
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ _IDENTITY_BYTES_MAX = 64
 
 
 class IncomingSnapshot:
-    """At most one snapshot from a peer at a time."""
+    """Receives at most one snapshot at a time."""
 
     def __init__(self, snapshot_store: SnapshotStore) -> None:
         self._snapshot_store = snapshot_store
@@ -55,20 +54,20 @@ class IncomingSnapshot:
         self._list_start = 0
         self._listed = 0  # blocks whose CRCs are in the list
 
-    # ---- a start -------------------------------------------------------------------------------
+    # ---- recovery ------------------------------------------------------------------------------
 
     def recover(self, disk: Disk, newer_than: int) -> PartialSnapshot | None:
-        """Find what an earlier process left, if it is still of use; remove it if not.
+        """Resume a partial snapshot from before the restart, or remove it if it is unusable.
 
         Args:
             disk: the directory.
-            newer_than: index of the newest snapshot here; what is not newer is of no use.
+            newer_than: index of the newest snapshot here; only a newer one is resumed.
         """
         names = disk.names()
         found = None
         if INCOMING_NAME in names and LIST_NAME in names:
-            # Nobody relied on what cannot be read. All of it goes: to write beside a bad sector
-            # the kernel would have to read it.
+            # Nothing depends on a partial snapshot, so discard all of it if any is unreadable: to
+            # write next to a bad sector, the kernel would have to read it.
             with suppress(Unreadable):
                 found = self._recover(disk, newer_than)
         if found is None:
@@ -93,9 +92,8 @@ class IncomingSnapshot:
         file, table = disk.open(INCOMING_NAME), None
         try:
             if file.read(0, len(head)) == head:
-                # The process before us may have died of a failed sync, after which the kernel still
-                # shows pages that it never wrote and never will. What is written again gets to the
-                # disk.
+                # The previous process may have died of a failed sync, after which the kernel serves
+                # pages that it will never write. Rewriting them gets them to the disk.
                 file.write(0, head)
                 table = _keep_good_blocks(file, identity, len(head), crc32(head), data[start:])
         finally:
@@ -109,13 +107,13 @@ class IncomingSnapshot:
         )
         return PartialSnapshot(meta, identity_bytes, self._writer.size_bytes)
 
-    # ---- service -------------------------------------------------------------------------------
+    # ---- receiving -----------------------------------------------------------------------------
 
     def add(self, chunk: SnapshotChunk) -> None:
-        """Take the next piece. Offset 0 begins (again); a repeated piece is ignored.
+        """Write the next chunk. Offset 0 restarts the transfer; a duplicate is ignored.
 
         Raises:
-            InvariantBroken: a piece is missing between this one and those before.
+            InvariantBroken: a chunk is missing between this one and those before.
             DiskFailed: the node must stop.
         """
         if chunk.offset == 0:
@@ -140,7 +138,7 @@ class IncomingSnapshot:
         """Make the arrived snapshot durable under its final name.
 
         Raises:
-            CorruptData: it is not what the sender has; it was thrown away.
+            CorruptData: it differs from the sender's copy and was discarded.
             DiskFailed: it is there as a whole, or not at all, after a restart.
         """
         writer = self._writer
@@ -160,19 +158,19 @@ class IncomingSnapshot:
         self._drop_list()
 
     def forget_up_to(self, index: int) -> None:
-        """What is at or below ``index`` is not needed any more."""
+        """Abandon the transfer if its snapshot is at or below ``index``."""
         if self._writer is not None and self._writer.meta.index <= index:
             self.abandon()
 
     def abandon(self) -> None:
-        """Forget what arrived, and remove it."""
+        """Abort the transfer and remove its files."""
         if self._writer is not None:
             self._writer.abandon()
             self._writer = None
         self._drop_list()
 
     def close(self) -> None:
-        """Let go of the files; the next process may go on with them."""
+        """Sync and close the files, so that the next process can resume."""
         if self._writer is not None:
             self._writer.sync()
             self._note_blocks(self._writer, is_synced=True)
@@ -234,7 +232,7 @@ def _encode_list_head(meta: SnapshotMeta, identity: bytes) -> bytes:
 
 
 def _parse_list(data: bytes) -> tuple[SnapshotMeta, bytes, int] | None:
-    """Metadata, identity, and where the CRCs begin; None when these bytes are no list."""
+    """Metadata, identity, and where the CRCs begin; None if the list is malformed."""
     if len(data) < _LIST_HEAD.size or not data.startswith(_LIST_MAGIC):
         return None
     _, index, epoch, configuration_bytes, identity_bytes = _LIST_HEAD.unpack_from(data)
@@ -251,7 +249,7 @@ def _parse_list(data: bytes) -> tuple[SnapshotMeta, bytes, int] | None:
 def _keep_good_blocks(
     file: File, identity: PayloadIdentity, start: int, seed: int, listed: bytes
 ) -> array[int]:
-    """Write the whole blocks at the beginning that fit the list again; returns their CRCs."""
+    """Rewrite the leading complete blocks that match the list; return their CRCs."""
     size = identity.block_bytes
     table: array[int] = array("I")
     for number in range(min(len(listed) // _CRC.size, identity.size_bytes // size)):

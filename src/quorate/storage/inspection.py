@@ -1,12 +1,11 @@
-"""What a data directory holds and what is wrong with it, for people: the work of ``quorate log``.
+"""Read-only inspection of a data directory, for ``quorate log``.
 
-It reads everything with the code that a start uses, believes the same, and changes nothing; beyond
-that it looks at every byte that a start would not reach any more, behind the damage.
+It uses the same code as start-up, and also examines the bytes after any damage.
 
 Verdicts:
-    * GOOD: a node starts with it, and nothing that it vouched for is missing
-    * DAMAGED: something is missing; a node among others starts with it and is repaired by them
-    * UNUSABLE: no node starts with it
+    * GOOD: a node can start with it, and no acknowledged data is missing
+    * DAMAGED: data is missing; a node that has peers can start and is repaired by them
+    * UNUSABLE: no node can start with it
 """
 
 from __future__ import annotations
@@ -28,8 +27,8 @@ from quorate.storage.snapshot import SnapshotStore
 from quorate.storage.survey import GroupFound, SegmentFound, newest_hard_state, survey_log
 
 REPAIRABLE = (
-    "start the node: the others bring it back. A node that is alone must be restored from a "
-    "backup (quorate snapshot restore), or give up what is lost (quorate cluster recover)"
+    "start the node: its peers will repair it. A node without peers must be restored from a "
+    "backup (quorate snapshot restore), or accept the loss (quorate cluster recover)"
 )
 REPLACE = (
     "keep a copy, then replace this node: remove it from the cluster and let it join as a new "
@@ -38,7 +37,7 @@ REPLACE = (
 
 
 class Verdict(Enum):
-    """See above; the values are exit codes."""
+    """The health of a data directory; the values are exit codes."""
 
     GOOD = 0
     DAMAGED = 1
@@ -47,7 +46,7 @@ class Verdict(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """Something that is wrong.
+    """One finding of an inspection.
 
     Attributes:
         path: file name; "" when no single file is to blame.
@@ -55,7 +54,7 @@ class Problem:
         found: what is there, or not there.
         meaning: what that means for the node.
         advice: what to do; "" when nothing need be done.
-        verdict: how bad it is; GOOD: worth knowing only.
+        verdict: severity; GOOD is informational.
     """
 
     path: str
@@ -77,16 +76,16 @@ class SnapshotFound:
 
 @dataclass(slots=True)
 class Inspection:
-    """All that was found.
+    """The result of inspecting a data directory.
 
     Attributes:
-        identity: whose directory it is; None: damaged or missing.
+        identity: the directory's owner; None: damaged or missing.
         segments: files of the log.
         snapshots: newest first.
         hard_state: the newest that can be read, opaque.
         first_index: of the first entry that a start would find; 0: no log can be read.
         last_index: of the last one.
-        floor: entries up to here may be forgotten.
+        floor: entries up to here may be discarded.
         marker: what an earlier start found damaged, until it is repaired.
         problems: what is wrong, in the order of files.
     """
@@ -116,7 +115,7 @@ class Inspection:
 
 
 def inspect_directory(disk: Disk) -> Inspection:
-    """Look at a data directory.
+    """Inspect a data directory without changing it.
 
     Raises:
         DiskFailed: a file cannot be read at all.
@@ -134,7 +133,7 @@ def inspect_directory(disk: Disk) -> Inspection:
                 error.path,
                 error.offset,
                 str(error),
-                "nobody knows whose directory this is: no node starts with it",
+                "the directory's owner is unknown: no node starts with it",
                 "restore this one file from a copy, or " + REPLACE,
                 Verdict.UNUSABLE,
             )
@@ -146,15 +145,15 @@ def inspect_directory(disk: Disk) -> Inspection:
     identity, problem = found
     result.identity = identity
     if problem is not None:
-        words = "it has a second copy, which is whole; the next start writes both anew"
+        words = "it has a second copy, which is intact; the next start rewrites both"
         place = (problem.path, problem.offset, str(problem).partition("; ")[0])
         result.problems.append(Problem(*place, words, "", Verdict.GOOD))
     stamp = Stamp(identity.files_id, identity.directory_id, identity.node_id)
     result.marker = load_marker(disk)
     result.segments = survey_log(disk, stamp)
     result.hard_state, _ = newest_hard_state(result.segments)
-    _look_at_snapshots(disk, identity, result)
-    _look_at_log(disk, stamp, result)
+    _inspect_snapshots(disk, identity, result)
+    _inspect_log(disk, stamp, result)
     if result.marker is not None:
         result.problems.append(_marked(result.marker))
     return result
@@ -193,7 +192,7 @@ def _marked(marker: Marker) -> Problem:
     )
 
 
-def _look_at_snapshots(disk: Disk, identity: Identity, result: Inspection) -> None:
+def _inspect_snapshots(disk: Disk, identity: Identity, result: Inspection) -> None:
     snapshot_store = SnapshotStore(disk, identity.files_id, StorageSettings())
     for _, _, name in snapshot_store.candidates():
         file = disk.open(name)
@@ -218,7 +217,7 @@ def _look_at_snapshots(disk: Disk, identity: Identity, result: Inspection) -> No
             )
 
 
-def _look_at_log(disk: Disk, stamp: Stamp, result: Inspection) -> None:
+def _inspect_log(disk: Disk, stamp: Stamp, result: Inspection) -> None:
     if not result.segments and (result.marker is None or not result.marker.is_pending):
         initialised = result.identity is not None and result.identity.is_initialised
         verdict = Verdict.UNUSABLE if initialised else Verdict.GOOD
@@ -256,21 +255,21 @@ def _look_at_log(disk: Disk, stamp: Stamp, result: Inspection) -> None:
 
 
 def _foreign(error: StorageError) -> Problem:
-    """A file that is whole, but not this node's or not of this release."""
+    """Report an intact file that belongs to another node or has an unknown format."""
     return Problem("", 0, str(error), "no node starts with it", "", Verdict.UNUSABLE)
 
 
 def _can_backfill(stamp: Stamp, result: Inspection) -> Iterator[Problem]:
-    """Say so if nothing but some entries is missing."""
+    """Report if the damage can be repaired by fetching entries from peers."""
     snapshot = next((found.meta for found in result.snapshots if found.meta), None)
     gaps = find_gaps(result.segments, stamp, snapshot)
     if gaps is not None:
         yield Problem(
             "",
             0,
-            f"missing: {describe_gaps(gaps[0])}; all else of the log can be read",
+            f"missing: {describe_gaps(gaps[0])}; the rest of the log is readable",
             "the next start asks the other nodes for exactly that; if one has it, this node is "
-            "whole again and keeps its vote",
+            "repaired and keeps its vote",
             "",
             Verdict.GOOD,
         )
@@ -281,7 +280,7 @@ def _damage(path: str, offset: int, found: str) -> Problem:
         path,
         offset,
         found,
-        "if the others cannot fill it in at the next start, nothing from there on is believed, and "
+        "if no peer can supply it at the next start, the log is truncated there, and "
         "the node neither votes nor campaigns until repaired",
         REPAIRABLE,
         Verdict.DAMAGED,
@@ -289,7 +288,7 @@ def _damage(path: str, offset: int, found: str) -> Problem:
 
 
 def _damaged_groups(segments: Sequence[SegmentFound]) -> Iterator[Problem]:
-    """Groups that are missing or wrong between those that are right."""
+    """Report missing, corrupt and torn groups."""
     begun = [found.header.header.first_sequence for found in segments if found.header is not None]
     groups = sorted((g for found in segments for g in found.groups), key=lambda g: g.sequence)
     newest = max((*begun, *(group.sequence for group in groups)), default=0)
@@ -310,7 +309,7 @@ def _damaged_groups(segments: Sequence[SegmentFound]) -> Iterator[Problem]:
                 segment_name(group.segment),
                 group.offset,
                 f"the newest group, {group.sequence}, is not whole",
-                "a crash tore it before anybody was told of it, as far as one disk can know",
+                "a crash tore it before it was acknowledged, as far as this disk shows",
                 "",
                 Verdict.GOOD,
             )

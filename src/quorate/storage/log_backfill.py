@@ -1,17 +1,15 @@
-"""Putting a damaged log together again, from what is readable here and what others still have.
+"""Log backfill: filling the gaps of a damaged WAL with entries fetched from peers.
 
-``gaps.py`` says what is missing; whoever drives the node asks the others for it, before its
-consensus engine starts. When everything is there, each damaged file is replaced as a whole by one
-in which the gaps are closed. So the directory is at every moment either damaged as before or whole,
-and a start after a crash on the way does the same again. Then the node has everything that it ever
-acknowledged, and starts as if nothing had happened: it keeps its vote.
+``gaps.py`` finds what is missing; the driver fetches it before the consensus engine starts. Each
+damaged file is then replaced atomically by a repaired one, so after a crash the next start simply
+repeats the process. Afterwards the node has everything it ever acknowledged and keeps its vote.
 
-Where that does not work, nothing was changed, and ``repair.py`` goes the other way: the damage is
-set aside and the node votes for nobody until the leader has sent it everything.
+If backfill is not possible, nothing is changed and ``repair.py`` takes over: it sets the damaged
+files aside, and the node does not vote until the leader has restored its log.
 
 Invariants:
-    * nothing is written before all entries are there and fit
-    * what was readable stays, byte for byte
+    * nothing is written before all entries have arrived and fit
+    * readable data is preserved byte for byte
 """
 
 from __future__ import annotations
@@ -34,7 +32,7 @@ _TEMPORARY = "mended.tmp"
 
 
 class LogBackfill:
-    """A damaged log that lacks nothing but entries which others may have.
+    """A damaged log that lacks only entries which peers may have.
 
     Attributes:
         configurations: those that can be read, encoded, oldest first.
@@ -54,13 +52,13 @@ class LogBackfill:
 
     @classmethod
     def find(cls, disk: Disk, identity: Identity) -> LogBackfill | None:
-        """Look at a log that a start refused; None: this way does not lead anywhere.
+        """Analyse a log that recovery rejected; None if it cannot be backfilled.
 
         Raises:
-            DiskFailed: something else went wrong than bytes that cannot be read.
+            DiskFailed: an error other than unreadable bytes.
         """
         if MARKER_NAME in disk.names():
-            return None  # the other way was taken at an earlier start
+            return None  # an earlier start already fell back on ``repair.py``
         stamp = Stamp(identity.files_id, identity.directory_id, identity.node_id)
         snapshot_store = SnapshotStore(disk, identity.files_id, StorageSettings())
         snapshot = next(snapshot_store.good(), None)
@@ -69,25 +67,25 @@ class LogBackfill:
 
     @property
     def wanted(self) -> list[Wanted]:
-        """What others have to tell."""
+        """The ranges to fetch from peers."""
         return [gap.wanted for gap in self._gaps if gap.wanted is not None]
 
     def describe(self) -> str:
-        """What is missing, for people."""
+        """Describe what is missing."""
         return describe_gaps(self._gaps)
 
     def entries(self, wanted: Wanted) -> list[Entry] | None:
-        """What another node wants, if it can be read here."""
+        """The entries that a peer requests; None unless all are readable here."""
         return entries_between(self._image.entries, self._image.first, wanted)
 
     def put_back(self, found: Mapping[Wanted, Sequence[Entry]]) -> bool:
-        """Close all gaps; False: they do not close, and nothing was changed.
+        """Fill all gaps; return False, with nothing changed, if the entries do not fit.
 
         Args:
-            found: for each of ``wanted``, what is between.
+            found: the entries for each range of ``wanted``.
 
         Raises:
-            DiskFailed: some files may be whole by now; a start looks again.
+            DiskFailed: some files may already be repaired; the next start checks again.
         """
         closed: dict[int, list[tuple[Gap, bytes]]] = {}
         for gap in self._gaps:

@@ -1,12 +1,11 @@
-"""Reading entries back from the write-ahead log of a node that runs.
+"""Reading entries from the write-ahead log of a running node.
 
-The log in memory is short. Who lags behind more than that, or has lost a piece of its own log,
-needs older entries, and the files have them for as long as they are not written again. They are
-read in pieces, beside the thread that writes; ``marks.py`` knows where to begin.
+Lagging or damaged peers need entries that are no longer in memory; segments hold them until they
+are recycled. Reads run in chunks, concurrently with the writer; ``marks.py`` gives the offsets.
 
 Invariants:
     * what is returned is the log as it is now, from the first entry on without a gap, or nothing
-    * a file that was given up and written again meanwhile gives nothing: its groups' key is another
+    * a segment recycled during the read yields nothing, because its key has changed
     * nothing is written, and nothing is kept in memory
 """
 
@@ -36,7 +35,7 @@ def read_entries(
     """Read entries ``first .. last``, as many as fit, and at least one.
 
     Returns:
-        The first of them without a gap; nothing when ``first`` is in no file any more.
+        A contiguous prefix of the range; empty when ``first`` is in no file any more.
     """
     entries: list[Entry] = []
     size = 0
@@ -56,25 +55,25 @@ def read_entries(
 
 
 def _entries_from(disk: Disk, stamp: Stamp, begin: Mark, end: Mark | None) -> Iterator[Entry]:
-    """Entries that this mark stands for, as far as they can be read."""
+    """The readable entries from mark ``begin`` up to mark ``end``."""
     try:
         file = disk.open(segment_name(begin.segment))
     except DiskFailed:
-        return  # written again under another name
+        return  # the segment was recycled
     key, stop = segment_key(stamp, begin.segment), None
     if end is not None and end.segment == begin.segment:
         stop = end.offset
     try:
         for records in _groups(file, key, begin.offset, stop):
-            yield from _still_there(records, begin.first, end.first if end is not None else None)
+            yield from _live_entries(records, begin.first, end.first if end is not None else None)
     except Unreadable:
-        return  # for whoever looks through the files to find, and the next start
+        return  # the scrubber or the next start reports it
     finally:
         file.close()
 
 
 def _groups(file: File, key: int, offset: int, stop: int | None) -> Iterator[Sequence[Record]]:
-    """Groups from this place on, up to the next mark's or the end of what can be read."""
+    """The groups from ``offset`` up to ``stop`` or the first invalid one."""
     expected: tuple[int, int] | None = None
     while expected is None or stop is None or offset < stop:
         header = decode_group_header(file.read(offset, GROUP_HEADER_BYTES), 0, key)
@@ -89,7 +88,7 @@ def _groups(file: File, key: int, offset: int, stop: int | None) -> Iterator[Seq
         offset, expected = offset + group.end, (group.following, group.chain)
 
 
-def _still_there(records: Sequence[Record], first: int, end: int | None) -> list[Entry]:
+def _live_entries(records: Sequence[Record], first: int, end: int | None) -> list[Entry]:
     """A group's entries from ``first`` on and before ``end``, without those that it removed."""
     entries: list[Entry] = []
     for kind, entry_kind, epoch, index, payload in records:

@@ -1,13 +1,13 @@
-"""Marks: where in the write-ahead log's files an entry is to be found.
+"""A sparse index from entry indexes to positions in the write-ahead log.
 
-A mark stands for an entry and for all that follow it, up to the next mark. There is one every
-64 KiB, and one wherever the log was cut: so what a truncation removed lies behind the last entry of
-a mark, and is never read as part of the log. A log of 1 GiB has 16,000 of them, 2 MB.
+A mark covers the entries from its own up to the next mark's. There is one every 64 KiB and one
+after each truncation, so truncated entries fall outside every mark's range and are never read back.
+A log of 1 GiB has 16,000 marks, taking 2 MB.
 
-Who reads several pieces of a log must know that they are of one: ``cuts`` is odd while entries are
-being removed, and another number afterwards.
+``cuts`` is a seqlock for callers that need several reads to be consistent: it is odd while entries
+are being removed, and has a new value afterwards.
 
-Invariant: marks rise by index and by place.
+Invariant: marks increase in both index and position.
 """
 
 from __future__ import annotations
@@ -20,23 +20,23 @@ from typing import NamedTuple
 from quorate.storage.record import Record, RecordKind
 
 MARK_BYTES = 64 << 10
-"""So far apart are marks: as much is read in vain, at most, to come to an entry."""
+"""Distance between marks, which bounds the bytes scanned to reach an entry."""
 
 
 class Mark(NamedTuple):
-    """From this place on the log's files are read for this entry."""
+    """The position of the group that holds entry ``first``."""
 
-    first: int  # entry
+    first: int
     segment: int
     offset: int
 
 
 class LogMarks:
-    """Where entries are. One thread notes, others look."""
+    """The marks of one log. One thread writes; others may read."""
 
     def __init__(self) -> None:
         self.cuts = 0
-        self._marks: list[Mark] = []  # by index, and by place
+        self._marks: list[Mark] = []  # sorted by index and by position
         self._is_due = True
         self._lock = Lock()
 
@@ -45,7 +45,7 @@ class LogMarks:
         self.cuts += 1
 
     def note(self, segment: int, offset: int, records: Sequence[Record]) -> None:
-        """A group with these records is at this place, behind all others."""
+        """Index a group that was appended at this position."""
         marks = self._marks
         for kind, _, _, index, _ in records:
             if kind == RecordKind.ENTRY:
@@ -65,7 +65,7 @@ class LogMarks:
         return last is None or last.segment != segment or offset - last.offset >= MARK_BYTES
 
     def drop_before(self, segment: int) -> None:
-        """Files before this one are not part of the log any more."""
+        """Drop the marks of all segments before this one."""
         with self._lock:
             gone = sum(mark.segment < segment for mark in self._marks)
             del self._marks[:gone]

@@ -1,11 +1,11 @@
-"""Notes beside the log: who belonged last, and why this directory never starts again.
+"""Auxiliary files: the last known membership, and markers that retire a data directory.
 
-    members.q    the newest configuration that was in force, encoded. A hint: whom to ask when the
-                 log that says it is damaged. Nothing is ever decided by it.
-    removed.q    this node was removed from its cluster: no later start opens the directory
-    old-copy.q   the cluster has met a later start of this directory than this is: the same
+    members.q    the newest configuration in force, encoded; only a hint about which peers to ask
+                 when the log is damaged
+    removed.q    this node was removed from its cluster: the directory is never opened again
+    old-copy.q   the cluster has seen a later incarnation of this directory: likewise
 
-None is part of what the node vouched for: ``store.py`` knows them only to write them.
+None of them holds acknowledged data; ``store.py`` only writes them.
 """
 
 from __future__ import annotations
@@ -23,41 +23,41 @@ _CRC_BYTES = 4
 
 
 def save_members(disk: Disk, configuration: bytes) -> None:
-    """Remember who belongs.
+    """Save the encoded configuration.
 
     Raises:
-        DiskFailed: the last one or this one will be found.
+        DiskFailed: the file holds either the old or the new one.
     """
     data = configuration + crc32(configuration).to_bytes(_CRC_BYTES, "big")
     replace_whole(disk, MEMBERS_NAME, "members.tmp", data)
 
 
 def load_members(disk: Disk) -> bytes:
-    """The last configuration that was remembered; empty when there is none, or it is damaged."""
+    """Load the saved configuration; empty if it is missing or damaged."""
     data = read_whole(disk, MEMBERS_NAME) or b""
     configuration, tail = data[:-_CRC_BYTES], data[-_CRC_BYTES:]
     return configuration if tail == crc32(configuration).to_bytes(_CRC_BYTES, "big") else b""
 
 
 def retire(disk: Disk, name: str, words: str) -> None:
-    """Note, durably, that no node is to be started with this directory again.
+    """Durably mark the directory so that no node starts with it again.
 
     Args:
         disk: the directory.
         name: ``REMOVED_NAME`` or ``OLD_COPY_NAME``.
-        words: why.
+        words: the reason, shown at later starts.
 
     Raises:
-        DiskFailed: it may not be noted.
+        DiskFailed: the marker may not have been written.
     """
     replace_whole(disk, name, "retired.tmp", words.encode())
 
 
 def check_not_retired(disk: Disk) -> None:
-    """See whether a node may be started with this directory.
+    """Check that the directory has not been retired.
 
     Raises:
-        WasRemoved, WrongDirectory: it may not, for ever; the message says why.
+        WasRemoved, WrongDirectory: it is permanently retired; the message says why.
     """
     for name, kind in ((REMOVED_NAME, WasRemoved), (OLD_COPY_NAME, WrongDirectory)):
         words = read_whole(disk, name)

@@ -1,9 +1,9 @@
-"""ReadOnlyDisk: somebody else's data directory, looked at and never touched.
+"""ReadOnlyDisk: read-only access to a data directory.
 
 For tools that work on the directory of a stopped node, or on a copy of it: it takes no lock, makes
 no file, and refuses every change.
 
-Invariant: not one byte, name or time stamp of a modification changes.
+Invariant: no content, file name or modification time changes.
 """
 
 from __future__ import annotations
@@ -17,29 +17,29 @@ from quorate.storage.real_disk import LOCK_NAME, NAME_PATTERN, RealFile
 
 
 class ReadOnlyDisk:
-    """The Disk interface, as far as it reads.
+    """The read operations of the Disk interface.
 
     Args:
         path: a data directory.
 
     Raises:
-        UsageError: it is no directory, or a node is using it now.
+        UsageError: it is not a directory, or a node is using it now.
     """
 
     def __init__(self, path: Path) -> None:
         self.path = path
         if not path.is_dir():
-            raise UsageError(f"{path} is no directory; name a node's data directory or a copy")
+            raise UsageError(f"{path} is not a directory; name a node's data directory or a copy")
         _refuse_if_used(path)
 
     def names(self) -> list[str]:
-        """All file names, sorted; names that no node gives are passed over."""
+        """All file names, sorted, except LOCK and names that a node never creates."""
         found = [item.name for item in self.path.iterdir() if item.is_file()]
         return sorted(name for name in found if name != LOCK_NAME and NAME_PATTERN.fullmatch(name))
 
     def open(self, name: str, *, create: bool = False) -> RealFile:
         """Open for reading; the operating system refuses to write."""
-        assert not create, "a directory that is only looked at"
+        assert not create, "the directory is read-only"
         try:
             return RealFile(os.open(self.path / name, os.O_RDONLY | os.O_CLOEXEC), name)
         except OSError as error:
@@ -48,24 +48,24 @@ class ReadOnlyDisk:
     def rename(self, old: str, new: str) -> None:
         """Refuse."""
         del old, new
-        raise AssertionError("a directory that is only looked at")
+        raise AssertionError("the directory is read-only")
 
     def remove(self, name: str) -> None:
         """Refuse."""
         del name
-        raise AssertionError("a directory that is only looked at")
+        raise AssertionError("the directory is read-only")
 
     def sync_directory(self) -> None:
         """Refuse."""
-        raise AssertionError("a directory that is only looked at")
+        raise AssertionError("the directory is read-only")
 
     def free_bytes(self) -> int:
         """Refuse."""
-        raise AssertionError("a directory that is only looked at")
+        raise AssertionError("the directory is read-only")
 
 
 def _refuse_if_used(path: Path) -> None:
-    """A running node's files change while they are read: nothing found would mean anything."""
+    """Refuse a running node's directory: its files would change while they are read."""
     try:
         lock = os.open(path / LOCK_NAME, os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError:
@@ -76,7 +76,7 @@ def _refuse_if_used(path: Path) -> None:
         fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
         raise UsageError(
-            f"a node is using {path} now; stop it, or look at a copy of the directory"
+            f"a node is using {path} now; stop it, or use a copy of the directory"
         ) from None
     finally:
         os.close(lock)

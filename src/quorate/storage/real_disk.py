@@ -6,8 +6,8 @@ It knows no record, no segment and no snapshot.
 Invariants:
     * every ``OSError`` becomes ``DiskFailed`` naming the file, the operation and the errno; none
       is retried (ATC '20, "Can applications recover from fsync failures?": after a failed fsync
-      the kernel may have marked the lost pages clean), but for a want of descriptors, with which
-      nothing has happened yet
+      the kernel may have marked the lost pages clean), except for running out of descriptors, which
+      has no side effects
     * at most one process uses a data directory: it holds an exclusive ``flock`` on ``LOCK``,
       which the kernel releases when the process ends, however it ends
     * a closed file never touches a reused descriptor
@@ -39,7 +39,7 @@ _FAILURES = {
     errno.ENFILE: OutOfResources,
     errno.ENOMEM: OutOfResources,
 }
-"""Errors that say something else than that the disk failed."""
+"""Errors that do not indicate a failed disk."""
 
 _WAITS_MAX = 100
 _WAIT_SECONDS = 0.01
@@ -68,10 +68,10 @@ def _failure(operation: str, name: str, error: OSError) -> DiskFailed:
 
 
 def _with_descriptor(call: Callable[[], _T]) -> _T:
-    """Do what takes a descriptor; wait up to a second for one.
+    """Make a call that needs a file descriptor, waiting up to a second for one.
 
-    An event loop accepts a crowd of connections before it can refuse the first of them. For some
-    milliseconds these may have all descriptors that there are.
+    The event loop accepts a burst of connections before it can refuse any, which may exhaust all
+    descriptors for some milliseconds.
     """
     for _ in range(_WAITS_MAX):
         try:
@@ -127,8 +127,7 @@ class RealFile:
     def write_through(self, offset: int, data: bytes) -> None:
         """Write and make durable with one system call (``RWF_DSYNC``).
 
-        One call instead of two gives up and takes back the interpreter's lock once instead of
-        twice; the disk does the same work.
+        This releases and reacquires the GIL once instead of twice; the disk does the same work.
         """
         if not _HAS_WRITE_THROUGH:
             self.write(offset, data)
@@ -166,8 +165,8 @@ class RealDisk:
     Args:
         path: the directory; created with mode 0700 when missing, its parent must exist or be
             creatable.
-        refuse: gets the names of all files but LOCK before anything is written, not even a lock;
-            raises where there must be none of ours.
+        refuse: called with all file names but LOCK before anything is written, even the lock;
+            raises to reject the directory.
 
     Raises:
         WrongDirectory: another process holds the directory; nothing was touched.
@@ -208,7 +207,7 @@ class RealDisk:
                     os.close(parent)
 
     def _take_lock(self) -> None:
-        """Hold LOCK exclusively, and leave our process id in it for people to read."""
+        """Lock LOCK exclusively and write our process id to it, for diagnostics."""
         with _failing("open", LOCK_NAME):
             flags = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC
             self._lock = os.open(LOCK_NAME, flags, 0o600, dir_fd=self._directory)
@@ -230,7 +229,7 @@ class RealDisk:
     def names(self) -> list[str]:
         """All file names but LOCK, sorted."""
         with _failing("list", str(self.path)):
-            # The locked one, wherever it moved.
+            # List by descriptor, in case the locked directory was moved.
             names = _with_descriptor(lambda: os.listdir(self._directory))  # noqa: PTH208
         return sorted(name for name in names if name != LOCK_NAME)
 
@@ -265,13 +264,13 @@ class RealDisk:
             os.fsync(self._directory)
 
     def free_bytes(self) -> int:
-        """What the file system has left for us; a quota is not in it."""
+        """Free space available to this user, ignoring quotas."""
         with _failing("stat", str(self.path)):
             found = os.fstatvfs(self._directory)
         return found.f_bavail * found.f_frsize
 
     def close(self) -> None:
-        """Give the directory up to the next process; closing twice is harmless."""
+        """Release the directory and its lock; closing twice is harmless."""
         directory, self._directory = self._directory, -1
         lock, self._lock = self._lock, -1
         for descriptor in (lock, directory):

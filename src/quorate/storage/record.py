@@ -1,4 +1,4 @@
-"""Bytes of the write-ahead log: segment headers, groups and records.
+"""Encoding of the write-ahead log: segment headers, groups and records.
 
 Pure functions between values and bytes; docs/wal-format.md draws them byte by byte. This module
 opens no file and knows no policy: whether bytes that fail to parse are a torn write or damage is
@@ -6,11 +6,11 @@ decided by ``recovery.py``.
 
 What the format must make possible:
     * one persist call is one *group*: a header that carries a sequence number and the group's
-      length, then records. A group is there as a whole or not at all.
+      length, then records. A group is atomic.
     * every record's CRC continues the CRC before it, through all groups and segments, so records
       cannot be swapped, repeated or left out unnoticed
     * a group's header can be recognised alone, without the chain before it, so that groups
-      *behind* a bad one can be found: they prove that the bad one had been acknowledged
+      *after* a bad one can be found: they prove that the bad one had been acknowledged
     * recycled files are full of older groups. A segment's ``key`` (from directory id and segment
       number) is part of each group header, so an old group never looks like a new one; and as no
       client knows the key, no payload can pretend to be a group.
@@ -44,12 +44,12 @@ GROUP_BYTES_MAX = (1 << 32) - 1
 
 
 class RecordKind(IntEnum):
-    """What a record says."""
+    """The type of a WAL record."""
 
     ENTRY = 1  # an entry of the replicated log
     HARD_STATE = 2  # the engine's private state, replaced as a whole
     TRUNCATE = 3  # entries at and after ``index`` are gone
-    COMPACT = 4  # entries up to ``index`` may be forgotten: a snapshot covers them
+    COMPACT = 4  # entries up to ``index`` may be discarded: a snapshot covers them
     RESET = 5  # the log is empty and continues after the snapshot at ``index``
     SPLICE = 6  # lost groups were here: the next one is ``index`` and continues the CRC ``epoch``
 
@@ -59,7 +59,7 @@ Record: TypeAlias = tuple[int, int, int, int, bytes]
 
 
 class Stamp(NamedTuple):
-    """Who owns a write-ahead log; in every segment's header."""
+    """The owner of a write-ahead log, stored in every segment header."""
 
     cluster_id: bytes
     directory_id: bytes
@@ -72,7 +72,7 @@ class SegmentHeader(NamedTuple):
     number: int
     first_sequence: int  # of the segment's first group
     next_index: int  # index that the next entry must have
-    floor: int  # entries up to here may be forgotten
+    floor: int  # entries up to here may be discarded
     chain: int  # CRC at the end of the previous segment
 
 
@@ -118,7 +118,7 @@ class DecodedHeader(NamedTuple):
 
 
 def decode_segment_header(data: bytes) -> DecodedHeader | None:
-    """Parse a header; None when the bytes are none (zeros, torn, damaged)."""
+    """Parse a header; None if it is invalid (zeros, torn, damaged)."""
     if len(data) < SEGMENT_HEADER_BYTES or not data.startswith(SEGMENT_MAGIC):
         return None
     (crc,) = _CRC.unpack_from(data, _SEGMENT.size)
@@ -176,7 +176,7 @@ def decode_group_header(data: bytes, offset: int, key: int) -> GroupHeader | Non
 
 
 def decode_group(data: bytes, offset: int, *, key: int, sequence: int, chain: int) -> Group | None:
-    """Parse the group with this sequence number at ``offset``; None unless all of it is right."""
+    """Parse the group with this sequence number at ``offset``; None unless all of it is valid."""
     header = decode_group_header(data, offset, key)
     if header is None or header.sequence != sequence or header.before != chain:
         return None
@@ -209,7 +209,7 @@ def decode_group(data: bytes, offset: int, *, key: int, sequence: int, chain: in
 
 
 def find_later_group(data: bytes, offset: int, *, key: int, sequence: int) -> int:
-    """Offset of any group header at or behind ``offset`` with a higher sequence; -1 if none."""
+    """Offset of any group header at or after ``offset`` with a higher sequence; -1 if none."""
     tag = GROUP_MAGIC + _CRC.pack(key)
     position = data.find(tag, offset)
     while position >= 0:

@@ -1,7 +1,6 @@
-"""Reading the write-ahead log at start: what it says, where it ends, whether it can be trusted.
+"""WAL recovery: scan the log at start-up, find its end and detect corruption.
 
-Reads and decides; changes nothing on disk. What comes out is a ``Scan`` from which ``Wal`` goes on
-writing.
+Changes nothing on disk. The result is a ``Scan``, from which ``Wal`` resumes writing.
 
 The rule that tells a torn write from damage (CTRL, FAST '18; docs/wal-format.md):
 
@@ -70,14 +69,14 @@ def segment_numbers(disk: Disk) -> list[int]:
 
 @dataclass(frozen=True, slots=True)
 class LogState:
-    """Where the log stands: all that writing on needs to know about it.
+    """The log state needed to continue writing.
 
     Attributes:
         next_index: of the next entry.
-        floor: entries up to here may be forgotten; the snapshot in use holds what they did.
+        floor: entries up to here may be discarded; the snapshot in use covers them.
         hard_state: the newest.
         covered: entries up to here were compacted at some time. So they are committed, and no
-            leader takes them back. More than ``floor`` when that snapshot was damaged and an older
+            leader truncates them. More than ``floor`` when that snapshot was damaged and an older
             one is in use.
     """
 
@@ -133,8 +132,8 @@ class LogState:
 class LogImage:
     """The log as the files hold it.
 
-    ``entries`` start at ``first`` and may reach below ``state.floor``: compaction is a
-    permission to forget, and what is still there can rescue a damaged snapshot.
+    ``entries`` start at ``first`` and may reach below ``state.floor``: compaction only permits
+    discarding them, and those that remain can make up for a damaged snapshot.
     """
 
     state: LogState
@@ -145,7 +144,7 @@ class LogImage:
         """Apply one group.
 
         Raises:
-            InvariantBroken: the group does not fit to what came before.
+            InvariantBroken: the group is inconsistent with the preceding log.
         """
         self.state = self.state.after(records)
         for kind, entry_kind, epoch, index, payload in records:
@@ -179,7 +178,7 @@ class SegmentUse:
 
 
 def note_use(segments: Sequence[SegmentUse], records: Sequence[Record]) -> None:
-    """Keep ``last_index`` right after writing ``records`` to the last of the segments."""
+    """Update ``last_index`` after ``records`` were written to the last segment."""
     for kind, _, _, index, _ in records:
         if kind == RecordKind.ENTRY:
             segments[-1].last_index = index
@@ -193,15 +192,15 @@ def note_use(segments: Sequence[SegmentUse], records: Sequence[Record]) -> None:
 
 @dataclass(slots=True)
 class Scan:
-    """What was found, and where writing goes on."""
+    """The recovered log, and the position at which writing resumes."""
 
     image: LogImage
-    segments: list[SegmentUse]  # consecutive, the last one is written on
+    segments: list[SegmentUse]  # consecutive; the last one is active
     tail: int  # where in the last segment the newest group begins; 0 with the segment's header
     offset: int  # where in the last segment the next group goes
     sequence: int  # of the next group
     chain: int
-    spares: list[int]  # consecutive files behind the last segment, free to be written
+    spares: list[int]  # consecutive files after the last segment, free to be written
     leftovers: list[int]  # files that are not needed and should be removed
     must_rotate: bool  # the first spare already has a header and must be used next
     marks: LogMarks = field(default_factory=LogMarks)
@@ -230,7 +229,7 @@ class _Reader:
         return result
 
     def prefix(self) -> Scan | None:
-        """What can be read from the log's beginning on, up to the first damage."""
+        """Scan the log up to the first damage."""
         numbers = self._read_headers()
         if not self._headers:
             return None
@@ -330,7 +329,7 @@ class _Reader:
         if not is_torn_first:
             result.segments, result.tail = segments, tail
             result.offset, result.chain, result.sequence = offset, chain, sequence
-        if holes:  # what was there may have been acknowledged: no torn write
+        if holes:  # unreadable data may have been acknowledged, so it is not a torn write
             raise Unreadable(name, holes[0][0], ADVICE)
         later = find_later_group(data, offset, key=key, sequence=sequence)
         if later >= 0:
@@ -340,7 +339,7 @@ class _Reader:
         if is_torn_first:
             if not is_last or not result.segments:
                 raise CorruptData(name, offset, f"the segment's first group is bad; {ADVICE}")
-            result.must_rotate = True  # torn while it was begun: begin it again
+            result.must_rotate = True  # its first write was torn: start the segment again
 
     def _check_continues(self, name: str, decoded: DecodedHeader, result: Scan) -> None:
         """A segment must begin where the one before it ended."""
@@ -363,7 +362,7 @@ class _Reader:
             )
 
     def _classify_rest(self, numbers: Sequence[int], run: Sequence[int], result: Scan) -> None:
-        """Sort the files around the run: spares behind it, leftovers of a clean-up elsewhere."""
+        """Classify the other files: spares directly after the run, leftovers elsewhere."""
         follow = result.segments[-1].number + 1
         for number in numbers:
             if number < run[0]:
@@ -380,7 +379,7 @@ class _Reader:
         """A file without a header must not hold acknowledged groups of its own number.
 
         The whole file is searched: if the disk lost the write that began the segment, nothing
-        tells where the groups behind it are.
+        tells where the later groups are.
         """
         name = segment_name(number)
         key = segment_key(self._stamp, number)
@@ -408,8 +407,6 @@ def scan_log(disk: Disk, stamp: Stamp) -> Scan:
 
 def scan_prefix(disk: Disk, stamp: Stamp) -> Scan | None:
     """Read a damaged log from its beginning up to the damage; None: nothing can be read.
-
-    Only what is before the damage is in it, and nothing of what is behind.
 
     Raises:
         WrongDirectory: a segment belongs to another node or cluster.

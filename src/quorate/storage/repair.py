@@ -1,22 +1,18 @@
-"""What is done about a damaged directory, so that its node can come back and be repaired.
+"""Quarantine of damaged WAL files, so that a node can restart and be repaired by its leader.
 
-A damaged log is not believed beyond the damage, and it is never mended in silence: first a
-*marker*, ``repair.q``, says durably that this directory has lost something that it had vouched
-for. From then on the node knows it at every start, whatever happens, and takes no part in what its
-losses could spoil (``consensus/raft/repair.py`` has the argument) until the others have brought
-everything back; then the marker is removed.
+The log is not trusted beyond the damage and is never truncated silently: first a *marker*,
+``repair.q``, durably records that acknowledged data was lost. While it exists, every start enters
+repair mode (``consensus/raft/repair.py`` has the safety argument).
 
-With the marker durable any true beginning of the log will do. So what follows needs no care about
-crashes: the files from the damage on are renamed to ``damaged-...``, for people, and what is before
-the damage stays. Only term and vote are looked for everywhere, behind the damage too, because
-nobody else can bring them back; the marker keeps them until the log has them again.
-
-This module knows files and their order; it does not know what a vote is.
+With the marker durable, any valid prefix of the log is safe, so the next steps tolerate crashes:
+files from the damage on are renamed to ``damaged-...`` for the operator, and the prefix stays. Only
+the hard state (opaque here) is also searched for after the damage, because no peer can restore it;
+the marker holds it until it is back in the log.
 
 Invariants:
-    * nothing is renamed or cut before the marker is durable
-    * the marker goes only when the engine said that everything is back, and that is durable
-    * bytes of damaged files are kept, unchanged, until the next damage
+    * nothing is renamed or truncated before the marker is durable
+    * the marker is removed only after the engine reported the repair complete, and it is durable
+    * damaged files are kept unchanged until the next damage
 """
 
 from __future__ import annotations
@@ -47,11 +43,11 @@ _CRC = struct.Struct(">I")
 
 
 class Marker(NamedTuple):
-    """What ``repair.q`` says.
+    """The contents of ``repair.q``.
 
     Attributes:
         damage: what the engine is told.
-        is_pending: the log does not have the hard state yet that was found behind the damage.
+        is_pending: the hard state found after the damage is not yet back in the log.
         hard_state: that hard state; means nothing unless pending.
     """
 
@@ -60,7 +56,7 @@ class Marker(NamedTuple):
     hard_state: bytes | None = None
 
     def encode(self) -> bytes:
-        """Stable bytes with a CRC at the end."""
+        """Encode in a stable format, with a trailing CRC."""
         hard_state = self.hard_state or b""
         words = self.damage.words.encode()[:_WORDS_BYTES_MAX]
         head = _HEAD.pack(
@@ -76,7 +72,7 @@ class Marker(NamedTuple):
 
     @classmethod
     def decode(cls, data: bytes) -> Marker:
-        """Inverse of ``encode``. A damaged marker says the worst."""
+        """Inverse of ``encode``. If the marker is damaged, assume that the hard state is lost."""
         body, tail = data[: -_CRC.size], data[-_CRC.size :]
         if len(body) >= _HEAD.size and tail == _CRC.pack(crc32(body)):
             magic, version, is_known, is_pending, state_bytes, words_bytes = _HEAD.unpack_from(body)
@@ -90,7 +86,7 @@ class Marker(NamedTuple):
 
 
 def load_marker(disk: Disk) -> Marker | None:
-    """Read the marker; None: the directory is whole, as far as it knows."""
+    """Read the marker; None if no damage is recorded."""
     data = read_whole(disk, MARKER_NAME)
     return None if data is None else Marker.decode(data)
 
@@ -101,7 +97,7 @@ def save_marker(disk: Disk, marker: Marker) -> None:
 
 
 def remove_marker(disk: Disk) -> None:
-    """Everything is back, durably: forget the damage."""
+    """Remove the marker, once the repair is complete and durable."""
     if MARKER_NAME in disk.names():
         disk.remove(MARKER_NAME)
         disk.sync_directory()
@@ -110,25 +106,25 @@ def remove_marker(disk: Disk) -> None:
 def set_damage_aside(
     disk: Disk, stamp: Stamp, error: CorruptData, before: Marker | None, snapshot_index: int
 ) -> Marker:
-    """Mark the directory, then leave of its log only what is before the damage.
+    """Write the marker, then truncate the log at the damage.
 
     Args:
         disk: the directory.
-        stamp: whose it is.
+        stamp: its owner.
         error: what was found.
-        before: the marker of an earlier start, when that did not come to an end.
-        snapshot_index: of the newest snapshot that is whole; 0: there is none.
+        before: the marker of an earlier, unfinished repair.
+        snapshot_index: of the newest intact snapshot; 0: there is none.
 
     Raises:
         Unreadable: the newest vote may be in what cannot be read; nothing was changed.
         DiskFailed: doing it again after a restart is safe.
-        WrongDirectory, UnknownFormat: these files are not damaged but not ours.
+        WrongDirectory, UnknownFormat: the files are another node's or another version's.
     """
     found = survey_log(disk, stamp)
     prefix = scan_prefix(disk, stamp)
     if prefix is not None and prefix.image.first > snapshot_index + 1:
-        prefix = None  # nothing leads to where it begins
-    if before is None or not before.is_pending:  # else: a cut that was interrupted; go on with it
+        prefix = None  # no snapshot covers the entries before it
+    if before is None or not before.is_pending:  # else: resume an interrupted truncation
         hard_state, is_known = newest_hard_state(found)
         if before is not None and not before.damage.is_hard_state_known:
             is_known = False
@@ -153,7 +149,7 @@ def _remove_earlier_evidence(disk: Disk) -> None:
 
 
 def _cut(disk: Disk, found: Sequence[SegmentFound], prefix: Scan | None) -> None:
-    """Rename the files from the damage on; keep what is before it in the file where it is."""
+    """Set aside the files from the damage on, keeping the valid prefix in place."""
     kept = [segment.number for segment in prefix.segments] if prefix is not None else []
     for segment in found:
         name = segment_name(segment.number)
@@ -164,12 +160,12 @@ def _cut(disk: Disk, found: Sequence[SegmentFound], prefix: Scan | None) -> None
         elif segment.header is not None or segment.groups or segment.hole_end:
             disk.rename(name, DAMAGED_PREFIX + name)
         else:
-            disk.remove(name)  # a spare, or nothing that anybody could read
+            disk.remove(name)  # a spare, or a file with no valid content
     disk.sync_directory()
 
 
 def _keep_beginning(disk: Disk, name: str, size: int) -> None:
-    """Put the first bytes of a file in its place, and the whole file aside."""
+    """Replace a file by its first ``size`` bytes, and set the original aside."""
     old = disk.open(name)
     data = old.read(0, size)
     old.close()

@@ -1,15 +1,15 @@
-"""Reading what nobody reads: closed files of the log, checked while the others still have it all.
+"""Scrubbing: verify closed WAL segments while peers can still repair any damage.
 
-Rot is found only by reading, and a log is read only at start; until then it gathers on more and
-more disks. So every closed segment is read through now and then, and the newest snapshot too. Cost:
-one read of each file per pass, in pieces, with pauses in between that the caller makes.
+Bit rot is found only by reading; without scrubbing it would accumulate on several disks between
+restarts. So every closed segment and the newest snapshot are read periodically. Cost: one read of
+each file per pass, in chunks; the caller pauses between them.
 
-It reads beside the thread that writes, without a lock. Files of the log that are no longer needed
-are renamed and written again; what was found in one of these does not count.
+The scrubber runs concurrently with the writer, without a lock. Damage reported for a segment that
+was recycled meanwhile must be ignored.
 
 Invariants:
     * nothing is written
-    * the newest segment is left alone: its end moves
+    * the active segment is skipped, because it is still growing
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ PIECE_BYTES = 256 << 10
 def scrub_segment(
     disk: Disk, stamp: Stamp, number: int, first_after: int
 ) -> Iterator[CorruptData | None]:
-    """Read a closed segment piece by piece: None for each good piece, the damage if there is any.
+    """Verify a closed segment; yield None after each good chunk, or the damage found.
 
     Args:
         disk: the directory.
-        stamp: whose it is.
+        stamp: its owner.
         number: of the segment.
-        first_after: sequence number of the first group of the segment behind it.
+        first_after: sequence number of the first group of the next segment.
 
     Raises:
         DiskFailed: it cannot be read, or is not there any more.
@@ -79,7 +79,7 @@ def scrub_log(disk: Disk, stamp: Stamp, numbers: Sequence[int]) -> Iterator[Corr
     """Read all segments but the last of these, which must be consecutive.
 
     Raises:
-        OutOfResources: files cannot be opened or read now; that is no damage.
+        OutOfResources: files cannot be opened or read now; that is not damage.
     """
     for number, following in pairwise(numbers):
         try:

@@ -1,4 +1,4 @@
-"""StorageSettings: the few knobs of the data directory, and what goes wrong when they are off."""
+"""Storage settings: file sizes, retention, compression and reserved space."""
 
 from __future__ import annotations
 
@@ -13,25 +13,24 @@ class StorageSettings:
 
     Attributes:
         segment_bytes: a write-ahead log file is closed when it would grow beyond this. Too small:
-            a new file, with its directory sync, too often. Too large: space comes back late.
+            a new file, with its directory sync, too often. Too large: space is reclaimed late.
         preallocate_bytes: how far a new file is filled with zeros ahead of the log. Writing into
             blocks that were written before saves the file system's journal commit in each fsync
             (here 130 against 210 microseconds for 4 KiB, 155 against 295 for 128 KiB). Too
             small: that saving is lost; too large: one commit in many waits for the zeros (about
             1 ms per MiB). 0 switches it off (simulations).
-        spare_segments_max: how many files that are no longer needed are kept to be written again.
+        spare_segments_max: maximum number of obsolete segments kept for reuse.
         snapshots_kept: newest snapshots kept. The one before the newest lets a slow transfer to
             a peer finish, and is what a damaged newest one falls back to.
         snapshot_sync_bytes: a snapshot being written is synced this often, so that its last sync
             does not hold up the log's for long.
-        snapshot_block_bytes: a snapshot is checked, and a transfer that was broken off is taken
-            up again, in units of this.
+        snapshot_block_bytes: the unit in which snapshots are checksummed and transfers resumed.
         snapshot_compression: zlib's level, 1 to 9; 0 stores plain bytes. Level 1 takes 10 ms for
-            each MiB, on a thread of its own, and makes a third of a typical tree of it; higher
+            each MiB, on a thread of its own, and shrinks a typical tree to a third; higher
             levels take twice as long for 3 % less (a million znodes of 128 bytes, half of each
             random).
         reserve_bytes: with less space than this left, the node takes no writes (``space.py``). Too
-            small: what other programs write in a moment fills the disk before we look again.
+            small: other programs may fill the disk between two checks.
     """
 
     segment_bytes: int = 64 << 20

@@ -1,7 +1,6 @@
-"""Snapshot files of a data directory: written beside the log, complete or absent.
+"""The snapshot store: atomic creation, reading and retention of snapshot files.
 
-``snapshot_file.py`` knows the bytes. This module knows names, the order in which things become
-durable, and how long a file is kept; not when a snapshot is due, nor what the log holds.
+``snapshot_file.py`` defines the format; the caller decides when to take a snapshot.
 
 Invariants:
     * a file with a final name is complete and was durable before it got that name; the name is
@@ -49,7 +48,7 @@ OWN_NAME = f"own{TEMPORARY_SUFFIX}"
 class SnapshotPiece(NamedTuple):
     """A range of a payload as it is stored. ``data is None``: that snapshot is gone.
 
-    ``identity`` says of exactly which bytes; pieces with the same one fit together.
+    ``identity`` fingerprints the payload; only pieces with the same identity may be combined.
     """
 
     data: bytes | None
@@ -61,7 +60,7 @@ _GONE = SnapshotPiece(None, False, b"")
 
 
 class PayloadWriter:
-    """Writes payload, as it shall be stored, into a temporary file, block by block."""
+    """Writes an already encoded payload to a temporary file, block by block."""
 
     def __init__(
         self,
@@ -72,9 +71,7 @@ class PayloadWriter:
         block_bytes: int,
         found: tuple[File, array[int]] | None = None,
     ) -> None:
-        """Begin; or with ``found`` go on in this file, behind the blocks with these CRCs, which
-        need not be synced.
-        """
+        """Start a file, or resume ``found``: a file, perhaps unsynced, and its blocks' CRCs."""
         self.meta = meta
         self.version = version
         self.block_bytes = block_bytes
@@ -90,14 +87,14 @@ class PayloadWriter:
             self.file.write(0, head)
         else:
             self.file, self.table = found
-        self.size_bytes = len(self.table) * block_bytes  # taken in, whole blocks or not
+        self.size_bytes = len(self.table) * block_bytes  # includes the buffered partial block
         self._unsynced = self.size_bytes
 
     def write(self, data: bytes) -> bool:
         """Append; True when everything but an unfinished block was synced just now.
 
         Raises:
-            DiskFailed: the snapshot will not come to be; the node must stop.
+            DiskFailed: the snapshot cannot be completed; the node must stop.
         """
         assert self.file is not None, "the snapshot was finished or abandoned"
         self.size_bytes += len(data)
@@ -113,7 +110,7 @@ class PayloadWriter:
         return True
 
     def keep_reserve(self, size_bytes: int) -> None:
-        """Refuse to write so much more if that would leave too little space for the log.
+        """Check that writing ``size_bytes`` leaves the log's reserved space free.
 
         Raises:
             DiskFull: nothing was written.
@@ -127,7 +124,7 @@ class PayloadWriter:
         self._unsynced = 0
 
     def complete(self) -> SnapshotFile:
-        """Write what is left of the payload; the file could be finished now."""
+        """Flush the last block and return the description that ``publish`` needs."""
         if self._buffer:
             self._put(bytes(self._buffer))
             self._buffer.clear()
@@ -152,7 +149,7 @@ class PayloadWriter:
         self._snapshot_store.publish(self._temporary, found)
 
     def abandon(self) -> None:
-        """Give it up and remove the temporary file. Harmless when it is finished."""
+        """Abort and remove the temporary file. Harmless when it is finished."""
         if self.file is not None:
             self.file.close()
             self.file = None
@@ -171,9 +168,9 @@ class PayloadWriter:
 
 
 class SnapshotWriter:
-    """Writes one snapshot of our own under a temporary name; ``finish`` makes it count.
+    """Writes a local snapshot under a temporary name; ``finish`` publishes it.
 
-    May live on another thread than the log. Get one from ``Store.begin_snapshot``. Compressing
+    Need not run on the log's thread. Get one from ``Store.begin_snapshot``. Compressing
     happens here, 10 ms for each MiB, on the caller's thread.
     """
 
@@ -194,8 +191,9 @@ class SnapshotWriter:
         """Append a piece of the state.
 
         Raises:
-            DiskFull: it would leave too little space for the log. Abandon it; all else is well.
-            DiskFailed: the snapshot will not come to be; the node must stop.
+            DiskFull: it would leave too little space for the log. Abandon it; the node can
+                continue.
+            DiskFailed: the snapshot cannot be completed; the node must stop.
         """
         self._payload.keep_reserve(len(chunk))
         self._payload.write(chunk if self._stream is None else self._stream.compress(chunk))
@@ -207,7 +205,7 @@ class SnapshotWriter:
             Bytes stored, without header and table.
 
         Raises:
-            DiskFull: it does not fit. Abandon it; all else is well.
+            DiskFull: it does not fit. Abandon it; the node can continue.
             DiskFailed: the snapshot is there as a whole, or not at all, after a restart.
         """
         if self._stream is not None:
@@ -216,7 +214,7 @@ class SnapshotWriter:
         return self._payload.size_bytes
 
     def abandon(self) -> None:
-        """Give it up and remove the temporary file. Harmless after ``finish``."""
+        """Abort and remove the temporary file. Harmless after ``finish``."""
         self._payload.abandon()
 
 
@@ -227,8 +225,8 @@ class SnapshotStore:
         self.cluster_id = cluster_id
         self.settings = settings
         self._disk = disk
-        self._names_lock = Lock()  # taken first, and for as long as the disk takes
-        self._lock = Lock()  # the log's thread asks too: held for moments only
+        self._names_lock = Lock()  # taken first; held during slow disk operations
+        self._lock = Lock()  # held briefly, because the log thread takes it too
         self._files: dict[tuple[int, int], SnapshotFile] = {}
         self._sending: tuple[int, int] | None = None
 
@@ -238,9 +236,7 @@ class SnapshotStore:
             return max((index for index, _ in self._files), default=0)
 
     def newest(self) -> tuple[SnapshotMeta, int, bool] | None:
-        """Metadata of the newest complete snapshot, its payload's size as it is stored, and
-        whether that is compressed.
-        """
+        """The newest complete snapshot's metadata, stored size, and whether it is compressed."""
         with self._lock:
             if not self._files:
                 return None
@@ -248,7 +244,7 @@ class SnapshotStore:
             return found.meta, found.size_bytes, found.version != PLAIN
 
     def count(self) -> int:
-        """Complete snapshots known."""
+        """The number of known complete snapshots."""
         with self._lock:
             return len(self._files)
 
@@ -258,7 +254,7 @@ class SnapshotStore:
         return sorted(((int(m[1]), int(m[2]), m[0]) for m in matches if m), reverse=True)
 
     def load(self, name: str) -> SnapshotMeta:
-        """Check every byte of a file and make it known.
+        """Verify a whole snapshot file and register it.
 
         Raises:
             CorruptData: it is damaged; nothing was changed.
@@ -293,7 +289,7 @@ class SnapshotStore:
         """Read a range of payload for a peer.
 
         Raises:
-            CorruptData: the file is damaged; nothing of it was handed out.
+            CorruptData: the file is damaged; no data was returned.
         """
         key = (meta.index, meta.epoch)
         with self._lock:
@@ -316,11 +312,11 @@ class SnapshotStore:
         return SnapshotPiece(data[offset - skipped : end - skipped], is_last, identity)
 
     def open(self, meta: SnapshotMeta) -> Iterator[bytes]:
-        """What the state machine wrote, in checked pieces.
+        """Iterate over the verified, decompressed payload.
 
         Raises:
             StorageError: there is no such snapshot.
-            CorruptData: while iterating; what came before was right.
+            CorruptData: while iterating; earlier pieces were valid.
         """
         with self._lock:
             found = self._files.get((meta.index, meta.epoch))
@@ -329,10 +325,10 @@ class SnapshotStore:
             return found.pieces(self._disk.open(snapshot_name(meta)))
 
     def scrub_newest(self) -> Iterator[CorruptData | None]:
-        """Read the newest snapshot through: None for each good block, damage if there is any.
+        """Verify the newest snapshot; yield None for each good block, or the damage found.
 
         Raises:
-            OutOfResources: it cannot be opened or read now; that is no damage.
+            OutOfResources: it cannot be opened or read now; that is not damage.
         """
         try:
             with self._lock:
@@ -340,7 +336,7 @@ class SnapshotStore:
                     return
                 found = self._files[max(self._files)]
                 file = self._disk.open(snapshot_name(found.meta))
-            for _ in found.blocks(file):  # as stored: unfolding could only lack memory
+            for _ in found.blocks(file):  # not decompressed: that could only fail for memory
                 yield None
         except OutOfResources:
             raise
@@ -350,13 +346,13 @@ class SnapshotStore:
             yield CorruptData(snapshot_name(found.meta), 0, str(error))
 
     def set_aside(self, name: str) -> None:
-        """Rename a damaged file, so that it never counts again but can be examined."""
+        """Rename a damaged file, so that it is never loaded again but can be examined."""
         self._disk.rename(name, f"damaged-{name}")
 
     # ---- called by writers ---------------------------------------------------------------------
 
     def keep_reserve(self, size_bytes: int) -> None:
-        """Refuse to write so much if less than the reserve would be left.
+        """Check that writing ``size_bytes`` leaves the log's reserved space free.
 
         Raises:
             DiskFull: nothing was written.
@@ -391,7 +387,7 @@ class SnapshotStore:
         with self._names_lock:
             with self._lock:
                 self._disk.rename(temporary, snapshot_name(found.meta))
-                if key in self._files:  # other bytes under a name that readers know
+                if key in self._files:  # replaces a file that readers already know
                     self._files[key] = found
             self._disk.sync_directory()
             with self._lock:
@@ -401,5 +397,5 @@ class SnapshotStore:
                 for index, epoch, name in older:
                     if name in doomed:
                         self._files.pop((index, epoch), None)
-            for name in doomed:  # nobody opens them any more; a large file takes its time
+            for name in doomed:  # no longer visible to readers; removing a large file is slow
                 self._disk.remove(name)

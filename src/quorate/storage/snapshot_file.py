@@ -1,11 +1,11 @@
-"""Snapshot files, byte by byte: header, payload, table, trailer; docs/wal-format.md draws them.
+"""Snapshot file format: header, payload, CRC table, trailer (docs/wal-format.md).
 
-The payload lies in one piece, so that a peer can be sent any range of it as it is. In version 2 it
+The payload is contiguous, so that a peer can be sent any range of it as it is. In version 2 it
 is one zlib stream, in version 1 the plain bytes; both are read. Blocks of the payload have CRCs of
-their own, in a table behind it. This module opens no file by name and decides nothing.
+their own, in a table after it. This module opens no file by name and decides nothing.
 
 Invariants:
-    * no byte of payload is handed out before its block's CRC was checked
+    * no byte of payload is returned before its block's CRC was checked
     * decompressing takes no more memory than a block and a piece, whatever the bytes claim
 """
 
@@ -27,7 +27,7 @@ from quorate.storage.disk import File
 BLOCK_BYTES_MIN = 64
 BLOCK_BYTES_MAX = 16 << 20
 PIECE_BYTES_MAX = 1 << 20
-"""Most bytes in one piece of what a compressed payload unfolds to."""
+"""Maximum size of one decompressed piece."""
 
 CONFIGURATION_BYTES_MAX = 1 << 20
 PLAIN, COMPRESSED = VERSIONS = (1, 2)
@@ -53,7 +53,7 @@ def snapshot_name(meta: SnapshotMeta) -> str:
 
 
 class PayloadIdentity(NamedTuple):
-    """Which bytes exactly a payload is: two snapshots of one index need not be equal bytes.
+    """A payload's fingerprint: two snapshots at the same index may differ in their bytes.
 
     ``checksum`` covers header, order and content: it is the CRC of the table of CRCs.
     """
@@ -69,7 +69,7 @@ class PayloadIdentity(NamedTuple):
 
     @classmethod
     def decode(cls, data: bytes) -> PayloadIdentity | None:
-        """Inverse of ``encode``; None when these bytes are none."""
+        """Inverse of ``encode``; None if the bytes are malformed."""
         if len(data) != _IDENTITY.size:
             return None
         identity = cls(*_IDENTITY.unpack(data))
@@ -94,7 +94,7 @@ def encode_head(cluster_id: bytes, meta: SnapshotMeta, version: int, block_bytes
 
 
 def block_crc(number: int, block: bytes | memoryview, seed: int) -> int:
-    """CRC of a block at its place in its file; a block elsewhere never fits."""
+    """The CRC of a block and its position, so that a misplaced block is detected."""
     return crc32(block, crc32(_CRC.pack(number), seed))
 
 
@@ -105,7 +105,7 @@ def pack_table(table: array[int]) -> bytes:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class SnapshotFile:
-    """What is known about a complete snapshot file."""
+    """The layout and checksums of a complete snapshot file."""
 
     meta: SnapshotMeta
     version: int
@@ -117,7 +117,7 @@ class SnapshotFile:
 
     @property
     def identity(self) -> PayloadIdentity:
-        """Which bytes exactly the payload is."""
+        """The payload's fingerprint."""
         return PayloadIdentity(
             self.version,
             self.block_bytes,
@@ -158,10 +158,10 @@ class SnapshotFile:
             file.close()
 
     def pieces(self, file: File) -> Iterator[bytes]:
-        """What the state machine wrote, in order; closes the file at the end.
+        """Iterate over the decompressed payload; closes the file at the end.
 
         Raises:
-            CorruptData: while iterating; what came before was right.
+            CorruptData: while iterating; earlier pieces were valid.
         """
         blocks = self.blocks(file)
         return blocks if self.version == PLAIN else unfold(blocks, self._damaged)
@@ -171,11 +171,11 @@ class SnapshotFile:
 
 
 def unfold(stored: Iterable[bytes], damaged: Callable[[int, str], QuorateError]) -> Iterator[bytes]:
-    """What the state machine wrote, from a payload of version 2 in pieces of any size.
+    """Decompress a version 2 payload, given in pieces of any size.
 
     Args:
         stored: the payload as it is stored.
-        damaged: makes the error to raise, from an offset into the payload and words.
+        damaged: makes the error to raise, from an offset into the payload and a reason.
     """
     stream = zlib.decompressobj()
     offset = 0
@@ -196,7 +196,7 @@ def read_snapshot_file(name: str, file: File, cluster_id: bytes) -> SnapshotFile
     """Read header, table and trailer, and check that they belong together.
 
     Raises:
-        CorruptData: they do not; nothing of the payload was looked at.
+        CorruptData: they do not; the payload was not read.
         UnknownFormat: a later release wrote it.
     """
 

@@ -1,4 +1,4 @@
-"""Whether a disk counts as full, and what may still be written to it.
+"""Disk space policy: when a disk counts as full, and what may still be written to it.
 
 A disk that is really full leaves half-written files and no way back. So a node stops taking writes
 while there is still a *reserve*, and spends that on what keeps it in the cluster:
@@ -6,26 +6,23 @@ while there is still a *reserve*, and spends that on what keeps it in the cluste
     free space            what is written
     above the reserve     everything
     below it              votes, terms, configurations; no clients' writes, no snapshots
-    below an eighth       votes and terms only; whatever else was on its way waits in memory
+    below an eighth       votes and terms only; other pending steps wait in memory
 
-It knows numbers and steps only: who looks at the disk, and when, is the driver's affair.
+The driver decides when to measure free space.
 
-Which step may pass which
-=========================
-
-Steps of persistence are written in their order, as far as they fit. Only the hard state (Raft: term
-and vote) may be written ahead of steps that wait for space. This is safe, because
+Persistence steps are written in order, as far as they fit. Only the hard state (Raft: term and
+vote) may be written ahead of steps that wait for space. This is safe, because
 
     * a node that starts with the hard state and without these steps is one that lost its power
-      before it stored them: nobody was told that they are durable
+      before it stored them: they were never reported durable
     * the hard state written ahead is the newest that was handed over, so its term is not below that
       of any entry on the disk
     * older ones that still wait are dropped: written later, they would take its place
 
 Nothing is written ahead of a hard state: others may have been told of a vote.
 
-Invariant: a disk that is full stays so until a quarter more than the reserve is free, so that a
-node does not change its mind with every file that somebody writes.
+Invariant: a disk that is full stays so until a quarter more than the reserve is free, so that the
+state does not flap.
 """
 
 from __future__ import annotations
@@ -37,26 +34,21 @@ from typing import NamedTuple
 from quorate.consensus.entry import Persist
 
 MARGIN_DIVISOR = 8
-"""This part of the reserve is kept for votes and terms."""
+"""The reserve divided by this is kept for votes and terms."""
 
 _GROUP_BYTES = 256
-"""More than the headers of a new segment and of a group take, and the hard state in it."""
+"""Upper bound on a segment header, a group header and the group's hard state."""
 
 _STEP_BYTES = 160
-"""More than hard state, truncation and compaction of one step take."""
+"""Upper bound on one step's hard state, truncation and compaction records."""
 
 _RECORD_BYTES = 32
 _CHUNK_BYTES = 2_048
-"""More than a piece of a snapshot costs beside its bytes."""
+"""Upper bound on the overhead of a snapshot chunk."""
 
 
 class SpaceGauge:
-    """Judges the free space of one disk.
-
-    Attributes:
-        is_full: as of the last look.
-        free_bytes: as of the last look.
-    """
+    """Tracks a disk's last measured free space and, with hysteresis, whether it is full."""
 
     __slots__ = ("_reserve_bytes", "free_bytes", "is_full")
 
@@ -66,7 +58,7 @@ class SpaceGauge:
         self.free_bytes = 0
 
     def look(self, free_bytes: int) -> bool:
-        """So much is free now; whether ``is_full`` changed by that."""
+        """Record a measurement; return whether ``is_full`` changed."""
         was_full, self.free_bytes = self.is_full, free_bytes
         enough = self._reserve_bytes
         if was_full:
@@ -79,8 +71,8 @@ class Need(NamedTuple):
     """How much space steps of persistence take, at most."""
 
     log_bytes: int
-    beside_log_bytes: int  # for a snapshot that comes in
-    is_small: bool  # nothing but votes, terms, and what makes files smaller
+    beside_log_bytes: int  # for an incoming snapshot
+    is_small: bool  # only hard state, truncation and compaction
 
 
 def need_of(steps: Sequence[Persist]) -> Need:
@@ -101,14 +93,14 @@ class Write(NamedTuple):
     """What is written next."""
 
     steps: list[Persist]  # empty: nothing fits now
-    is_ahead: bool  # a hard state alone, ahead of steps that go on waiting
+    is_ahead: bool  # a hard state alone, ahead of steps that still wait
 
 
 def next_write(waiting: list[Persist], has_capacity: Callable[[Sequence[Persist]], bool]) -> Write:
-    """Take out of the waiting steps what fits: all, else the first, else the newest hard state.
+    """Dequeue what fits: all waiting steps, else the first, else the newest hard state.
 
     Raises:
-        DiskFailed: the operating system does not say how much is free; nothing was taken.
+        DiskFailed: free space could not be measured; nothing was dequeued.
     """
     if has_capacity(waiting):
         steps = waiting[:]

@@ -1,22 +1,22 @@
 """Store: the data directory as the node and the simulator use it.
 
 It joins log, snapshots and identity, and owns the rules *between* them: the order in which a step
-of persistence touches the files, and what to believe at start when a crash fell between two
-files. It decides nothing about consensus and starts no thread.
+of persistence touches the files, and how start-up reconciles them after a crash. It decides nothing
+about consensus and starts no thread.
 
 The order of one ``persist`` (crash-safe at every point):
     1. hard state, truncation, entries: one group in the log, one write and one sync
-    2. the last piece of an incoming snapshot: after (1) is durable, the file is completed,
+    2. the last chunk of an incoming snapshot: after (1) is durable, the file is completed,
        synced, renamed, the directory synced
-    3. only then the log says that it now begins behind that snapshot: one more group
+    3. only then the log records that it now begins after that snapshot: one more group
     4. compaction: a record in the group; files are dropped after that group is durable
 
 A crash between 2 and 3 leaves the new snapshot beside a log that may contradict it. ``open``
 then does what the engine had decided: the log is kept if it holds the snapshot's last entry, else
 it is reset (Raft Fig. 13, rules 6 and 7).
 
-What is promised at start: everything that was ever persisted and not truncated or compacted since,
-or an error; never a silent loss. The hard state may be behind the epoch of the snapshot, when a
+Start-up recovers everything that was persisted and not since truncated or compacted, or fails;
+it never loses data silently. The hard state may be behind the epoch of the snapshot, when a
 snapshot of applied entries got durable before this node's own log did.
 """
 
@@ -79,11 +79,11 @@ from quorate.storage.wal import Wal
 _READ_BYTES = 1 << 20
 _ATTEMPTS_MAX = 3
 GAP_BYTES_MAX = 64 << 20
-"""More than that is not handed out for another node's gap."""
+"""Maximum payload bytes served for one gap in a peer's log."""
 
 
 class StoreStatistics(NamedTuple):
-    """Numbers for people and programs."""
+    """Storage statistics for monitoring."""
 
     fsyncs: int  # of the log
     directory_syncs: int  # of the log's files
@@ -104,7 +104,7 @@ class Store:
     ``read_snapshot``, ``open_snapshot`` and ``check_peer`` may be used from others meanwhile.
 
     Attributes:
-        repaired: called, on the thread of ``persist``, when all is back that the disk had lost.
+        repaired: called, on the thread of ``persist``, when a repair is complete.
     """
 
     def __init__(
@@ -140,18 +140,17 @@ class Store:
         may_repair: bool = False,
         founding: str = "",
     ) -> tuple[Store, Recovered]:
-        """Open a data directory, or begin one when it is empty.
+        """Open a data directory, initialising it if it is empty.
 
         Args:
-            disk: the directory, held by nobody else.
-            node_id: who we are, from 1.
+            disk: the directory, held exclusively.
+            node_id: this node's id, from 1.
             cluster_id: 16 bytes, the same on all nodes.
             new_directory_id: 16 random bytes, used only when the directory is empty.
             settings: sizes and counts.
-            may_repair: others have what may be lost here. A damaged log or snapshot is then set
+            may_repair: peers can restore data lost here. A damaged log or snapshot is then set
                 aside, and ``Recovered.damage`` says that something is missing.
-            founding: what to remember about how this node began, used only when the directory is
-                empty.
+            founding: description of the initial members, used only when the directory is empty.
 
         Raises:
             WrongDirectory: it is not ours, or half of it is missing; nothing was changed.
@@ -178,33 +177,30 @@ class Store:
 
     @property
     def identity(self) -> Identity:
-        """Whose directory this is, with this start's incarnation."""
+        """The directory's identity, with the current incarnation."""
         return self._identity
 
     def has_capacity(self, steps: Sequence[Persist]) -> bool:
-        """Whether ``persist`` can be called: if not, call it with the same steps later.
+        """Whether the disk has space to persist these steps; if not, retry them later.
 
-        A group that is half written ends the node, so this is asked before anything is. Steps with
-        nothing but term and vote may use the last space there is.
+        A partly written group stops the node, so callers check first. Steps with only term and vote
+        may use the whole reserve.
 
         Raises:
-            DiskFailed: the operating system does not say how much is free; nothing happened.
+            DiskFailed: free space could not be measured; nothing happened.
         """
         if self.is_prepared(steps):
             return True
         need, settings = need_of(steps), self._settings
         wanted = need.log_bytes + need.beside_log_bytes + settings.preallocate_bytes
         if need.beside_log_bytes:
-            wanted += settings.snapshot_block_bytes  # of the pieces before, and not written yet
+            wanted += settings.snapshot_block_bytes  # earlier chunks may still be buffered
         if not need.is_small:
             wanted += settings.reserve_bytes // MARGIN_DIVISOR
         return self._disk.free_bytes() >= wanted
 
     def is_prepared(self, steps: Sequence[Persist]) -> bool:
-        """Whether ``persist`` would only write where the log's file has space already.
-
-        Then there is room, and it takes as long as the disk does for a few bytes.
-        """
+        """Whether the steps fit in preallocated WAL space: a fast write that needs no new space."""
         need = need_of(steps)
         return not need.beside_log_bytes and self._wal.has_space_for(need.log_bytes)
 
@@ -212,7 +208,7 @@ class Store:
         """How much space is left. Any thread.
 
         Raises:
-            DiskFailed: the operating system does not say.
+            DiskFailed: free space could not be measured.
         """
         return self._disk.free_bytes()
 
@@ -256,7 +252,7 @@ class Store:
     def begin_snapshot(self, meta: SnapshotMeta) -> SnapshotWriter:
         """Begin a snapshot of our own state machine; at most one at a time.
 
-        Finish or abandon the writer. After ``finish`` it counts.
+        Finish or abandon the writer. Only ``finish`` publishes the snapshot.
 
         Raises:
             DiskFailed: the node must stop.
@@ -267,7 +263,7 @@ class Store:
         return self._own
 
     def abandon_snapshot(self) -> None:
-        """Give up the snapshot of our own that is being written, if there is one."""
+        """Abort the local snapshot being written, if any."""
         if self._own is not None:
             self._own.abandon()
 
@@ -277,7 +273,7 @@ class Store:
         No data: that snapshot is gone, start over with the newest.
 
         Raises:
-            CorruptData: the file is damaged; nothing of it was handed out.
+            CorruptData: the file is damaged; no data was returned.
         """
         return self._snapshot_store.read(meta, offset, size_bytes)
 
@@ -293,7 +289,7 @@ class Store:
     def read_log(self, first: int, last: int, bytes_max: int) -> list[Entry]:
         """Read entries ``first .. last`` of the log back, as many as fit, and at least one.
 
-        Any thread. Nothing: the first one is not in the files any more, or not yet.
+        Any thread. The result is empty if ``first`` is no longer, or not yet, on disk.
 
         Raises:
             DiskFailed: the node must stop.
@@ -303,7 +299,7 @@ class Store:
         return read_entries(self._disk, self._stamp, wal.marks, first, last, bytes_max)
 
     def entries_between(self, wanted: Wanted) -> list[Entry] | None:
-        """What another node's damaged log lacks, if it is here. Any thread.
+        """The entries that a peer's damaged log lacks; None if unavailable. Any thread.
 
         Raises:
             DiskFailed: the node must stop.
@@ -312,12 +308,12 @@ class Store:
         first = wanted.after.index if wanted.after.epoch else wanted.after.index + 1
         for _ in range(_ATTEMPTS_MAX):
             cuts, held = marks.cuts, self._read_whole(first, wanted.before.index)
-            if cuts == marks.cuts and cuts % 2 == 0:  # else: pieces of two logs, perhaps
+            if cuts == marks.cuts and cuts % 2 == 0:  # else: a truncation raced with the read
                 return entries_between(held, first, wanted)
         return None
 
     def _read_whole(self, first: int, last: int) -> list[Entry]:
-        """All these entries; nothing if one is missing, or they are too much."""
+        """Read the whole range; empty if an entry is missing or it exceeds ``GAP_BYTES_MAX``."""
         held: list[Entry] = []
         size = 0
         while first + len(held) <= last:
@@ -336,12 +332,12 @@ class Store:
         return self._snapshot_store.newest()
 
     def scrub(self) -> Iterator[CorruptData | None]:
-        """Read closed segments and the newest snapshot: None for good pieces, damage as it is met.
+        """Verify closed segments and the newest snapshot; yield None per good chunk, or damage.
 
-        May run beside everything else, on any thread.
+        May run concurrently with other calls, on any thread.
 
         Raises:
-            OutOfResources: no verdict, for want of descriptors or memory; read again later.
+            OutOfResources: out of descriptors or memory; retry later.
         """
         for damage in scrub_log(self._disk, self._stamp, self._wal.segment_numbers()):
             still = [segment_name(number) for number in self._wal.segment_numbers()]
@@ -353,7 +349,7 @@ class Store:
         """Accept a peer's data directory; the first contact is remembered, durably.
 
         Raises:
-            WrongDirectory: this node had another directory before: it lost its disk.
+            WrongDirectory: the peer had another directory before: it lost its disk.
             DiskFull: it cannot be remembered now; nothing changed, try again later.
             DiskFailed: the node must stop.
         """
@@ -364,7 +360,7 @@ class Store:
                 self._identity = identity
 
     def note_members(self, configuration: bytes) -> None:
-        """Remember who belongs, for the day on which the log cannot say it.
+        """Save the membership outside the log, in case the log is damaged later.
 
         Raises:
             DiskFailed: the node must stop.
@@ -373,15 +369,15 @@ class Store:
             save_members(self._disk, configuration)
 
     def retire(self, name: str, words: str) -> None:
-        """Let no later start open this directory; see ``notes.retire``.
+        """Prevent later starts with this directory; see ``notes.retire``.
 
         Raises:
-            DiskFailed: it may not be noted.
+            DiskFailed: the marker may not have been written.
         """
         retire(self._disk, name, words)
 
     def statistics(self) -> StoreStatistics:
-        """Numbers; never needed for a decision."""
+        """Statistics for monitoring; never used for a decision."""
         wal = self._wal
         return StoreStatistics(
             fsyncs=wal.fsyncs,
@@ -397,7 +393,7 @@ class Store:
         )
 
     def close(self) -> None:
-        """Close cleanly. The last group vouches for all before it; closing twice is harmless.
+        """Close cleanly, with a final group that proves all earlier ones durable. Idempotent.
 
         Raises:
             DiskFailed: all that was persisted is still durable.
@@ -411,7 +407,7 @@ class Store:
     # ---- details -------------------------------------------------------------------------------
 
     def _persist_chunk(self, chunk: SnapshotChunk, records: list[Record]) -> list[Record]:
-        """Take a piece of an incoming snapshot; returns the records that are still to write."""
+        """Write a chunk of an incoming snapshot; return the records still to be written."""
         self._incoming.add(chunk)
         if not chunk.last:
             return records
@@ -421,12 +417,12 @@ class Store:
         record: Record = (RecordKind.COMPACT, 0, 0, index, b"")
         if chunk.discard_log or index >= state.next_index:
             record = (RecordKind.RESET, 0, chunk.meta.epoch, index, b"")
-        state.after([record])  # what does not fit is refused before the snapshot counts
+        state.after([record])  # validate the record before the snapshot is published
         self._incoming.finish()
         return [record]
 
     def _compaction(self, index: int) -> list[Record]:
-        """The record that lets the log be forgotten up to ``index``."""
+        """The record that compacts the log up to ``index``, if one is needed."""
         newest = self._snapshot_store.newest_index()
         if index > newest:
             raise InvariantBroken(
@@ -439,14 +435,14 @@ class Store:
 
 
 def _remove_temporaries(disk: Disk) -> None:
-    """Remove what a crash left half-written, but for what ``IncomingSnapshot`` may go on with."""
+    """Remove temporary files left by a crash, except those ``IncomingSnapshot`` can resume."""
     for name in disk.names():
         if name.endswith(TEMPORARY_SUFFIX) and name not in (INCOMING_NAME, LIST_NAME):
             disk.remove(name)
 
 
 def _initialise(disk: Disk, stamp: Stamp, settings: StorageSettings) -> Wal:
-    """Begin an empty log; what an interrupted attempt left never held a promise."""
+    """Create an empty log; leftovers of an interrupted attempt hold no acknowledged data."""
     for name in disk.names():
         if name.endswith(TEMPORARY_SUFFIX):
             disk.remove(name)
@@ -474,7 +470,7 @@ def _recover(
             f"it votes and entries; restore the whole directory, or {ADVICE}"
         )
     try:
-        scan, snapshot, damaged = _believe(disk, stamp, snapshot_store)
+        scan, snapshot, damaged = _load_verified(disk, stamp, snapshot_store)
     except UnknownFormat:
         raise
     except CorruptData as error:
@@ -482,7 +478,7 @@ def _recover(
             raise
         index = max((meta.index for meta in snapshot_store.good()), default=0)
         marker = set_damage_aside(disk, stamp, error, marker, index)
-        scan, snapshot, damaged = _believe(disk, stamp, snapshot_store)
+        scan, snapshot, damaged = _load_verified(disk, stamp, snapshot_store)
     # From here on the directory is trusted, and changed. The names we have read may not be durable
     # yet, if the process before us died and the machine did not.
     disk.sync_directory()
@@ -494,7 +490,7 @@ def _recover(
         disk.remove(segment_name(number))
     if damaged or leftovers:
         disk.sync_directory()
-    wal, recovered = _go_on(disk, stamp, settings, scan, snapshot, marker)
+    wal, recovered = _open_wal(disk, stamp, settings, scan, snapshot, marker)
     if marker is not None:
         recovered.damage = marker.damage
         if marker.is_pending:
@@ -502,7 +498,7 @@ def _recover(
     return wal, recovered
 
 
-def _go_on(
+def _open_wal(
     disk: Disk,
     stamp: Stamp,
     settings: StorageSettings,
@@ -510,7 +506,7 @@ def _go_on(
     snapshot: SnapshotMeta | None,
     marker: Marker | None,
 ) -> tuple[Wal, Recovered]:
-    """Open the log to write on, made to fit the snapshot; without a scan, an empty one."""
+    """Open the log for writing, reconciled with the snapshot; without a scan, an empty one."""
     image = scan.image if scan is not None else LogImage(LogState(), 1)
     index = snapshot.index if snapshot is not None else 0
     image.state = image.state.behind_snapshot(index)
@@ -527,7 +523,7 @@ def _go_on(
     return wal, Recovered(image.state.hard_state, snapshot, entries)
 
 
-def _believe(
+def _load_verified(
     disk: Disk, stamp: Stamp, snapshot_store: SnapshotStore
 ) -> tuple[Scan | None, SnapshotMeta | None, list[str]]:
     """The log, the snapshot it continues, and the names of damaged ones that are not needed.
@@ -581,7 +577,7 @@ def _choose_snapshot(
 
 
 def _contradicts(image: LogImage, snapshot: SnapshotMeta) -> bool:
-    """Whether the log must go because it is not the one that leads to this snapshot."""
+    """Whether the log conflicts with this snapshot and must be discarded."""
     if snapshot.index < image.state.floor or snapshot.index == image.first - 1:
         return False
     epoch = image.epoch_at(snapshot.index)

@@ -1,9 +1,7 @@
-"""Looking at a whole write-ahead log, damage and all: every group that can be recognised.
+"""WAL survey: list every recognisable group, including those after damage.
 
-Where ``recovery.py`` walks along the log and stops at the first thing that is wrong, this module
-looks at every file from end to end and says what is there: for repair, which needs the newest
-term and vote wherever they are, and for people. It believes nothing, decides nothing and writes
-nothing.
+``recovery.py`` stops at the first error; this module scans every file to its end, read-only. Repair
+uses it to find the newest term and vote, and inspection to report damage.
 
 It rests on the group headers: each can be recognised without what is before it, and carries the
 CRC that its first record continues (docs/wal-format.md).
@@ -34,7 +32,7 @@ from quorate.storage.recovery import segment_name, segment_numbers
 
 
 class GroupFound(NamedTuple):
-    """A group whose header is right. ``records`` is None when anything behind it is not."""
+    """A group with a valid header. ``records`` is None if its body is invalid."""
 
     segment: int
     offset: int
@@ -50,7 +48,7 @@ class GroupFound(NamedTuple):
 class SegmentFound(NamedTuple):
     """One file of the log. ``header`` is None when it has none of its own.
 
-    ``hole_end`` is where the last place ends that the disk does not give back; 0: all can be read.
+    ``hole_end`` is the end of the last unreadable range; 0: all can be read.
     """
 
     number: int
@@ -61,10 +59,10 @@ class SegmentFound(NamedTuple):
 
 
 def survey_log(disk: Disk, stamp: Stamp) -> list[SegmentFound]:
-    """Look at all files of the log, in the order of their numbers.
+    """Scan all segment files in order.
 
     Raises:
-        DiskFailed: something else went wrong than bytes that cannot be read.
+        DiskFailed: an error other than unreadable bytes.
     """
     return [_survey(disk, stamp, number) for number in segment_numbers(disk)]
 
@@ -123,7 +121,7 @@ def newest_hard_state(segments: Sequence[SegmentFound]) -> tuple[bytes | None, b
 
 
 def _may_hide_newer(segments: Sequence[SegmentFound], newest: int) -> bool:
-    """Whether a newer group than this one may be where the disk gives nothing back."""
+    """Whether an unreadable range may hide a group after sequence number ``newest``."""
     at = max(
         (
             (group.segment, group.offset)

@@ -1,4 +1,4 @@
-"""What can be believed of the one data directory that is left of a cluster.
+"""Disaster recovery: reading the last surviving data directory of a cluster.
 
 The reading half of a recovery: ``transplant.py`` writes the new directory. The survivor may be
 damaged; then only what is before the damage is used.
@@ -25,10 +25,10 @@ from quorate.storage.transplant import Source
 
 @dataclass(frozen=True, slots=True)
 class Survivor:
-    """What a recovery begins with.
+    """The usable contents of the surviving directory.
 
     Attributes:
-        identity: whose directory it is.
+        identity: the directory's owner.
         snapshot: the newest one; None: the log goes back to the beginning.
         entries: what follows it, without a gap.
         hard_state: the newest that can be read, opaque.
@@ -52,16 +52,16 @@ class Survivor:
 
     @property
     def is_witness(self) -> bool:
-        """Whether the entries are there and their contents are not."""
+        """Whether this is a witness's directory, which holds no payloads."""
         if any(entry.kind == EntryKind.WITHHELD for entry in self.entries):
             return True
         return next(self.pieces(), b"").startswith(WITHHELD_BODY)
 
     def source(self, incarnation: int) -> Source:
-        """What a new directory is made from.
+        """Return these contents as the source of a new directory.
 
         Args:
-            incarnation: above all that the survivor names.
+            incarnation: higher than any incarnation in the survivor's data.
         """
         identity = self.identity
         cluster_id = identity.cluster_id if identity.has_begun else identity.files_id
@@ -71,15 +71,15 @@ class Survivor:
 
 
 def read_survivor(disk: Disk, found: Inspection, name: str) -> Survivor:
-    """Whatever can be believed.
+    """Read the newest intact snapshot and the log up to any damage.
 
     Args:
         disk: the directory.
-        found: what ``inspect_directory`` said of it.
+        found: the result of ``inspect_directory``.
         name: of the directory, for messages.
 
     Raises:
-        UsageError: nothing can.
+        UsageError: the directory has no usable data.
     """
     identity = found.identity
     if found.verdict is Verdict.UNUSABLE or identity is None:
@@ -92,7 +92,7 @@ def read_survivor(disk: Disk, found: Inspection, name: str) -> Survivor:
     covered = newest.index if newest is not None else 0
     entries = scan.image.entries if scan is not None else []
     if entries and entries[0].index > covered + 1:
-        entries = []  # nothing leads to where they begin
+        entries = []  # no snapshot covers the entries before them
     if newest is not None and any(
         entry.index == covered and entry.epoch != newest.epoch for entry in entries
     ):

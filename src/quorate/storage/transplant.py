@@ -1,11 +1,11 @@
-"""A new data directory from what is left of an old one, or from a backup.
+"""Restore: create a data directory from a surviving one or from a backup.
 
-The new directory is another one in every sense that matters to the others: it has an id of its own,
-and its incarnation is above any that the old cluster used, because batches of client requests are
-recognised by it. It is written through ``Store``, so whatever opens directories opens this one.
+To peers it is a different directory: it has its own id, and an incarnation above any that the old
+cluster used, because client batches are deduplicated by incarnation. It is written through
+``Store``, so it has the normal format.
 
 It has no cluster id yet: the founders agree on one at their first start (``identity/founding.py``).
-Its files name a digest of what they were made from instead, for ever. By Log Matching, two sources
+Its files permanently carry a digest of their source instead. By Log Matching, two sources
 of one cluster that end with the same entry have the same contents.
 
 Invariants:
@@ -33,13 +33,13 @@ ENTRIES_AT_ONCE = 256
 
 @dataclass(frozen=True, slots=True)
 class NewDirectory:
-    """Whose directory is made.
+    """The identity and membership of the directory to create.
 
     Attributes:
         node_id: from 1.
         directory_id: 16 random bytes.
         configuration: encoded membership that is in force from now on.
-        founding: what the directory remembers of the cluster's beginning, for the node.
+        founding: the caller's description of the initial members.
     """
 
     node_id: int
@@ -50,15 +50,15 @@ class NewDirectory:
 
 @dataclass(slots=True)
 class Source:
-    """What the new directory begins with.
+    """The initial contents of the new directory.
 
     Attributes:
         cluster_id: of the cluster that wrote it, 16 bytes.
-        snapshot: where it stands; its configuration is replaced. None: from the beginning.
+        snapshot: its metadata; the configuration is replaced. None: the log starts at index 1.
         pieces: its payload.
         entries: what follows, without a gap.
         hard_state: the engine's; None when there are no entries.
-        incarnation: above all that the source names; the first start has the next one.
+        incarnation: higher than any in the source; the first start has the next one.
     """
 
     cluster_id: bytes
@@ -69,7 +69,7 @@ class Source:
     incarnation: int = 0
 
     def digest(self, configuration: bytes) -> bytes:
-        """Sixteen bytes that are equal where the same was made from the same."""
+        """A 16-byte digest, equal for the same source and configuration."""
         snapshot, entries = self.snapshot, self.entries
         last = (0, 0) if snapshot is None else (snapshot.index, snapshot.epoch)
         if entries:
@@ -79,10 +79,10 @@ class Source:
 
 
 def refuse_filled(names: Sequence[str]) -> None:
-    """A new directory is made where nothing is.
+    """Refuse a target directory that is not empty.
 
     Raises:
-        UsageError: these files are there.
+        UsageError: ``names`` is not empty.
     """
     if names:
         raise UsageError(
@@ -94,8 +94,8 @@ def refuse_filled(names: Sequence[str]) -> None:
 def transplant(disk: Disk, new: NewDirectory, source: Source) -> int:
     """Make the directory; returns the index of its last entry.
 
-    With entries behind the snapshot a configuration entry is added at the end, so that the new
-    membership holds whatever the entries say.
+    If entries follow the snapshot, a configuration entry is appended, so that the new membership
+    overrides any among them.
 
     Raises:
         UsageError: there is something in the directory already; nothing was changed.

@@ -1,12 +1,12 @@
-"""The write-ahead log: groups of records appended to segment files that are written again.
+"""The write-ahead log: groups of records appended to recycled segment files.
 
 It writes what it is told, in order, and makes it durable; it keeps no entries in memory and knows
 neither snapshots' contents nor the engine. Reading at start is ``recovery.py``, bytes are
 ``record.py``, the format is described in docs/wal-format.md.
 
-One append is one write and one sync. Whatever can be done beside that path, is: zeros that
-preallocate the blocks behind a group travel in the same write as the group; files that are free
-are renamed to be the next segments, and that made durable, when they become free.
+One append is one write and one sync. Other work adds no sync to it: zeros that preallocate the
+following blocks go in the same write as the group, and obsolete segments are durably renamed for
+reuse as soon as they become free.
 
 Invariants:
     * after a failed write or sync nothing is ever written again (``DiskFailed`` for ever)
@@ -85,7 +85,7 @@ class Wal:
         return not self._is_broken
 
     def fail(self) -> None:
-        """Refuse everything from now on: something beside the log went wrong."""
+        """Refuse all further writes, after a failure elsewhere in the store."""
         self._is_broken = True
 
     @property
@@ -99,16 +99,16 @@ class Wal:
 
     @property
     def spare_count(self) -> int:
-        """Files that wait to become segments."""
+        """The number of recycled files ready for reuse."""
         return len(self._spares)
 
     def has_space_for(self, size_bytes: int) -> bool:
-        """Whether a group of so many bytes goes where the file was filled before."""
+        """Whether a group of this size fits in the active segment's preallocated space."""
         end = self._offset + size_bytes
         return not self._must_rotate and end <= min(self._filled, self._settings.segment_bytes)
 
     def append(self, records: Sequence[Record]) -> None:
-        """Write one group and make it durable. An empty group vouches for all before it.
+        """Write one group and sync it. An empty group proves that all earlier ones were durable.
 
         Raises:
             DiskFailed: the group may or may not be there after a restart, as a whole.
@@ -116,7 +116,7 @@ class Wal:
         """
         if self._is_broken:
             raise DiskFailed("the write-ahead log failed earlier; restart the node")
-        self._is_broken = True  # until all of this went well
+        self._is_broken = True  # cleared on success
         after = self.state.after(records)
         if after.hard_state is not None and after.hard_state is self.state.hard_state:
             # In every group, so that damage elsewhere never leaves term and vote in doubt.
@@ -137,7 +137,7 @@ class Wal:
         self.marks.note(self._segments[-1].number, begin, records)
 
     def drop_unneeded(self) -> None:
-        """Recycle or remove the segments whose entries may all be forgotten.
+        """Recycle or remove the segments whose entries may all be discarded.
 
         Raises:
             DiskFailed: the log itself is durable and untouched, but the node must stop.
@@ -151,7 +151,7 @@ class Wal:
             return
         self._is_broken = True
         unneeded = segments[:count]
-        del segments[:count]  # first: whoever reads them meanwhile will miss them
+        del segments[:count]  # first, so that concurrent readers know they are obsolete
         for segment in unneeded:
             self._recycle(segment_name(segment.number))
         self.marks.drop_before(segments[0].number)
@@ -170,9 +170,9 @@ class Wal:
     def _renew_tail(self, begin: int) -> None:
         """Write the newest group once more, and sync it.
 
-        The process before us may have died between its write and its sync, or of a failed sync.
-        Then we have read the group from the page cache, it is on no disk, and the kernel may
-        think that it is. Before anybody builds on it, it must be durable for certain.
+        The previous process may have died between its write and its sync, or of a failed sync. Then
+        the group exists only in the page cache, perhaps marked clean. It must be durable before the
+        node relies on it.
         """
         assert self._file is not None
         self._file.write(begin, self._file.read(begin, self._offset - begin))
@@ -180,7 +180,7 @@ class Wal:
         self.fsyncs += 1
 
     def _recycle(self, name: str) -> None:
-        """Give a file that is no longer needed its next name, or remove it."""
+        """Rename an obsolete segment for reuse, or remove it."""
         file = self._disk.open(name)
         size = file.size()
         file.close()
@@ -220,7 +220,7 @@ class Wal:
         self._must_rotate = False
 
     def _write(self, records: Sequence[Record], header: bytes, chain: int) -> None:
-        """Write a group, behind ``header`` if there is one, and sync."""
+        """Write a group, after ``header`` if there is one, and sync."""
         file = self._file
         assert file is not None
         parts, chain = encode_group(records, key=self._key, sequence=self._sequence, chain=chain)

@@ -1,9 +1,8 @@
-"""Small files that are read and written as a whole: ``identity.q``, ``repair.q``, a log cut short.
+"""Reading and atomically replacing whole files, such as ``identity.q`` and ``repair.q``.
 
-It knows neither what is in them nor why; whoever has a format checks what was read.
+Contents are opaque here; callers validate what they read.
 
-Invariant: a file that is replaced holds all of the old bytes or all of the new ones, whenever the
-power goes.
+Invariant: after a power loss, a replaced file holds either all old bytes or all new ones.
 """
 
 from __future__ import annotations
@@ -22,10 +21,10 @@ def read_whole(disk: Disk, name: str) -> bytes | None:
 
 
 def write_temporary(disk: Disk, name: str, data: bytes) -> None:
-    """Make a file with these bytes, in place of a stale one; its bytes are durable on return.
+    """Write and sync a temporary file, replacing a stale one.
 
     Raises:
-        DiskFailed: what is there under this name means nothing.
+        DiskFailed: the file's contents are undefined.
     """
     if name in disk.names():
         disk.remove(name)
@@ -36,7 +35,7 @@ def write_temporary(disk: Disk, name: str, data: bytes) -> None:
 
 
 def replace_whole(disk: Disk, name: str, temporary: str, data: bytes) -> None:
-    """Give a file other bytes, by way of a temporary one; durable on return.
+    """Atomically replace a file by renaming a temporary one; durable on return.
 
     Raises:
         DiskFailed: the old bytes or the new ones will be found after a restart.

@@ -53,9 +53,9 @@ def test_what_cannot_be_restored_is_refused(backup: Path, tmp_path: Path) -> Non
         (data[:-1], "cut short"),
         (data[:-30] + b"x" + data[-29:], "damaged"),
         (data[:9], "cut short"),
-        (b"", "no backup of quorate"),
-        (b"PK", "no backup of quorate"),
-        (b"\x1f\x8b" + data, "no backup of quorate"),
+        (b"", "not a quorate backup"),
+        (b"PK", "not a quorate backup"),
+        (b"\x1f\x8b" + data, "not a quorate backup"),
     ):
         backup.write_bytes(changed)
         result = status(backup)
