@@ -3,9 +3,8 @@
     def test_money_is_neither_made_nor_lost(quorate_cluster):
         quorate_cluster.check(Bank, commands=transfer, invariant=money_is_constant, seeds=50)
 
-A failure is reported as a user wants to read it: which property, what was seen, the smallest
-scenario that shows it and what happens in it. The simulator is imported when a test asks for the
-fixture, so that it costs nobody else anything.
+A failure reports the property, the violation, the smallest failing scenario and its trace. The
+simulator is imported lazily, so tests without the fixture do not pay for it.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ DIRECTORY = "quorate-failures"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add options that reproduce, and that test longer."""
+    """Add the ``--quorate-*`` options."""
     group = parser.getgroup("quorate", "state machines under faults (fixture quorate_cluster)")
     group.addoption(
         "--quorate-seeds",
@@ -65,12 +64,12 @@ def quorate_cluster(request: pytest.FixtureRequest) -> QuorateCluster:
 
 
 class QuorateCluster:
-    """What the fixture ``quorate_cluster`` gives.
+    """The value of the ``quorate_cluster`` fixture.
 
     Args:
         name: of the test.
-        seeds: how many, instead of what the test asks for.
-        only_seed: the only one.
+        seeds: overrides the test's number of seeds.
+        only_seed: run only this seed.
         out: where scenarios of failures go.
     """
 
@@ -100,16 +99,16 @@ class QuorateCluster:
             first_seed: the first of them.
             duration: virtual time in which faults strike, in each run.
             nodes: how many; 0: 3 or 5, drawn.
-            clients: how many ask for something at the same time.
+            clients: number of concurrent clients.
             faults: as for ``quorate simulate run --faults``.
             **test: ``commands`` and what else a ``MachineTest`` takes: ``invariant``,
                 ``questions`` and ``read``, ``operation`` and ``model``.
 
         Returns:
-            What happened in each run, for tests that want to be sure that something did.
+            The statistics of each run.
         """
         __tracebackhide__ = True
-        from quorate.simulation.farm import Job  # noqa: PLC0415 - only for those who use it
+        from quorate.simulation.farm import Job  # noqa: PLC0415 - lazy, see the module head
         from quorate.simulation.plan import Wishes, parse_kinds  # noqa: PLC0415
         from quorate.simulation.trial import Failure, attempt, workload_of_machine  # noqa: PLC0415
         from quorate.simulation.units import parse_duration_us  # noqa: PLC0415
@@ -203,7 +202,7 @@ class QuorateCluster:
 
 @contextmanager
 def _usage_errors_are_short() -> Iterator[None]:
-    """What the test's author did wrong is said in a line, without our insides."""
+    """Report a usage error in one line, without a traceback."""
     __tracebackhide__ = True
     wrong = ""
     try:
@@ -219,10 +218,10 @@ def _machine_test(machine: Any, test: dict[str, Any]) -> MachineTest:
 
     if isinstance(machine, MachineTest):
         if test:
-            raise UsageError(f"a MachineTest says it all: leave {', '.join(sorted(test))} out")
+            raise UsageError(f"a MachineTest is complete: leave {', '.join(sorted(test))} out")
         return machine
     if "commands" not in test:
-        raise UsageError("commands=... is missing: a function from rng to the bytes of a command")
+        raise UsageError("commands=... is missing: give a function from an Rng to command bytes")
     try:
         return MachineTest(machine, **test)
     except TypeError as error:
@@ -245,7 +244,7 @@ def _essence(scenario: Scenario) -> list[str]:
 
 
 def _timeline(scenario: Scenario, tested: MachineTest) -> list[str]:
-    """What happens in a scenario, its end if it is long."""
+    """The trace of a scenario; only its end if it is long."""
     from quorate.simulation.timeline import Happening, Timeline  # noqa: PLC0415 - see check
     from quorate.simulation.trial import attempt, workload_of_machine  # noqa: PLC0415
 
@@ -267,5 +266,5 @@ def _listen(timeline: Any, run: Any, happenings: list[Any]) -> None:
 
 
 def _file_name(name: str) -> str:
-    """A test's name as a file's."""
+    """Turn a test's name into a file name."""
     return re.sub(r"[^\w.-]+", "-", name.rpartition("::")[2]).strip("-")

@@ -37,7 +37,7 @@ def tables() -> dict[str, str]:
     known = [(p["kind"], p["name"], p["claim"], p["source"]) for p in properties]
     return {
         "kinds": _table(("`--faults`", "what it does"), kinds),
-        "plots": _table(("plot", "what it tells"), plots),
+        "plots": _table(("plot", "what happens"), plots),
         "actions": _table(("action", "what it does"), actions),
         "properties": _table(("kind", "property", "what must hold", "source"), known),
     }

@@ -52,5 +52,5 @@ def test_ra_4_a_majority_damaged_at_once_comes_back_and_nothing_is_lost(seed, wo
     run.world.at(7 * SECOND, lambda: damage_everywhere(run))
     run.run()
     for host in run.cluster.hosts.values():
-        assert host.backfill.mended == 2
+        assert host.backfill.completed == 2
         assert host.damage is None

@@ -31,7 +31,7 @@ def answers(told, client):
     """(verb, path, error) of everything a client asked, and got an answer to."""
     return [
         (request.ask.verb, request.ask.path.decode(), request.reply.error)
-        for request in told.workload.witness.requests
+        for request in told.workload.observer.requests
         if request.client == client and request.reply is not None
     ]
 
@@ -69,7 +69,7 @@ def test_calm_ensemble_loses_nothing():
 
 def test_words_that_mean_nothing_are_refused():
     """A scenario with a step that no client can take is refused before it runs."""
-    with pytest.raises(BadInput, match="client 1, create /a: `create /a` is no request"):
+    with pytest.raises(BadInput, match="client 1, create /a: `create /a` is not a request"):
         story(["client 1 at 1s create /a"])
 
 
@@ -87,9 +87,9 @@ def test_zk_6_session_of_a_sleeper_expires_and_its_lock_is_free():
     )
     assert ("create", "/l", 0) in answers(told, 2)
     assert answers(told, 1) == [("create", "/l", 0), ("create", "/l", -110)]
-    assert told.workload.figures()["expired"] == 1
-    assert told.workload.figures()["refused"] == 1
-    assert told.workload.figures()["events"] == 1
+    assert told.workload.counters()["expired"] == 1
+    assert told.workload.counters()["refused"] == 1
+    assert told.workload.counters()["events"] == 1
 
 
 def test_zk_6_dead_client_leaves_nothing_behind():
@@ -116,7 +116,7 @@ def test_zk_7_watch_survives_a_move_and_tells_what_was_missed():
             "client 1 at 4s get /w",
         ]
     )
-    assert told.workload.figures()["events"] == 3
+    assert told.workload.counters()["events"] == 3
     assert not told.workload.clients[1].watches
 
 
@@ -134,7 +134,7 @@ def test_zk_4_whoever_sees_ready_sees_no_mix():
                 for place, look in enumerate(("exists /r watch", "get /x", "get /y"))
             ]
     told = story(lines, clients=4)
-    asked = told.workload.witness.requests
+    asked = told.workload.observer.requests
     requests = sorted((each for each in asked if each.client > 1), key=lambda each: each.client)
     mixed = 0
     for ready, x, y in zip(requests[::3], requests[1::3], requests[2::3], strict=True):
@@ -145,7 +145,7 @@ def test_zk_4_whoever_sees_ready_sees_no_mix():
         mixed += 1
         assert any(ready.reply.zxid < zxid <= y.reply.zxid for zxid, _ in changes)
     assert mixed > 0
-    assert told.workload.figures()["events"] > 30
+    assert told.workload.counters()["events"] > 30
 
 
 def test_zk_9_conditional_writes_are_decided_where_they_are_ordered():

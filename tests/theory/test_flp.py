@@ -39,7 +39,7 @@ def test_delays_alone_keep_engines_undecided_th_2(nodes, seed):
     assert report.delivered >= 700
     assert report.withheld_most <= nodes // 2 + 1
     assert report.delay_most <= 100
-    assert all(report.steps - one.sent_step <= 100 for one in adversary.under_way)
+    assert all(report.steps - one.sent_step <= 100 for one in adversary.in_flight)
     assert not any(adversary.cluster.committed.values())
     assert adversary.decide_fairly(limit_ms=FAIR_LIMIT_MS).fair_ticks_ms > 0
 
@@ -65,10 +65,10 @@ def test_crystal_ball_changes_nothing():
     adversary.keep_undecided(100)
     cluster = adversary.cluster
     before = [engine.describe() for engine in cluster.engines.values()]
-    under_way = list(adversary.under_way)
-    assert any(cluster.would_lead(one.letter) for one in under_way)
+    in_flight = list(adversary.in_flight)
+    assert any(cluster.would_lead(one.letter) for one in in_flight)
     assert [engine.describe() for engine in cluster.engines.values()] == before
-    assert adversary.under_way == under_way
+    assert adversary.in_flight == in_flight
 
 
 def test_forged_votes_are_seen_th_2():

@@ -1,10 +1,9 @@
-"""The vocabulary of faults: names, arguments, and how scenario files write them.
+"""Fault actions: their names, their arguments and their syntax in scenario files.
 
-Each action is a method of ``VirtualCluster``; this module knows what its arguments look like in
-text and nothing of what it does. It is the only list: the plan draws from it, files are read and
-written with it, ``quorate simulate --help`` shows it.
+Each action is a method of ``VirtualCluster``. The planner, scenario files and ``quorate simulate
+faults`` all use this one list.
 
-Invariant: what is written reads back equal.
+Invariant: parsing a formatted action gives an equal action.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from quorate.simulation.units import format_duration, parse_duration_us, parse_w
 ROT_KINDS = ("wal", "snapshot", "identity", "any")
 ROT_AT_END = "end-of-wal"
 LISTS = ("corrected", "old")
-BLOWS = (
+NODE_FAULTS = (
     "crash",
     "kill",
     "pause",
@@ -49,7 +48,7 @@ class Action(NamedTuple):
 
 
 class _Shape(NamedTuple):
-    """How one kind of argument is written; optional ones stand at the end."""
+    """Syntax of one kind of argument; optional arguments come last."""
 
     usage: str
     parse: Callable[[str], Any]
@@ -58,7 +57,7 @@ class _Shape(NamedTuple):
 
 
 def _one_of(words: Sequence[str], refusal: str) -> _Shape:
-    """One of these words; ``refusal`` says what another one is not."""
+    """An argument that is one of ``words``; ``refusal`` is the error text for any other."""
 
     def parse(text: str) -> str:
         if text not in words:
@@ -77,14 +76,14 @@ def _parse_nodes(text: str) -> tuple[int, ...]:
 
 def _parse_node(text: str) -> int:
     if not text.isascii() or not text.isdigit() or not 0 < int(text) < 1000:
-        raise ValueError(f"{text!r} is no node: write its number, 1 or more")
+        raise ValueError(f"{text!r} is not a node: write its number, 1 or more")
     return int(text)
 
 
 def _parse_count(text: str) -> int:
     count = parse_whole(text)
     if count < 0:
-        raise ValueError(f"{text!r} is no count: write 0 or more")
+        raise ValueError(f"{text!r} is not a count: write 0 or more")
     return count
 
 
@@ -98,13 +97,13 @@ def _parse_span(text: str) -> int:
 def _parse_period(text: str) -> int:
     period_us = parse_duration_us(text)
     if period_us < PERIOD_US_MIN:
-        raise ValueError(f"{text!r} is too short to be cut and mended in: write 2us or more")
+        raise ValueError(f"{text!r} is too short for a flap period: write 2us or more")
     return period_us
 
 
 def _parse_ppm(text: str) -> int:
     if not text.endswith("ppm"):
-        raise ValueError(f"{text!r} is no drift: write millionths, as in 5000ppm")
+        raise ValueError(f"{text!r} is not a drift: write millionths, as in 5000ppm")
     ppm = parse_whole(text[:-3])
     if abs(ppm) > DRIFT_PPM_MAX:
         raise ValueError(f"{text!r}: clocks drift by at most {DRIFT_PPM_MAX}ppm here")
@@ -118,7 +117,7 @@ def _parse_quality(text: str) -> LinkQuality:
     for part in text.split(",") if text != "good" else ():
         name, equals, value = part.partition("=")
         if not equals or name not in known:
-            raise ValueError(f"{part!r} is no quality of a link: {', '.join(known)}")
+            raise ValueError(f"{part!r} is not a link quality; known: {', '.join(known)}")
         given[name] = _quality_value(getattr(perfect, name), value)
     try:
         return LinkQuality(**given)
@@ -135,7 +134,7 @@ def _quality_value(default: Any, text: str) -> Any:
             return {"yes": True, "no": False}[text]
         return type(default)(text)
     except (ValueError, KeyError):
-        raise ValueError(f"{text!r} is no value like {default!r}") from None
+        raise ValueError(f"{text!r} is not a value like {default!r}") from None
 
 
 def _format_quality(quality: LinkQuality) -> str:
@@ -162,9 +161,9 @@ _FOR = _Shape("[DURATION]", _parse_span, format_duration, is_optional=True)
 _ROT = _one_of((*ROT_KINDS, ROT_AT_END), "does not rot")
 _KIND = _one_of(ROT_KINDS, "does not decay")
 _OTHER = _Shape("[NODE]", _parse_node, str, is_optional=True)
-_LIST = _one_of(LISTS, "is no list of addresses")
-_BLOW = _one_of(BLOWS, "is no blow")
-_MOMENT = _one_of(tuple(MOMENTS), "is no moment")
+_LIST = _one_of(LISTS, "is not a list of addresses")
+_NODE_FAULT = _one_of(NODE_FAULTS, "is not a node fault")
+_MOMENT = _one_of(tuple(MOMENTS), "is not a moment")
 _PPM = _Shape("MILLIONTHSppm", _parse_ppm, lambda ppm: f"{ppm}ppm")
 _QUALITY = _Shape("QUALITY", _parse_quality, _format_quality)
 
@@ -177,7 +176,7 @@ _SHAPES: dict[str, tuple[_Shape, ...]] = {
     "pause": (_NODE,),
     "resume": (_NODE,),
     "transfer": (_NODE,),
-    "strike-leader": (_BLOW, _SPAN),
+    "strike-leader": (_NODE_FAULT, _SPAN),
     "add-member": (_NODE,),
     "add-learner": (_NODE,),
     "add-witness": (_NODE,),
@@ -186,7 +185,7 @@ _SHAPES: dict[str, tuple[_Shape, ...]] = {
     "demote-member": (_NODE,),
     "replace-members": (_NODES, _NODES),
     "prefer": (_NODE, _COUNT),
-    "strike-when": (_MOMENT, _NODES, _BLOW, _SPAN, _SPAN),
+    "strike-when": (_MOMENT, _NODES, _NODE_FAULT, _SPAN, _SPAN),
     "link-quality": (_QUALITY,),
     "slow-node": (_NODE, _QUALITY),
     "cut": (_NODE, _NODE),
@@ -233,7 +232,7 @@ ACTIONS = tuple(_SHAPES)
 FOUNDED = frozenset(
     {"move", "settings", "unmount", "old-copy", "mount", "reinstall", "clone", "recover", "restore"}
 )
-"""Those that mean something only where nodes found their cluster: ``set founding 1``."""
+"""Actions that require ``set founding 1``."""
 
 
 def method_name(name: str) -> str:
@@ -247,17 +246,17 @@ def usage(name: str) -> str:
 
 
 def format_action(action: Action) -> str:
-    """Write an action as it stands in a scenario file, without its time."""
+    """Format an action for a scenario file, without its time."""
     shapes = _SHAPES[action.name]
     words = [shape.format(value) for shape, value in zip(shapes, action.arguments, strict=False)]
     return " ".join([action.name, *words])
 
 
 def parse_action(at_us: int, words: list[str]) -> Action:
-    """Read an action.
+    """Parse an action.
 
     Raises:
-        ValueError: unknown, or with arguments that do not fit; the message says what would.
+        ValueError: unknown action or invalid arguments; the message gives the usage.
     """
     name, *rest = words
     if name not in _SHAPES:

@@ -1,18 +1,15 @@
-"""Ambushes: blows that wait for their moment.
+"""Ambushes: faults triggered by a protocol event instead of a time.
 
-Some mistakes show only if power goes at one instant: after a vote was handed to the disk and
-before the disk has it, or after a leader committed and before it told anybody. A plan that draws
-times meets such an instant once in thousands of runs. So a blow may be laid in wait for a moment
-instead; whoever comes to that moment next is struck.
+Some bugs show only if power fails at one instant: while a vote is being written, or after a leader
+commits and before it tells the followers. Random times hit such an instant once in thousands of
+runs. An ambush waits for a named moment and strikes the next node that reaches it.
 
-Blows that are laid at the same time wait in a row, of which only the first one is armed: so the
-plan writes stories (the next leader is lost at its election, the one after it when it commits,
-...), Raft Fig. 8 among them. This module knows neither hosts nor engines; moments are stated on
-effects, so they exist for every engine.
+Ambushes added at the same virtual time form a queue in which only the first is armed, so a plan can
+script sequences such as Raft Fig. 8. Moments are defined on effects and exist for every engine.
 
 Invariants:
     * an ambush strikes once, whatever else happens to the node meanwhile
-    * nobody waits for ever: a row is given up when its moments do not come
+    * a queue expires if its moments do not come
 """
 
 from __future__ import annotations
@@ -25,7 +22,7 @@ from typing import NamedTuple
 from quorate.simulation.world import World
 
 PATIENCE_US = 6_000_000
-"""A row is given up so long after it was laid."""
+"""A queue expires this long after it was created."""
 
 ASKS = "asks"
 COMMITS = "commits"
@@ -46,60 +43,60 @@ MOMENTS = {
     PROMISED: "has a promise on disk",
     SAVES: "has saved a snapshot of its own",
 }
-"""What a node can come to, with a word on each."""
+"""The moments a node can reach, with a description of each."""
 
 
 class Ambush(NamedTuple):
-    """A blow in wait.
+    """A fault that waits for a moment.
 
     Attributes:
         moment: one of MOMENTS.
-        nodes: who may be struck; others come to the moment unharmed.
-        blow: what happens to whoever comes to it.
+        nodes: the nodes that can trigger it.
+        fault: the fault to inject.
         delay_us: how long after the moment.
-        duration_us: how long until the node gets over it.
+        duration_us: how long the fault lasts.
     """
 
     moment: str
     nodes: tuple[int, ...]
-    blow: str
+    fault: str
     delay_us: int
     duration_us: int
 
 
 class Ambushes:
-    """The blows in wait for one cluster, in rows.
+    """The pending ambushes of one cluster.
 
     Args:
         world: virtual time.
-        strike: called as ``strike(blow, node, duration_us)``.
+        strike: called as ``strike(fault, node, duration_us)``.
     """
 
     def __init__(self, world: World, strike: Callable[[str, int, int], None]) -> None:
         self._world = world
         self._strike = strike
-        self._rows: list[tuple[int, deque[Ambush]]] = []  # when laid, and what still waits
+        self._queues: list[tuple[int, deque[Ambush]]] = []  # (creation time, queue)
 
     def lay(self, ambush: Ambush) -> None:
-        """Add a blow: to the row that is being laid in this instant, or in a row of its own."""
+        """Append an ambush to the queue of this instant, creating the queue if needed."""
         assert ambush.moment in MOMENTS, f"{ambush.moment} never comes"
-        now_us, rows = self._world.now_us, self._rows
-        rows[:] = [row for row in rows if row[1] and now_us - row[0] < PATIENCE_US]
-        if not rows or rows[-1][0] != now_us:
-            rows.append((now_us, deque()))
-        rows[-1][1].append(ambush)
+        now_us, queues = self._world.now_us, self._queues
+        queues[:] = [queue for queue in queues if queue[1] and now_us - queue[0] < PATIENCE_US]
+        if not queues or queues[-1][0] != now_us:
+            queues.append((now_us, deque()))
+        queues[-1][1].append(ambush)
 
     def lift(self) -> None:
-        """Nobody waits for anybody any more."""
-        self._rows.clear()
+        """Cancel all ambushes."""
+        self._queues.clear()
 
     def reached(self, moment: str, node: int) -> None:
-        """A node comes to a moment; the blow falls after everything of this instant."""
-        for laid_us, row in self._rows:
-            if not row or row[0].moment != moment or node not in row[0].nodes:
+        """Trigger on a moment; the fault follows all events already due at this instant."""
+        for laid_us, queue in self._queues:
+            if not queue or queue[0].moment != moment or node not in queue[0].nodes:
                 continue
             if self._world.now_us - laid_us < PATIENCE_US:
-                ambush = row.popleft()
-                blow = partial(self._strike, ambush.blow, node, ambush.duration_us)
-                self._world.after(ambush.delay_us, blow)
+                ambush = queue.popleft()
+                fault = partial(self._strike, ambush.fault, node, ambush.duration_us)
+                self._world.after(ambush.delay_us, fault)
                 return

@@ -1,10 +1,9 @@
-"""Plans of wall clocks that are set wrong: by whom, how far, and for how long.
+"""Fault plan for wall-clock errors: which nodes, by how much and for how long.
 
-Someone sets the date by hand, a virtual machine resumes, a time server answers nonsense: of one
-node, of a minority, or of all at once. Nothing that a cluster promises may depend on it. Drawn from
-rng of their own, so that a seed's other faults are the same with and without them.
+It models a date set by hand, a resumed virtual machine or a bad time server, on one node, a
+minority or all nodes. No guarantee may depend on wall clocks.
 
-Invariant: the same rng give the same plan.
+It uses its own random stream, so the seed's other faults are the same with and without it.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ def add_wrong_clocks(draft: Draft, rng: Rng, *, certain: bool) -> None:
 
 
 def _set_wrong(draft: Draft, at_us: int) -> None:
-    """Some clocks are wrong from about the same moment on, all alike or each in its own way."""
+    """Offset some clocks at about the same time, by equal or different amounts."""
     rng, nodes = draft.rng, draft.nodes
     minority = (len(nodes) - 1) // 2
     count = rng.pick((1, max(1, minority), len(nodes)))
@@ -51,5 +50,5 @@ def _error_us(draft: Draft) -> int:
 
 
 def _duration_us(draft: Draft) -> int:
-    """For how long; 0: until somebody sets it right."""
+    """Duration of the error; 0: until the clock is corrected."""
     return 0 if draft.rng.chance(0.2) else draft.span(200 * MS, 20 * SECOND)

@@ -1,7 +1,6 @@
-"""A node's clocks and its disk's pace: how its time differs from the world's.
+"""Virtual clocks and disk latency of one node.
 
-Everything here is computed from the world's time; nothing runs by itself. Pausing a node is its
-driver's business.
+All values are computed from the world's time; nothing is scheduled here. ``Host`` does the pausing.
 
 Invariants:
     * a monotonic clock never goes back while its node is up, whatever its drift does
@@ -33,7 +32,7 @@ class VirtualClock:
     def __init__(self, world: World, *, drift_ppm: int = 0, wall_offset_ms: int = 0) -> None:
         self._world = world
         self._drift_ppm = 0
-        self._since_us = world.now_us  # since when the drift is what it is
+        self._since_us = world.now_us  # when the drift last changed
         self._local_us = world.now_us  # what the monotonic clock showed then
         self._wall_offset_ms = WALL_ORIGIN_MS + wall_offset_ms
         self._passing: list[tuple[int, int]] = []  # (until when in true time, by how many ms)
@@ -74,7 +73,7 @@ class VirtualClock:
         self._drift_ppm = ppm
 
     def jump(self, ms: int, duration_us: int = 0) -> None:
-        """Set the wall clock forward, or back when negative; with a duration, only for so long."""
+        """Step the wall clock, back if negative; a duration makes the step temporary."""
         if duration_us:
             self._passing.append((self._world.now_us + duration_us, ms))
         else:
@@ -87,10 +86,10 @@ class VirtualClock:
 
 
 class DiskTiming:
-    """How long a disk takes for what it is asked.
+    """Latency model of one disk.
 
     Args:
-        world: time and rng.
+        world: virtual time and randomness.
         range_us: shortest and longest sync of the healthy disk.
     """
 
@@ -107,15 +106,15 @@ class DiskTiming:
         self._factor = factor
 
     def stall(self, until_us: int) -> None:
-        """Finish nothing that is asked for from now on before this virtual time."""
+        """Delay all new operations until this virtual time."""
         self._stalled_until_us = until_us
 
     def calm(self) -> None:
-        """Be healthy again."""
+        """Restore normal latency."""
         self._factor, self._stalled_until_us = 1, 0
 
     def next_us(self) -> int:
-        """The duration of the next operation, drawn."""
+        """Draw the duration of the next operation."""
         low_us, high_us = self._range_us
         duration_us = (low_us + self._world.draw(high_us - low_us + 1)) * self._factor
         return max(0, self._stalled_until_us - self._world.now_us) + duration_us

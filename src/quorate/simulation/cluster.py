@@ -1,15 +1,13 @@
 """A virtual cluster: hosts, the network between them, and every fault as a method.
 
-It puts nodes on virtual disks and clocks into one World and carries out what scenarios and tests
-want to happen to them. It refuses to know what runs on the nodes, what clients do, and when a
-fault is due: faults are drawn by ``plan.py`` and named by ``actions.py``, whose vocabulary is the
-methods here.
+It is independent of the workload and of fault timing: ``plan.py`` schedules faults and
+``actions.py`` names them. The first docstring line of each fault method is its help text.
 
 Invariants:
-    * a fault is undone by its counterpart (``restart``, ``heal``, ``free`` ...) or by ``mend``,
-      which undoes everything that can be undone
-    * what no fault tolerance can undo (a damaged, wiped or lying disk) happens to no more nodes
-      than the cluster can lose, unless a scenario says otherwise: the plan sees to that
+    * a reversible fault is undone by its counterpart (``restart``, ``heal`` ...) or by
+      ``end_faults``
+    * generated plans inject irreversible faults (damaged or wiped disks, lost writes) into no more
+      nodes than the cluster can lose; a hand-written scenario may exceed that
 """
 
 from __future__ import annotations
@@ -44,7 +42,7 @@ class Costs(NamedTuple):
     Attributes:
         link_bytes_per_ms: bandwidth of each link in one direction; 0: no limit.
         message_us: how long a node is busy with a message, and with each kilobyte of it.
-        patience_us: after so long without an answer a node may look whether something was lost.
+        patience_us: time without a reply after which a node may probe for a lost message.
     """
 
     link_bytes_per_ms: int = 0
@@ -59,17 +57,17 @@ class VirtualCluster:
     """Nodes ``1 .. nodes`` in one World.
 
     Args:
-        world: time and rng.
-        checkers: who judges.
+        world: virtual time and randomness.
+        checkers: the property checkers.
         nodes: how many.
         build: makes a node's core.
         cluster_id: 16 bytes.
         hints: whether a closed connection is noticed at once.
-        wrap_engine: puts something around each engine: its own invariants, or a mutation.
-        spares: machines after the last node that are no members and are not started at first.
+        wrap_engine: wraps each engine, with invariant checks or a mutation.
+        spares: extra machines, numbered after the nodes; initially stopped and not members.
         costs: bandwidth and processing time.
-        is_founded: nodes begin with empty directories and settings, and dial each other at
-            addresses; else they know each other from the beginning.
+        is_founded: nodes bootstrap from empty directories and dial each other by address; otherwise
+            they start as a configured cluster.
     """
 
     def __init__(
@@ -131,7 +129,7 @@ class VirtualCluster:
             host.on_moment = self._reached
 
     def _write_settings(self, links: DialledLinks) -> None:
-        """Give each machine an address, and each node a list of founders, or of whom to join."""
+        """Give each machine an address, and each node the list of founders."""
         for host in self.hosts.values():
             host.address = _first_address(host.number)
             host.joins = host.number > self._nodes
@@ -142,15 +140,15 @@ class VirtualCluster:
             host.listed = {each.node_id: each.address for each in founders}
 
     def first_configuration(self, host: Host) -> Configuration:
-        """What a node is told at its first start: one that joins knows of no configuration."""
+        """The configuration of a node's first start; empty for a joining node."""
         if host.founder is not None:
             return first_configuration(host.identity)
         return Configuration.of(range(1, self._nodes + 1) if host.number <= self._nodes else ())
 
-    # ---- looking -------------------------------------------------------------------------------
+    # ---- queries ---------------------------------------------------------------------------------
 
     def living(self) -> list[Host]:
-        """Hosts whose process runs (or stands still)."""
+        """Hosts whose process is running or paused."""
         return [host for host in self.hosts.values() if host.alive]
 
     def usable(self) -> list[Host]:
@@ -166,19 +164,19 @@ class VirtualCluster:
             self._host_up(host)
 
     def crash(self, node: int) -> None:
-        """Power is lost."""
+        """The machine loses power."""
         host = self._at(node)
         if host.alive or host.is_starting:
             self.crashes += 1
             host.crash()
 
     def crash_after(self, node: int, operations: int) -> None:
-        """Power is lost in the middle of what the disk does next."""
+        """The machine loses power after this many more disk operations."""
         if self.hosts[node].alive:
             self.hosts[node].crash_after(operations)
 
     def kill(self, node: int) -> None:
-        """The process dies, the machine lives on."""
+        """The process is killed; unsynced writes stay in the page cache."""
         host = self._at(node)
         if host.alive or host.is_starting:
             self.crashes += 1
@@ -193,7 +191,7 @@ class VirtualCluster:
         self._start_again(node, operations)
 
     def _at(self, node: int) -> Host:
-        """Whoever runs on a machine: its own node, or one with another directory."""
+        """The host that occupies a machine: its own, or an outsider with another directory."""
         return self.hosts[node] if self.outsiders is None else self.outsiders.at(node)
 
     def _start_again(self, node: int, power_lost_after: int | None) -> None:
@@ -204,52 +202,52 @@ class VirtualCluster:
             self._host_up(host)
 
     def pause(self, node: int) -> None:
-        """The process stands still."""
+        """The process is suspended, as by SIGSTOP."""
         self._at(node).pause()
 
     def resume(self, node: int) -> None:
-        """The process goes on."""
+        """A paused process continues."""
         self._at(node).resume()
 
     def transfer(self, node: int) -> None:
-        """Leadership is handed over on purpose, if this node has it."""
+        """The node transfers leadership, if it is the leader."""
         self.hosts[node].call(_transfer)
 
-    def strike_leader(self, blow: str, duration_us: int) -> None:
-        """Whoever was elected last is crashed, killed, paused or cut off, and gets over it."""
+    def strike_leader(self, fault: str, duration_us: int) -> None:
+        """The most recently elected leader suffers this fault for the duration."""
         leaders = self.checkers.engine.leaders
         if not leaders:
             return
-        self._strike(blow, leaders[max(leaders)], duration_us)
+        self._strike(fault, leaders[max(leaders)], duration_us)
 
     def strike_when(
-        self, moment: str, nodes: tuple[int, ...], blow: str, delay_us: int, duration_us: int
+        self, moment: str, nodes: tuple[int, ...], fault: str, delay_us: int, duration_us: int
     ) -> None:
-        """Whoever of these nodes reaches this moment first is struck, so long after it, once."""
-        self._ambushes.lay(Ambush(moment, nodes, blow, delay_us, duration_us))
+        """The first of these nodes to reach the moment suffers the fault (delay, duration)."""
+        self._ambushes.lay(Ambush(moment, nodes, fault, delay_us, duration_us))
 
     def _reached(self, moment: str, node: int) -> None:
         self._ambushes.reached(moment, node)
         if moment == ELECTED and self.operator.is_waiting:
             self.world.after(0, self.operator.on_elected)
 
-    def _strike(self, blow: str, node: int, duration_us: int) -> None:
-        if blow == "stall-disk":
+    def _strike(self, fault: str, node: int, duration_us: int) -> None:
+        if fault == "stall-disk":
             self.stall_disk(node, duration_us)
             return
-        if blow == "reset-links":
+        if fault == "reset-links":
             self.reset_links(node)
             return
-        strike: Callable[[int], None] = getattr(self, blow.replace("-", "_"))
+        strike: Callable[[int], None] = getattr(self, fault.replace("-", "_"))
         strike(node)
-        self.world.after(duration_us, partial(self._get_over, blow, node))
+        self.world.after(duration_us, partial(self._undo_strike, fault, node))
 
-    def _get_over(self, blow: str, node: int) -> None:
-        if blow in ("crash", "kill"):
+    def _undo_strike(self, fault: str, node: int) -> None:
+        if fault in ("crash", "kill"):
             self.restart(node)
-        elif blow == "pause":
+        elif fault == "pause":
             self.resume(node)
-        elif blow == "clog-inbound":
+        elif fault == "clog-inbound":
             self._unclog_inbound(node)
         else:
             self.network.rejoin(node)
@@ -258,7 +256,7 @@ class VirtualCluster:
     # ---- members -------------------------------------------------------------------------------
 
     def members(self) -> list[Host]:
-        """Living hosts that belong and keep data, as far as whoever was elected last knows."""
+        """Running members that keep data, in the configuration of the latest leader."""
         leaders = self.checkers.engine.leaders
         if not leaders:
             return [host for host in self.living() if host.node_id <= self._nodes]
@@ -279,7 +277,7 @@ class VirtualCluster:
         self.operator.add(node, MemberRole.WITNESS)
 
     def remove_member(self, node: int) -> None:
-        """A member is removed; its machine runs on."""
+        """A member is removed; its machine keeps running."""
         self.operator.change(Change(remove=(node,)))
 
     def promote_member(self, node: int) -> None:
@@ -291,21 +289,21 @@ class VirtualCluster:
         self.operator.change(Change(demote=(node,)))
 
     def replace_members(self, old: Sequence[int], new: Sequence[int]) -> None:
-        """Members are replaced by machines that are no members yet, all at once."""
+        """Members are replaced by new machines in one change."""
         self.operator.replace(old, new)
 
     def prefer(self, node: int, priority: int) -> None:
-        """A member is given a priority to lead."""
+        """Set a member's leadership priority."""
         self.operator.change(Change(priorities=((node, priority),)))
 
     # ---- network -------------------------------------------------------------------------------
 
     def link_quality(self, quality: LinkQuality) -> None:
-        """All links are this bad from now on."""
+        """Set the default quality of all links."""
         self.network.quality = quality
 
     def slow_node(self, node: int, quality: LinkQuality) -> None:
-        """All links from and to this node are this bad."""
+        """Set the quality of all links to and from a node."""
         self.network.slow_node(node, quality)
 
     def cut(self, sender: int, receiver: int) -> None:
@@ -323,22 +321,22 @@ class VirtualCluster:
         self.network.partition(list(left), list(right))
 
     def isolate(self, node: int) -> None:
-        """A node reaches nobody and is reached by nobody."""
+        """All messages to and from a node are dropped."""
         self.partitions += 1
         self.network.isolate(node)
 
     def isolate_inbound(self, node: int) -> None:
-        """A node is heard but hears nobody."""
+        """All messages to a node are dropped."""
         self.partitions += 1
         self.network.isolate_inbound(node)
 
     def isolate_outbound(self, node: int) -> None:
-        """A node hears but is heard by nobody."""
+        """All messages from a node are dropped."""
         self.partitions += 1
         self.network.isolate_outbound(node)
 
     def clog_inbound(self, node: int) -> None:
-        """All links to a node hold everything back."""
+        """All links to a node hold their messages."""
         for other in self.hosts:
             if other != node:
                 self.network.clog(other, node)
@@ -360,16 +358,16 @@ class VirtualCluster:
         self.network.bridge(list(left), list(right), node)
 
     def chain(self, nodes: Sequence[int]) -> None:
-        """Each node reaches only its neighbours in this row."""
+        """Each node reaches only its neighbours in this list."""
         self.partitions += 1
         self.network.chain(list(nodes))
 
     def clog(self, sender: int, receiver: int) -> None:
-        """A link holds everything back."""
+        """A link holds its messages."""
         self.network.clog(sender, receiver)
 
     def unclog(self, sender: int, receiver: int) -> None:
-        """A clogged link lets everything go at once."""
+        """A clogged link delivers all held messages at once."""
         self.network.unclog(sender, receiver)
 
     def flap(self, sender: int, receiver: int, period_us: int, duration_us: int) -> None:
@@ -377,16 +375,16 @@ class VirtualCluster:
         self.network.flap(sender, receiver, period_us, self.world.now_us + duration_us)
 
     def heal(self) -> None:
-        """All links work again; how bad they are stays."""
+        """All links work again; the default link quality stays."""
         self.network.heal()
         self.links.healed()
 
     # ---- disks ---------------------------------------------------------------------------------
 
     def rot(self, node: int, what: str) -> None:
-        """Bits of a stored file change: ``wal``, ``snapshot``, ``identity`` or ``any``.
+        """Bits flip in a stored file.
 
-        ``end-of-wal``: of the newest two groups of the log, so that the last vote may be lost.
+        ``end-of-wal`` damages the newest two groups of the WAL, so the last vote may be lost.
         """
         if not self.operator.may_harm(node):
             return
@@ -394,7 +392,7 @@ class VirtualCluster:
             host = self._harm(node)
             host.disk.rot(host.rng.draw, what)
         elif len(self.hosts) == self._nodes:
-            # With changes of members a lost vote is a matter for people: nodes refuse to start.
+            # With membership changes, a node that lost its vote refuses to start.
             self._harm(node).disk.rot_end_of_log()
 
     def decay(self, node: int, what: str) -> None:
@@ -411,14 +409,14 @@ class VirtualCluster:
         self._harm(node).disk.misdirect_next_write(self.hosts[node].rng.draw)
 
     def lose_write(self, node: int) -> None:
-        """The next write is confirmed and never done."""
+        """The next write is acknowledged but never reaches the disk."""
         if not self.operator.may_harm(node):
             return
         self._harm(node).disk.lose_next_write()
 
     def wipe(self, node: int) -> None:
         """The whole directory is lost, while the node is down."""
-        if not self.operator.may_harm(node) or not self._knows_better(self.hosts[node]):
+        if not self.operator.may_harm(node) or not self._may_lose_directory(self.hosts[node]):
             return
         host = self._harm(node)
         self.crash(node)
@@ -428,9 +426,9 @@ class VirtualCluster:
             # Members that never met the old directory would take the new one for it.
             host.retired = "its directory is lost, and others are to be added in its place"
 
-    def _knows_better(self, host: Host) -> bool:
-        """Whether this node may forget its cluster: its founders must not found another one."""
-        return self.outsiders is None or host.joins or self.outsiders.knows_better(host)
+    def _may_lose_directory(self, host: Host) -> bool:
+        """Whether this node can lose its directory without a second cluster being founded."""
+        return self.outsiders is None or host.joins or self.outsiders.has_other_founder(host)
 
     def _harm(self, node: int) -> Host:
         host = self.hosts[node]
@@ -438,7 +436,7 @@ class VirtualCluster:
         return host
 
     def fail_sync(self, node: int) -> None:
-        """The next sync fails, and the kernel forgets what was to be written."""
+        """The next fsync fails, and the kernel drops the unsynced writes."""
         self.hosts[node].may_stop = True
         self.hosts[node].disk.fail_next_sync()
 
@@ -448,39 +446,36 @@ class VirtualCluster:
         self.hosts[node].disk.fail_reads()
 
     def fill(self, node: int) -> None:
-        """The disk is nearly full: the node goes on, and takes no writes."""
+        """The disk is nearly full: the node keeps running but refuses writes."""
         host = self.hosts[node]
         host.disk.fill(host.rng.draw(FILLED_SLACK_BYTES))
 
     def heal_disk(self, node: int) -> None:
-        """The disk has space, reads and syncs again."""
+        """The disk has free space again, and reads and syncs succeed."""
         self.hosts[node].disk.calm()
 
     def slow_disk(self, node: int, factor: int) -> None:
-        """The disk takes so many times as long as usual; 1 is as usual."""
+        """Multiply the disk's latency by this factor; 1 is normal."""
         self.hosts[node].timing.slow(max(1, factor))
 
     def stall_disk(self, node: int, duration_us: int) -> None:
-        """The disk answers nothing for a while."""
+        """The disk completes no new operation for the duration."""
         self.hosts[node].timing.stall(self.world.now_us + duration_us)
 
     # ---- clocks --------------------------------------------------------------------------------
 
     def jump_clock(self, node: int, jump_us: int, duration_us: int = 0) -> None:
-        """A node's wall clock is set forward, or back; for good, or for so long."""
+        """A node's wall clock jumps forward or back; a second duration makes it temporary."""
         self.hosts[node].clock.jump(jump_us // 1000, duration_us)
 
     def drift_clock(self, node: int, ppm: int) -> None:
-        """A node's clocks run fast, or slow, by so many millionths."""
+        """A node's clocks run fast or slow by this many parts per million."""
         self.hosts[node].clock.drift(ppm)
 
     # ---- addresses -----------------------------------------------------------------------------
 
     def move(self, node: int, other: int = 0) -> None:
-        """A machine comes back with a new address, or with the one of another, which gets its own.
-
-        Its node is started again, if it ran.
-        """
+        """A machine gets a new address, or swaps addresses with another; running nodes restart."""
         one = self.hosts[node]
         if other:
             two = self.hosts[other]
@@ -518,7 +513,7 @@ class VirtualCluster:
         self._exchange_directory(node, lambda outsiders: outsiders.mount(node))
 
     def _exchange_directory(self, node: int, exchange: Callable[[Outsiders], bool]) -> None:
-        """Put another directory in the place, and start the node if it ran."""
+        """Swap the data directory, and restart the node if it was running."""
         if self.outsiders is None:
             return
         former = self._at(node)
@@ -532,26 +527,26 @@ class VirtualCluster:
         host = self.hosts[node]
         if self.outsiders is None or not host.is_removed or self.outsiders.is_displaced(node):
             return
-        if self._knows_better(host):
+        if self._may_lose_directory(host):
             self._harm(node).disk.wipe()
             self.checkers.durability.forget(node)
             host.retired = None
             self.restart(node)
 
     def clone(self, node: int, duration_us: int) -> None:
-        """A copy of a running machine is started beside it, and found after a while."""
+        """A copy of a running machine runs beside it for the duration."""
         if self.outsiders is not None:
             self.outsiders.clone(node, duration_us)
 
     def recover(self, node: int, members: Sequence[int]) -> None:
-        """Another cluster is made from a node's directory, where these members were until now.
+        """A second cluster is recovered from a node's directory, at these members' addresses.
 
-        They come back with other addresses: somebody starts the old nodes again.
+        The old members restart at new addresses.
         """
         self._succeed(node, members, is_backup=False)
 
     def restore(self, node: int, members: Sequence[int]) -> None:
-        """The same, from a node's newest snapshot."""
+        """Like ``recover``, but from the node's newest snapshot."""
         self._succeed(node, members, is_backup=True)
 
     def _succeed(self, node: int, members: Sequence[int], *, is_backup: bool) -> None:
@@ -565,19 +560,19 @@ class VirtualCluster:
     def is_whole(self) -> bool:
         """Whether no member's disk was harmed, and all can run."""
         return not any(
-            (host.is_harmed or host.retired is not None) and not host.is_sent_away
+            (host.is_harmed or host.retired is not None) and not host.is_leaving
             for host in self.hosts.values()
         )
 
     def leaderless(self) -> list[str]:
-        """Clusters that have no leader, in words."""
+        """Names of the clusters that have no leader."""
         recovered = self.outsiders.leaderless() if self.outsiders is not None else []
         return [*([] if is_led(self.living()) else ["the cluster"]), *recovered]
 
     # ---- the end of all faults -----------------------------------------------------------------
 
-    def mend(self) -> None:
-        """Undo everything that can be undone: from here on the cluster must get well."""
+    def end_faults(self) -> None:
+        """Undo every reversible fault; from now on the cluster must recover."""
         self._ambushes.lift()
         self.operator.leave()
         self.heal()
@@ -598,13 +593,13 @@ class VirtualCluster:
                 self.restart(host.node_id)
         for host in self.living():
             self._host_up(host)
-        self._retire_the_mute()
+        self._retire_lost_votes()
 
     def _correct_settings(self) -> None:
-        """Correct the list of one voter, and of those whose directories have not begun.
+        """Correct the address list of one voter and of all nodes that have not bootstrapped.
 
-        One right list must be enough, whoever has it. Who has not begun yet can ask nobody but
-        those on its own list.
+        One correct list must be enough, whichever voter has it. A node that has not bootstrapped
+        can ask only the nodes on its own list.
         """
         members = [host for host in self.hosts.values() if host.life and host.retired is None]
         begun = [host for host in members if host.has_begun]
@@ -623,9 +618,9 @@ class VirtualCluster:
             if host.alive or host.is_starting:
                 host.kill()  # it reads the list when it starts
 
-    def _retire_the_mute(self) -> None:
-        """A node that may have lost its vote needs a word of all others: else people must help."""
-        mute = [host for host in self.living() if _is_mute(host)]
+    def _retire_lost_votes(self) -> None:
+        """Retire nodes that may have lost their vote and cannot ask every other voter."""
+        mute = [host for host in self.living() if _may_have_lost_vote(host)]
         if len(mute) > 1 or (mute and len(self.usable()) < len(self.hosts)):
             for host in mute:
                 host.retire("it may have lost its vote, and not every other voter can be asked")
@@ -642,7 +637,7 @@ class VirtualCluster:
         self.links.send(sender, receiver, channel, payload)
 
     def _reasons_to_repeat(self) -> tuple[int, int, int]:
-        """Changes when a message was lost, a node started or somebody learned who leads."""
+        """Counters that change when a message is lost, a node starts or leadership changes."""
         return self.network.undelivered, self._starts, self.checkers.engine.news
 
     def _deliver(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
@@ -650,7 +645,7 @@ class VirtualCluster:
         self.links.deliver(sender, receiver, channel, payload)
 
     def _ask_for_entries(self, node: int, wanted: Wanted) -> list[Entry] | None:
-        """What a node with a damaged log is told by the others that it reaches."""
+        """Fetch entries for a damaged log from any reachable node."""
         is_cut = self.network.is_cut
         for other, host in self.hosts.items():
             if other != node and not is_cut(node, other) and not is_cut(other, node):
@@ -675,7 +670,7 @@ def _first_address(machine: int) -> str:
     return f"10.0.0.{machine}:2281"
 
 
-def _is_mute(host: Host) -> bool:
+def _may_have_lost_vote(host: Host) -> bool:
     return host.damage is not None and not host.damage.is_hard_state_known
 
 

@@ -1,8 +1,7 @@
-"""Client connections to simulated coordination servers: bytes in, bytes out, and closing.
+"""Virtual client connections to simulated coordination servers.
 
-It does for a host what a node's listener does for a process, in virtual time. What a client says
-is up to its owner; this module only carries bytes, in order, and closes connections when nodes
-die.
+The counterpart of a real node's client listener: it carries bytes in order and closes a node's
+connections when the node dies.
 """
 
 from __future__ import annotations
@@ -27,8 +26,8 @@ class VirtualConnection:
     Attributes:
         number: unique in the run.
         node_id: the node.
-        life: which start of it.
-        received: what has come and was not taken out by the client yet.
+        life: which start of the node.
+        received: bytes that the client has not consumed yet.
         closed: nothing more will come, and nothing that is sent arrives.
         on_data: called when something has come, or the connection was closed.
     """
@@ -39,7 +38,7 @@ class VirtualConnection:
     received: bytearray
     on_data: Callable[[], None]
     closed: bool = False
-    arrival_us: int = 0  # of what was sent last: a connection keeps its order
+    arrival_us: int = 0  # of the latest send; keeps the connection in order
 
 
 class ClientConnections:

@@ -1,12 +1,10 @@
-"""Plots of damage and repair: what was lost, and who comes for it at the worst moment.
+"""Scripted fault sequences that damage a log at the worst moment.
 
-Damage that is drawn by itself hits something old, on a node whose neighbours are well, and is
-repaired before anybody asks. A repair is needed for safety only if what was lost is what a majority
-stands on, just then. Each plot below is such a story, with everything else about it drawn; the
-function names where it comes from. Drawn from rng of their own, so that a seed's other faults are
-the same with and without them.
+Random damage usually hits old data on a node with healthy peers and is repaired before it matters.
+Safety depends on repair only if a majority needs the lost data at that moment; each plot here
+arranges that. The plots use their own random stream, so the seed's other faults stay the same.
 
-Invariant: only the draft's victims are harmed, so all plots together keep its budget.
+Invariant: only the draft's victims are damaged, so the plots keep to its fault budget.
 """
 
 from __future__ import annotations
@@ -38,10 +36,10 @@ def _rot(draft: Draft, at_us: int, victim: int) -> None:
 
 
 def _lost_majority(draft: Draft, at_us: int) -> int:
-    """Entries are on a bare majority; one of it loses them, and the others ask it for its vote.
+    """Entries are on a bare majority; one holder loses them and is then asked for its vote.
 
-    The rest of that majority is down meanwhile: whoever counts the damaged node's vote elects a
-    leader that never had what was committed (protocol-aware recovery, FAST '18).
+    The other holders are down, so counting the damaged node's vote elects a leader that lacks
+    committed entries (protocol-aware recovery, FAST '18).
     """
     rng, nodes, election_us = draft.rng, draft.nodes, draft.election_us
     victim = rng.pick(draft.victims)
@@ -62,9 +60,9 @@ def _lost_majority(draft: Draft, at_us: int) -> int:
 
 
 def _old_acknowledgements(draft: Draft, at_us: int) -> int:
-    """A follower loses what its leader knows it had, and that leader leads on.
+    """A follower loses entries that it had acknowledged to the current leader.
 
-    Nobody sends again what was acknowledged, unless the leader is told (etcd #10166).
+    The leader resends them only if it learns of the loss (etcd #10166).
     """
     victim = draft.rng.pick(draft.victims)
     _rot(draft, at_us, victim)
@@ -75,11 +73,11 @@ def _old_acknowledgements(draft: Draft, at_us: int) -> int:
 
 
 def _forgotten_vote(draft: Draft, at_us: int) -> int:
-    """A voter loses the vote that elected a leader, and meets the one before, who goes on.
+    """A voter loses the vote that elected a leader, then hears from the previous leader.
 
-    Leadership is handed over while the old leader hears nothing, so it does not notice; the new
-    one is cut off at its election, by a majority that is one no more when its vote is forgotten
-    (Paxos Made Live §5.1: a replica with a corrupted disk must not break its promises).
+    Leadership is transferred while the old leader receives nothing. The new leader is isolated as
+    it is elected, and its majority depends on the lost vote (Paxos Made Live §5.1: a replica with a
+    corrupted disk must not break its promises).
     """
     rng, election_us = draft.rng, draft.election_us
     if len(draft.nodes) != 3:
@@ -90,8 +88,8 @@ def _forgotten_vote(draft: Draft, at_us: int) -> int:
     deaf_us = draft.span(5 * MS, 40 * MS)
     draft.add(at_us + draft.span(50, 600), "strike-leader", "isolate-inbound", deaf_us)
     away_us = draft.span(3 * election_us, 6 * election_us)
-    everybody = tuple(draft.nodes)
-    draft.add(at_us, "strike-when", ELECTED, everybody, "isolate", rng.draw(200), away_us)
+    all_nodes = tuple(draft.nodes)
+    draft.add(at_us, "strike-when", ELECTED, all_nodes, "isolate", rng.draw(200), away_us)
     lost_us = at_us + draft.span(3 * MS, deaf_us)
     draft.add(lost_us, "rot", victim, ROT_AT_END)
     draft.add(lost_us, "crash", victim)

@@ -1,17 +1,15 @@
-"""Links between nodes that dial each other at addresses, and check who answers.
+"""Simulated peer connections with addresses, dialling and identity checks.
 
-What ``node/peers/`` does on sockets is done here in virtual time:
-each node dials every other member, sends on the link that it dialled and reads on those that it was
-dialled on. Which address is dialled, and whether a link may stand, is decided by the code of real
-nodes (``identity/addresses.py``, ``identity/peer_checks.py``).
+The counterpart of ``node/peers/``: each node dials every other member, sends on its outgoing links
+and reads on its incoming ones. Production code chooses the address and accepts or refuses the peer
+(``identity/addresses.py``, ``identity/peer_checks.py``).
 
-A process that dies has its connections closed by its kernel. After a loss of power nobody says so:
-the others notice when nothing is acknowledged, or when the machine runs again and knows nothing of
-the connection.
+When a process dies, its kernel closes its connections. After a power loss, peers notice only by
+timeout, or when the rebooted machine resets the connection.
 
 Invariants:
-    * a message arrives only over a link that stood when it was sent, and still stands
-    * nothing here draws from the rng of the network
+    * a message arrives only over a link that was up when it was sent and still is
+    * nothing here draws from the network's random stream
 """
 
 from __future__ import annotations
@@ -36,27 +34,27 @@ from quorate.simulation.network import VirtualNetwork
 from quorate.simulation.world import World
 
 CONNECT_US = 2_000_000
-"""So long does a node wait for an answer at an address where nobody is."""
+"""Connect timeout."""
 
 BACKOFF_US_MIN = 20_000
 BACKOFF_US_MAX = 1_000_000
 UNACKNOWLEDGED_US = 10_000_000
-"""A link on which nothing is acknowledged for so long is closed by the kernel."""
+"""The kernel closes a link after this long without an acknowledgement."""
 
 PROBES_US = (5_000_000, 7_000_000, 9_000_000, 11_000_000)
-"""When a kernel asks whether a silent connection still has another end; the last time decides."""
+"""Times of TCP keepalive probes on a silent connection; the last one closes it."""
 
-GUESTS_MAX = 16
+NON_MEMBERS_MAX = 16
 
 
 class Listener(Protocol):
-    """Who answers on a machine: a running node, or one that has not begun yet."""
+    """What listens on a machine: a running node, or one that is bootstrapping."""
 
     def answer(self, request: Message) -> Message:
-        """Answer a question of a node that is not linked."""
+        """Answer a request from a node that is not linked."""
 
     def greet(self, caller: Process, hello: Hello) -> tuple[Hello, Refusal | None]:
-        """Answer a hello; None: welcome."""
+        """Answer a hello; the refusal is None if the caller is accepted."""
 
 
 class Gone(Exception):
@@ -64,20 +62,20 @@ class Gone(Exception):
 
 
 class DialledLinks:
-    """All processes, where they listen, and what lies between them.
+    """All processes, their listeners and the links between them.
 
     Args:
-        world: time and rng.
+        world: virtual time and randomness.
         network: carries messages between machines.
         hosts: the machines of the cluster, by number.
-        judge: of who may be linked.
+        judge: checks which nodes get linked.
         hints: whether a closed connection is noticed at once.
 
     Attributes:
-        rng: of everything that happens here.
-        machines: whose node runs on each machine; others than those of the cluster may be added.
-        listeners: who answers on each machine.
-        noticed_us: when it is noticed at the latest that all connections ended that did.
+        rng: this module's random stream.
+        machines: the host on each machine, including outsiders.
+        listeners: the listener on each machine.
+        noticed_us: time by which every dead connection has been detected.
         may_change: whether the operator agrees to a change that a leader is about to make.
     """
 
@@ -100,12 +98,12 @@ class DialledLinks:
         self.machines = dict(hosts)
         self._hints = hints
         self._processes: dict[int, Process] = {}
-        self._lost: dict[int, list[Process]] = {}  # with their power, by machine
+        self._lost: dict[int, list[Process]] = {}  # processes that lost power, by machine
 
     # ---- for the cluster -----------------------------------------------------------------------
 
     def send(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
-        """Send a message to a node, if a link to it stands."""
+        """Send a message to a node, if the link to it is up."""
         process = self._processes.get(sender)
         link = process.links.get(receiver) if process is not None else None
         if link is not None and link.far is not None:
@@ -126,7 +124,7 @@ class DialledLinks:
         for process in self._lost.pop(host.number, ()):
             for other in self._processes.values():  # their next message finds no connection
                 self.world.after(self.rng.draw(50_000), partial(other.lose_link_to, process))
-        if host.number in self._processes:  # it was asked to look again
+        if host.number in self._processes:  # already running: redial
             self._processes[host.number].start()
             return
         process = Process(self, host)
@@ -160,17 +158,17 @@ class DialledLinks:
             one.lose_link_to(other)
 
     def reset(self, node: int, other: int) -> None:
-        """Something between them closed their connections."""
+        """Reset the connections between two nodes."""
         self._network.break_link(node, other)
         self.broken(other, node)
 
     def healed(self) -> None:
-        """The network carries again what it did not: nobody waits for long before he dials."""
+        """The network has healed: all processes redial soon."""
         for process in list(self._processes.values()):
             self.world.after(self.rng.draw(BACKOFF_US_MIN), process.start)
 
     def set_members(self, host: Host, configuration: Configuration) -> None:
-        """These are the members from now on, as this node knows."""
+        """Update the members that a node dials."""
         process = self._processes.get(host.number)
         if process is not None:
             process.set_members(configuration)
@@ -182,7 +180,7 @@ class DialledLinks:
     def grants(self, leader: Host, joiner: Host) -> bool:
         """Whether a leader lets a node be a member under its id."""
         process = self._processes.get(leader.number)
-        return process is not None and joiner.alive and process.desk.grants(joiner)
+        return process is not None and joiner.alive and process.membership_api.grants(joiner)
 
     # ---- for processes -------------------------------------------------------------------------
 
@@ -196,14 +194,14 @@ class DialledLinks:
         return not is_cut(one.number, other.number) and not is_cut(other.number, one.number)
 
     def answer_us(self, caller: Host, address: str) -> int:
-        """How long it takes until somebody answers there, or it is clear that nobody does."""
+        """Time until a connection attempt is answered or times out."""
         host = self.at(address)
         if host is None or not host.has_power or host.paused or not self.is_reachable(caller, host):
             return CONNECT_US
         return 200 + self.rng.draw(800)
 
     def listener_at(self, caller: Host, address: str) -> Listener | None:
-        """Who answers there now; None: nobody does."""
+        """The listener that the caller reaches at this address, or None."""
         host = self.at(address)
         if host is None or host.paused or not self.is_reachable(caller, host):
             return None
@@ -212,7 +210,7 @@ class DialledLinks:
     def ask(
         self, caller: Host, address: str, request: Message, then: Callable[[Message], None]
     ) -> None:
-        """Ask whoever is at an address; ``then`` gets the answer, or words on why there is none."""
+        """Send a request to an address; ``then`` gets the reply or a "no answer" message."""
         sent = through_json(request)
 
         def arrive() -> None:
@@ -258,7 +256,7 @@ class DialledLinks:
         return ""
 
     def _notice(self, process: Process, gone: Process) -> None:
-        """A kernel said that a process is gone."""
+        """Close both connections to a dead process."""
         process.forget(gone)
         process.lose_link_to(gone)
 
@@ -286,9 +284,9 @@ class Process:
             known: int = host.core.incarnation_of(node)
             return max(known, logged.get(node, 0))
 
-        self.desk = VirtualMembershipApi(self, configuration)
+        self.membership_api = VirtualMembershipApi(self, configuration)
         self.checks = PeerChecks(
-            self.hello, self._check_directory, incarnation_of, self.desk.rows.started
+            self.hello, self._check_directory, incarnation_of, self.membership_api.rows.started
         )
         host.recovered = None
         self.set_members(configuration)
@@ -309,14 +307,14 @@ class Process:
         )
 
     def start(self) -> None:
-        """Dial everybody to whom no link stands."""
+        """Dial every peer whose link is down."""
         for link in list(self.links.values()):
             link.start()
 
     def set_members(self, configuration: Configuration) -> None:
-        """These are the members from now on."""
+        """Open and close links to match the configuration."""
         own = self.host.node_id
-        self.desk.rows.configured(configuration)
+        self.membership_api.rows.configured(configuration)
         known = {**self._listed, **dict(configuration.addresses)}
         addresses = {node: known[node] for node in configuration.members if node in known}
         addresses.pop(own, None)
@@ -338,7 +336,7 @@ class Process:
         link = self.links[node] = Link(self, node)
         return link
 
-    # ---- who may be linked ---------------------------------------------------------------------
+    # ---- handshake -------------------------------------------------------------------------------
 
     def greet(self, caller: Process, hello: Hello) -> tuple[Hello, Refusal | None]:
         """Answer the hello of a process that dialled this one."""
@@ -359,15 +357,15 @@ class Process:
 
     def _judge(self, hello: Hello) -> Refusal | None:
         node = hello.node_id
-        is_stranger = node not in self.links and node != self.host.node_id
-        if is_stranger and len(self.links) - len(self.members) >= GUESTS_MAX:
-            return Refusal(f"node {node} is no member, and too many such are linked", False)
+        is_unknown = node not in self.links and node != self.host.node_id
+        if is_unknown and len(self.links) - len(self.members) >= NON_MEMBERS_MAX:
+            return Refusal(f"node {node} is not a member; too many non-members are linked", False)
         return self.checks.judge(hello, self._linked(node))
 
     def judge_answer(
         self, node: int, hello: Hello, refusal: Refusal | None
     ) -> tuple[Answered, str]:
-        """What it means that this was answered where a node was dialled."""
+        """Classify the reply to the hello sent to ``node``."""
         return self.checks.judge_answer(node, hello, refusal, self._linked(hello.node_id))
 
     def _linked(self, node: int) -> Hello | None:
@@ -389,13 +387,13 @@ class Process:
         self._meet(caller.hello)
 
     def _meet(self, hello: Hello) -> None:
-        """A node runs, and says where."""
+        """Learn a peer's addresses from its hello, and dial it."""
         link = self.links[hello.node_id]
         link.book.know(Source.HELLO, [hello.address, *hello.more_addresses])
         link.start()
 
     def forget(self, gone: Process) -> None:
-        """A connection that came in is closed."""
+        """Drop the incoming connection from this process."""
         node = gone.hello.node_id
         if self.incoming.get(node) is gone:
             del self.incoming[node]
@@ -403,7 +401,7 @@ class Process:
                 self.links.pop(node).close()
 
     def lose_link_to(self, gone: Process) -> None:
-        """A connection that was dialled is closed."""
+        """Drop the outgoing connection to this process."""
         for link in list(self.links.values()):
             if link.far is gone:
                 link.lost()
@@ -420,8 +418,8 @@ class Link:
     Attributes:
         book: where to dial.
         address: where it was dialled last.
-        far: the process at the other end, while the link stands.
-        since_us: since when it stands.
+        far: the process at the other end, while the link is up.
+        since_us: when the link came up.
     """
 
     def __init__(self, process: Process, node: int) -> None:
@@ -433,17 +431,17 @@ class Link:
         self._process = process
         self._exchange = process.exchange
         self._backoff_us = BACKOFF_US_MIN
-        self._attempt = 0  # the one that is under way, or waited for
+        self._attempt = 0  # the current or scheduled attempt
         self._is_dialling = self._is_closed = False
 
     def start(self) -> None:
-        """Dial now, unless that is under way or the link stands."""
+        """Dial now, unless already dialling or connected."""
         self._backoff_us = BACKOFF_US_MIN
         if self.far is None and not self._is_dialling:
             self._dial()
 
     def close(self) -> None:
-        """Dial no more."""
+        """Close the link and stop redialling."""
         self._is_closed = True
         if self.far is not None:
             self._hang_up()
@@ -480,7 +478,7 @@ class Link:
             self._dial()
 
     def _greet(self, attempt: int) -> None:
-        """Whoever is there answers, or nobody does."""
+        """Complete a connection attempt: exchange hellos if there is a listener."""
         process = self._process
         if attempt != self._attempt or process.is_gone or self._is_closed:
             return
@@ -521,7 +519,7 @@ class Link:
             process.call(opened, self.node)
             return answered
         if refusal is None and isinstance(listener, Process):
-            listener.forget(process)  # it had welcomed us
+            listener.forget(process)  # it had accepted us
         if answered is Answered.STOP:
             process.host.obey(f"node {self.node} {reason}")
         return answered

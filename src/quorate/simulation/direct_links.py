@@ -1,9 +1,9 @@
-"""Links between nodes that always find each other: whoever starts is linked to all at once.
+"""Simulated peer links without addresses: a starting node is linked to all others at once.
 
-Cheap, and enough for everything that does not ask where nodes are: the network still loses, delays
-and cuts what is sent. ``dialled_links.py`` is the other way.
+Cheaper than ``dialled_links.py``, and enough when addresses do not matter. The network still loses
+and delays messages and cuts links.
 
-Invariant: no link stands to a node whose data directory the other side refuses.
+Invariant: no link opens to a node whose data directory the peer refuses.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ REDIAL_US = 20_000
 
 
 class DirectLinks:
-    """Introduces nodes to each other.
+    """Connects all running nodes to each other.
 
     Args:
-        world: time and rng.
-        network: what lies between them.
+        world: virtual time and randomness.
+        network: carries the messages.
         hosts: all machines, by number.
         hints: whether a closed connection is noticed at once.
     """
@@ -71,14 +71,14 @@ class DirectLinks:
         self._world.after(REDIAL_US, partial(self._redial, sender, receiver))
 
     def reset(self, node: int, other: int) -> None:
-        """Something between them closed their connections, and lets them connect again."""
+        """Reset the connections between two nodes; both redial."""
         self._network.break_link(node, other)
         if self._hints:
             self._hint_closed(self._hosts[other], node)
         self._world.after(REDIAL_US, partial(self._redial, other, node))
 
     def healed(self) -> None:
-        """The network carries again what it did not: nobody had noticed."""
+        """Do nothing: direct links stay open during a partition."""
 
     def _hint_closed(self, other: Host, peer: int) -> None:
         other.call(partial(closed, peer=peer))
@@ -100,7 +100,7 @@ def _accepts(host: Host, peer: Host) -> bool:
 
 
 def opened(core: Any, peer: int) -> None:
-    """Tell a core that a link stands."""
+    """Tell a core that a link is up."""
     core.peer_opened(peer)
 
 

@@ -1,8 +1,7 @@
 """VirtualDisk: a data directory in memory that forgets what was not synced.
 
-It implements ``quorate.storage.disk.Disk`` and keeps two worlds: what running programs see, and
-what a power failure would leave. ``crash`` moves from the first to the second and lets a drawn
-number decide the fate of everything in between. It knows nothing of what is stored in it.
+It implements ``quorate.storage.disk.Disk`` and keeps two states: what programs read, and what is
+durable. ``crash`` decides at random which unsynced changes survive.
 
 The failure model (Pillai et al., OSDI '14; LazyFS, VLDB '24):
     * un-synced writes of a file survive wholly, not at all, torn, or in any order among each
@@ -14,7 +13,7 @@ The failure model (Pillai et al., OSDI '14; LazyFS, VLDB '24):
 
 Faults that no power failure explains (CORDS, FAST '17; TigerBeetle's simulator) are calls of their
 own, and strike only when called: rot, lost and misdirected writes, unreadable sectors, failing
-syncs, a full disk, a wiped one. ``disk_faults.py`` decides whom they strike.
+syncs, a full disk, a wiped one. ``disk_faults.py`` decides which bytes they hit.
 
 Invariants: the same calls and the same draws give the same bytes; handles opened before a crash
 are dead after it.
@@ -171,7 +170,7 @@ class VirtualDisk:
             raise DiskFailed(f"cannot {'create' if create else 'open'} {name}: {reason}")
         self.enter("create" if create else "open", name)
         if create:
-            if self._faults.room(self._names.values()) == 0:
+            if self._faults.free_bytes(self._names.values()) == 0:
                 raise self._faults.no_space("create", name)
             self._do(_NameChange(name, "", Inode()))
         return VirtualFile(self, self._names[name], name)
@@ -196,9 +195,9 @@ class VirtualDisk:
         self._pending.clear()
 
     def free_bytes(self) -> int:
-        """How much more fits."""
-        room = self._faults.room(self._names.values())
-        return _ENDLESS_BYTES if room is None else room
+        """Remaining capacity."""
+        free = self._faults.free_bytes(self._names.values())
+        return _ENDLESS_BYTES if free is None else free
 
     # ---- what only a simulated disk can do -----------------------------------------------------
 
@@ -218,7 +217,7 @@ class VirtualDisk:
         self.restart()
 
     def restart(self) -> None:
-        """The process dies and the machine lives on: handles are dead, nothing is lost.
+        """Simulate a process restart: handles become invalid, no data is lost.
 
         Nothing is synced either: what a new process reads may still vanish in a crash.
         """
@@ -231,14 +230,14 @@ class VirtualDisk:
         self._budget = operations
 
     def wipe(self) -> None:
-        """Lose the whole directory, durably; lies of the past are forgotten with it."""
+        """Lose the whole directory durably, and reset ``silent_damage``."""
         self._names.clear()
         self._durable_names.clear()
         self._pending.clear()
         self._faults.is_silent = False
 
     def clone(self) -> VirtualDisk:
-        """An independent twin in the same state; no hook, budget, open handle or armed fault."""
+        """An independent copy, without hook, budget, open handles or armed faults."""
         twin = VirtualDisk(sector_bytes=self._sector_bytes)
         inodes = [*self._names.values(), *self._durable_names.values()]
         inodes += [change.inode for change in self._pending]
@@ -270,11 +269,11 @@ class VirtualDisk:
 
     @property
     def silent_damage(self) -> bool:
-        """Whether a power failure found a lie in the newest place, where no check can see it.
+        """Whether a power failure left the newest WAL write lost, which no check can detect.
 
-        Ground truth, kept until ``wipe``: the write was acknowledged and synced, it was lost or
-        landed elsewhere, and no later write to the log vouches for it. Such a node must not come
-        back to vote with this directory; it would be right by its own lights.
+        Ground truth, kept until ``wipe``: the write was synced but lost or misdirected, and no
+        later write reveals that. The node cannot know, so it must not vote again with this
+        directory.
         """
         return self._faults.is_silent
 
@@ -340,14 +339,11 @@ class VirtualDisk:
         self._faults.capacity_bytes = used + free_bytes
 
     def free(self) -> None:
-        """Give the disk endless space again."""
+        """Remove the capacity limit."""
         self._faults.capacity_bytes = None
 
     def calm(self) -> None:
-        """Nothing new goes wrong: disarm all, give space back, let every sector be read again.
-
-        Damage done to bytes stays.
-        """
+        """Disarm all faults, free space and make all sectors readable; damaged bytes stay."""
         self.hook = None
         self._budget = None
         self._faults.disarm()
@@ -381,14 +377,14 @@ class VirtualDisk:
             self._counts[operation] += 1
 
     def write(self, name: str, inode: Inode, offset: int, data: bytes) -> None:
-        """Carry out a write, or what becomes of it on this disk."""
+        """Perform a write, subject to capacity and armed faults."""
         faults = self._faults
         end = offset + len(data)
         if faults.capacity_bytes is not None and end > len(inode.current):
-            room = faults.room(self._names.values())
-            assert room is not None
-            if end - len(inode.current) > room:
-                fits = data[: max(0, len(inode.current) + room - offset)]
+            free = faults.free_bytes(self._names.values())
+            assert free is not None
+            if end - len(inode.current) > free:
+                fits = data[: max(0, len(inode.current) + free - offset)]
                 if fits:
                     self._put(name, inode, offset, fits)
                 raise faults.no_space("write", name)
@@ -400,7 +396,7 @@ class VirtualDisk:
         inode.write(Write(size, None, self._writes))
 
     def check_read(self, name: str, inode: Inode, offset: int, size: int) -> None:
-        """Refuse to read what cannot be read."""
+        """Raise if the range is unreadable."""
         span = offset, min(offset + size, len(inode.current))
         if span[0] < span[1]:
             self._faults.check_read(name, inode, span, self._sector_bytes)

@@ -1,17 +1,15 @@
-"""What a failing disk does beside losing power: rot, lies, unreadable sectors, no space.
+"""Disk faults other than power loss: bit rot, lost and misdirected writes, EIO, ENOSPC.
 
-``DiskFaults`` holds the faults that are armed on one ``VirtualDisk`` and knows the truth about
-the lies it told; ``disk.py`` asks it before it acts. It draws nothing of its own: each choice comes
-from a ``draw`` handed in.
+``DiskFaults`` holds the faults armed on one ``VirtualDisk``, which consults it before each
+operation. All randomness comes from the ``draw`` passed in.
 
-What is spared, and why. Damage of exactly the newest group of a log cannot be told from a torn
-write (docs/wal-format.md), so a node would lose it without knowing. Rot and misdirected writes
-therefore never hit the newest durable write of a log file. A *lost* write that a power failure
-finds to be the newest one cannot be spared: it is the fault. ``is_silent`` says so, and whoever
-drives the node must not let it vote again with this directory.
+Damage to only the newest WAL group looks like a torn write (docs/wal-format.md), so a node would
+lose it unknowingly. Rot and misdirected writes therefore spare the newest durable write of a WAL
+file. A *lost* write can still be the newest at a power failure; ``is_silent`` is then set, and the
+host must not let the node vote again with this directory.
 
 Invariants:
-    * an armed lie strikes one write and is then disarmed
+    * an armed write fault strikes one write and is then disarmed
     * the same calls and draws give the same damage
 """
 
@@ -30,7 +28,7 @@ LANDINGS_TRIED = 8
 
 
 def is_log(name: str) -> bool:
-    """Whether the newest write of this file has nothing that vouches for it."""
+    """Whether this is a WAL file, where damage to the newest write is undetectable."""
     return name.startswith("wal-")
 
 
@@ -56,12 +54,12 @@ class FaultCounts(NamedTuple):
 
 
 class DiskFaults:
-    """The armed faults of one disk, and the truth about them.
+    """The armed faults of one disk.
 
     Attributes:
-        is_armed: whether a write could be struck; the only thing that a healthy disk looks at.
-        is_silent: a power failure found that the newest write of the log was a lie.
-        capacity_bytes: size of the disk; None: endless.
+        is_armed: whether a write fault is armed; lets healthy writes skip ``divert``.
+        is_silent: at a power failure, the newest WAL write had been lost.
+        capacity_bytes: size of the disk; None: unlimited.
     """
 
     def __init__(self) -> None:
@@ -95,7 +93,7 @@ class DiskFaults:
         self._refuse_reads = None if where is None else _test(where)
 
     def disarm(self) -> None:
-        """Nothing new goes wrong; damage that was done stays."""
+        """Disarm all faults; existing damage stays."""
         self._lose = self._misdirect = self._refuse_sync = self._refuse_reads = None
         self.capacity_bytes = None
         self.is_armed = False
@@ -103,7 +101,7 @@ class DiskFaults:
     # ---- asked by the disk ---------------------------------------------------------------------
 
     def divert(self, name: str, inode: Inode, write: Write, names: Mapping[str, Inode]) -> Write:
-        """Let an armed lie strike this write; returns the write as it really is."""
+        """Apply an armed fault to this write; return the write as it takes effect."""
         assert write.data is not None
         if self._misdirect is not None and self._misdirect[1](name):
             draw, self._misdirect = self._misdirect[0], None
@@ -134,8 +132,8 @@ class DiskFaults:
             self._count("unreadable")
             raise Unreadable(name, span[0])
 
-    def room(self, inodes: Iterable[Inode]) -> int | None:
-        """Bytes that are still free; None: endless."""
+    def free_bytes(self, inodes: Iterable[Inode]) -> int | None:
+        """Free bytes; None: unlimited."""
         if self.capacity_bytes is None:
             return None
         return max(0, self.capacity_bytes - sum(len(inode.current) for inode in inodes))
@@ -146,7 +144,7 @@ class DiskFaults:
         return DiskFull(f"cannot {operation} {name}: No space left on device (ENOSPC)")
 
     def judge_power_loss(self, names: Mapping[str, Inode]) -> None:
-        """After a power failure: was the newest write to the log that is left a lie?"""
+        """After a power failure, set ``is_silent`` if the newest WAL write was lost."""
         logs = [inode for name, inode in names.items() if is_log(name)]
         lost = max((inode.lost_number for inode in logs), default=0)
         if lost > max((inode.kept_number for inode in logs), default=0):
@@ -174,10 +172,10 @@ class DiskFaults:
         return name
 
     def rot_end_of_log(self, names: Mapping[str, Inode]) -> bool:
-        """Damage the newest durable write of the log and the one before; whether there are two.
+        """Damage the two newest durable WAL writes; return whether there are two.
 
-        The last bytes of both, so that the header of the newest group stays: it tells that the one
-        before was acknowledged, and so that this is damage and no torn write.
+        Only the last byte of each changes. The newest group's header survives and proves that the
+        previous group was acknowledged, so recovery sees damage rather than a torn write.
         """
         logs = [inode for name, inode in names.items() if is_log(name) and inode.newest]
         newest = max(logs, key=lambda inode: inode.kept_number, default=None)

@@ -1,6 +1,6 @@
-"""A schedule of faults in the making: what kinds of fault draw from and write to.
+"""Builder for a fault schedule, shared by all fault generators.
 
-Knows the nodes, the time there is and who may be harmed for good; nothing of kinds and seeds.
+It holds the nodes, the duration and the nodes that may be damaged permanently.
 
 Invariant: nothing is added at or after the end of the faults.
 """
@@ -17,14 +17,14 @@ SECOND = 1_000_000
 
 
 class Draft:
-    """A schedule in the making.
+    """A fault schedule under construction.
 
     Attributes:
-        rng: what is drawn from.
+        rng: the current random stream.
         nodes: all nodes.
         duration_us: how long faults act.
-        election_us: the election timeout: what an election takes, at least, without a hint.
-        victims: the nodes that may be harmed for good.
+        election_us: the election timeout.
+        victims: the nodes that may be damaged permanently.
     """
 
     def __init__(self, rng: Rng, nodes: int, duration_us: int, election_us: int) -> None:
@@ -56,6 +56,6 @@ class Draft:
         return tuple(sorted(nodes[:split])), tuple(sorted(nodes[split:]))
 
     def span(self, low_us: int, high_us: int) -> int:
-        """A duration: short ones are as likely as long ones."""
+        """Draw a duration, log-uniformly."""
         factor = self.rng.draw(1001) / 1000
         return int(low_us * (high_us / low_us) ** factor)

@@ -7,7 +7,7 @@ here, which is how the product usually notices a crash, within milliseconds: the
 timeouts alone, the case of a machine that loses its power or its network.
 
 To make it hard the followers' logs may differ (as in the paper), or be equal, which is harder for
-an engine with pre-votes: then nobody is refused and everybody is a candidate.
+an engine with pre-votes: then every follower can become a candidate.
 
 Time is counted in ``resolution_us``: the engine's "milliseconds" stand for that much here, because
 a range of one millisecond, on a clock of whole milliseconds, would be no range at all.
@@ -35,7 +35,7 @@ NextWake: TypeAlias = Callable[[Engine], int]
 
 @dataclass(frozen=True, slots=True)
 class ElectionTrial:
-    """What one trial looks like.
+    """Parameters of one trial.
 
     Attributes:
         timeout_ms: election timeouts are drawn from this range; the ends may be equal.
@@ -62,7 +62,7 @@ class ElectionTrial:
 
 @dataclass(frozen=True, slots=True)
 class Downtime:
-    """What came of one trial; None: not within the cap.
+    """Result of one trial; None: not within the cap.
 
     Attributes:
         seed: fixes the trial.
@@ -83,7 +83,7 @@ def crash_leader(
     """Run one trial.
 
     Args:
-        trial: what it looks like.
+        trial: its parameters.
         seed: fixes every choice.
         next_wake: lets idle ticks be skipped: same outcome, a hundred times sooner. Without it
             every engine ticks at every ``resolution_us``.
@@ -113,7 +113,7 @@ class _Trial:
             election_retries=trial.retries,
             heartbeat_ms=low // 3,
         )
-        # Each node has its own rng, so that an outcome hangs on no order among the nodes.
+        # One stream per node, so that the outcome does not depend on the order of nodes.
         self.rng = {node: self.world.rng(f"node {node}") for node in range(1, trial.nodes + 1)}
         self.cluster = BareCluster(
             trial.nodes, settings, draw_for=self._draw_for, post=self.posted.append, engine=engine
@@ -130,7 +130,7 @@ class _Trial:
         return duration_us // self.trial.resolution_us
 
     def run(self) -> Downtime:
-        """Elect, part the logs, beat once, crash, wait."""
+        """Elect a leader, let the logs diverge, send heartbeats, crash the leader, wait."""
         trial, world, cluster = self.trial, self.world, self.cluster
         nodes = list(cluster.engines)
         leader = nodes[world.draw(trial.nodes)]
@@ -180,7 +180,7 @@ class _Trial:
                 self.cluster.deliver(letter)
 
     def _part_logs(self, leader: int, followers: list[int]) -> None:
-        """Entries that ever fewer followers get: all end with logs of different length."""
+        """Send each entry to one follower fewer, so that all logs differ in length."""
         shuffled = self.world.rng("logs").some(followers, len(followers))
         for reached in range(len(shuffled) - 1, 0, -1):
             reachable = {leader, *shuffled[:reached]}
@@ -230,7 +230,7 @@ class _Trial:
             self._after_step(node)
 
     def _after_step(self, node: int) -> None:
-        """Send what was said, note who leads, arrange the next tick."""
+        """Send pending messages, record leadership, schedule the next tick."""
         letters, self.posted[:] = list(self.posted), []
         rng = self.rng[node]
         low_us, high_us = self.trial.one_way_us

@@ -33,9 +33,9 @@ def build_server(
     checkers: Checkers,
     make: Callable[..., Any] = CoordinationServer,
 ) -> CoordinationServer:
-    """Make a node's coordination server, with the judge of replicas inside.
+    """Build a node's coordination server, observed by the application judge.
 
-    ``make`` may put a server in its place that somebody looks into.
+    ``make`` can substitute an instrumented server.
     """
     server: CoordinationServer = make(
         node_id=host.node_id,
@@ -138,4 +138,4 @@ class SimulatedEnsemble:
 
 
 def _nothing() -> None:
-    """Nobody is called: whoever drives by hand looks for himself."""
+    """No callback: the caller polls the connection."""

@@ -1,11 +1,11 @@
-"""A farm: many seeds tried on all cores, one process per core.
+"""Process pool that runs many seeds, one worker per core.
 
 Workers (``farm_worker.py``) are fresh interpreters that get lines of JSON on their standard input
 and answer with lines of JSON. Nothing is shared and nothing unpickled, so a farm is the same
 wherever it is started from: a terminal, a notebook, a test, a program with threads.
 
-What runs is given by words and import paths, because functions do not travel: a user's machine as
-``module:NAME``, and whatever should be in place around the runs as ``module:function``.
+Functions cannot be sent, so jobs use import paths: ``module:NAME`` for a user's state machine,
+``module:function`` for a context manager around each run.
 
 Invariants:
     * each seed that was handed out gives one verdict, or the farm ends with an error
@@ -50,10 +50,10 @@ class FarmFailed(QuorateError):
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """What all runs of a farm have in common; travels as JSON.
+    """Parameters common to all runs of a farm; sent as JSON.
 
     Attributes:
-        wishes: what runs should be like.
+        wishes: constraints on the generated scenarios.
         machine: ``module:NAME`` or ``file.py:NAME`` of a MachineTest; "": a workload of ours.
         around: ``module:function`` that gives a context manager for each run to happen in. Its
             value is the run's ``wrap_engine``, or None. "": nothing. How mutants are run.
@@ -76,23 +76,23 @@ class Job:
         return workload_of_machine(load_machine_test(self.machine))
 
     def scenario(self, seed: int, workload_of: WorkloadOf) -> Scenario:
-        """What this seed means here."""
+        """Generate the scenario of a seed."""
         return draw_scenario(seed, self.wishes, workload_of)
 
     def outline(self, seed: int) -> Scenario:
-        """What is known of it before anything is drawn."""
+        """A placeholder scenario, reported if generation times out."""
         wishes = self.wishes
         return Scenario(
             seed, wishes.workload or "cells", clients=wishes.clients, duration_us=wishes.duration_us
         )
 
     def to_json(self) -> str:
-        """One line."""
+        """Encode as one line of JSON."""
         return json.dumps(asdict(self))
 
     @classmethod
     def from_json(cls, line: str) -> Job:
-        """Read it back."""
+        """Decode the output of ``to_json``."""
         fields: dict[str, Any] = json.loads(line)
         wishes = fields.pop("wishes")
         if wishes["faults"] is not None:
@@ -121,7 +121,7 @@ def verdict_of(answer: dict[str, Any]) -> Verdict:
 
 
 class _Worker:
-    """One process, the seeds it has, and what it said of its next line."""
+    """One worker process, its pending seeds and its partial output line."""
 
     def __init__(self, job: Job) -> None:
         path = [entry or str(Path.cwd()) for entry in sys.path]
@@ -133,8 +133,8 @@ class _Worker:
             start_new_session=True,  # Ctrl-C is for the farm, which ends its workers
         )
         self.seeds: deque[int] = deque()
-        self._heard = b""
-        self._say(job.to_json())
+        self._partial_line = b""
+        self._send(job.to_json())
 
     def fileno(self) -> int:
         """For the selector."""
@@ -142,18 +142,18 @@ class _Worker:
         return self._process.stdout.fileno()
 
     def hand_out(self, seed: int) -> None:
-        """One more to run."""
+        """Send the worker one more seed."""
         self.seeds.append(seed)
-        self._say(str(seed))
+        self._send(str(seed))
 
-    def _say(self, line: str) -> None:
+    def _send(self, line: str) -> None:
         assert self._process.stdin is not None
-        with suppress(BrokenPipeError):  # it died: reading from it tells
+        with suppress(BrokenPipeError):  # it died; the next read reports that
             self._process.stdin.write(line.encode() + b"\n")
             self._process.stdin.flush()
 
     def answers(self) -> Iterator[Verdict]:
-        """What has arrived.
+        """Yield the verdicts that have arrived.
 
         Raises:
             FarmFailed: the process is gone.
@@ -163,20 +163,20 @@ class _Worker:
             code = self._process.wait()
             how = f"was killed by signal {-code}" if code < 0 else f"ended with code {code}"
             raise FarmFailed(f"a worker {how} with seeds {', '.join(map(str, self.seeds))}")
-        *lines, self._heard = (self._heard + data).split(b"\n")
+        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
         for line in lines:
             self.seeds.popleft()
             yield verdict_of(json.loads(line))
 
     def end(self) -> None:
-        """Now, whatever it does."""
+        """Kill the process and wait for it."""
         self._process.kill()
         with suppress(BrokenPipeError):
             self._process.communicate()
 
 
 class Farm:
-    """Workers on a job; a context manager, because they must end.
+    """A pool of workers for one job; leaving the context kills them.
 
     Args:
         job: what the runs have in common.
@@ -198,7 +198,7 @@ class Farm:
         self._workers = []
 
     def stop(self) -> None:
-        """Hand out no more seeds; what is under way still gives its verdict."""
+        """Hand out no more seeds; pending ones still give their verdicts."""
         self._stopping = True
 
     def run(self, seeds: Iterable[int]) -> Iterator[Verdict]:

@@ -5,7 +5,7 @@
 
 Standard output is kept for verdicts: what the code under test prints goes to standard error.
 
-Invariant: it ends when its input ends; a run that takes too long is broken off and reported.
+Invariant: it ends when its input ends; a run that takes too long is aborted and reported.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ Around = Callable[[], AbstractContextManager[WrapEngine | None]]
 
 
 def around_named(where: str) -> Around:
-    """Find what should be in place around each run.
+    """Import the context manager that wraps each run.
 
     Raises:
         UsageError: there is nothing of that name.
@@ -46,10 +46,10 @@ def around_named(where: str) -> Around:
 
 
 class Worker:
-    """An job, ready to be run.
+    """A job with its imports resolved.
 
     Raises:
-        UsageError: what it names is not there.
+        UsageError: the job names something that does not exist.
     """
 
     def __init__(self, job: Job) -> None:
@@ -58,7 +58,7 @@ class Worker:
         self._around = around_named(job.around)
 
     def answer(self, seed: int) -> dict[str, Any]:
-        """One seed, bounded in real time, as a line that the farm reads back."""
+        """Run one seed under the real-time limit; return the JSON object for the farm."""
         scenario = self._job.outline(seed)
         signal.setitimer(signal.ITIMER_REAL, self._job.seconds_max)
         try:
@@ -69,17 +69,17 @@ class Worker:
                 ).as_dict()
         except UsageError as error:
             return {"usage": str(error)}
-        except Overdue as error:  # not in the run: in what the user draws, for example
+        except Overdue as error:  # outside the run, e.g. in the user's command generator
             return never_began(scenario, error).as_dict()
         finally:
             signal.setitimer(signal.ITIMER_REAL, 0)
 
 
 def work(lines: TextIO, out: TextIO) -> None:
-    """Until the input ends."""
+    """Read the job, then run seeds until the input ends."""
     first = lines.readline()
     if not first:
-        return  # the farm was interrupted before it could say what to do
+        return  # the farm was interrupted before it sent the job
     job = Job.from_json(first)
     try:
         worker, refusal = Worker(job), ""
@@ -98,15 +98,14 @@ def _overdue(*_: object) -> None:
 def main() -> None:
     """Keep standard output for verdicts and work."""
     signal.signal(signal.SIGALRM, _overdue)
-    # Runs make little garbage in cycles and many objects: the default thresholds search all of
-    # them again and again, which is a tenth of the time.
+    # Runs create many objects but few cycles; the default GC thresholds cost a tenth of the time.
     gc.freeze()
     gc.set_threshold(200_000, 20, 100)
     out = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)
     try:
         work(sys.stdin, out)
-    except BrokenPipeError:  # the farm was killed: nobody is left to be told, and nothing to close
+    except BrokenPipeError:  # the farm was killed
         os._exit(1)
 
 

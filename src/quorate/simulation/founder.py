@@ -1,8 +1,7 @@
-"""How the data directory of a simulated node begins: it founds a cluster, or joins one.
+"""Simulated bootstrap: a node with an empty data directory founds a cluster or joins one.
 
-What ``node/process.py``, ``node/founding.py`` and ``node/membership/joining.py`` do before the
-server runs, in virtual time: questions to other nodes, with what must be durable between them.
-Whether a directory may begin, and with which id, is decided by the code of real nodes
+The virtual-time counterpart of a real node's start-up: requests to other nodes, and the durable
+writes between them. Production code decides whether the directory may join, and under which id
 (``identity/founding.py``, ``identity/node_ids.py``).
 """
 
@@ -38,7 +37,7 @@ JOINED = "joined"
 PAUSE_US_MIN = 100_000
 PAUSE_US_MAX = 1_000_000
 TURN_US = 3_000_000
-"""A founder that could propose leaves so long to each one with a lower id."""
+"""Before it proposes, a founder waits this long for each founder with a lower id."""
 
 CALL_US = 1_100_000
 """Members dial a node that is away at least once a second."""
@@ -47,7 +46,7 @@ Answers = dict[int, Message]
 
 
 class Founder:
-    """What one host does with a directory that has not begun.
+    """Bootstraps one host's data directory.
 
     Attributes:
         is_busy: whether the start waits for others.
@@ -71,7 +70,7 @@ class Founder:
     # ---- the start -----------------------------------------------------------------------------
 
     def begin(self) -> bool:
-        """Find out what the directory belongs to; False: it has begun long ago.
+        """Start the bootstrap; return False if the directory already belongs to a cluster.
 
         Raises:
             WrongDirectory: it never starts again.
@@ -94,7 +93,7 @@ class Founder:
         return True
 
     def cancel(self) -> None:
-        """The process is gone."""
+        """Abort the bootstrap because the process died."""
         if self.is_busy:
             self.is_busy = False
             self._attempt += 1
@@ -128,7 +127,7 @@ class Founder:
         self._later(CALL_US if is_alone else 0, self._go_round)
 
     def _later(self, delay_us: int, action: Callable[[], None]) -> None:
-        """Do something of this attempt; a failure of the disk, or a refusal, ends the start."""
+        """Schedule a step of this attempt; a disk failure or a refusal aborts the start."""
         attempt = self._attempt
 
         def due() -> None:
@@ -188,7 +187,7 @@ class Founder:
         self._pause_us = min(2 * self._pause_us, PAUSE_US_MAX)
 
     def _may_propose(self) -> bool:
-        """As in ``node/founding.py``: the lowest id, or the lowest that can be reached."""
+        """Whether to propose: the lowest reachable id goes first, as in a real node."""
         before = sorted(node for node in self._founding.others if node < self._host.node_id)
         if not before:
             return True
@@ -201,7 +200,7 @@ class Founder:
         )
 
     def _ask(self, request: Message, then: Callable[[Answers], None]) -> None:
-        """Ask all other founders; go on when each has answered, or not in time."""
+        """Ask all other founders; continue when each has answered or timed out."""
         others, answers = self._founding.others, cast("Answers", {})
 
         def answered(node: int, answer: Message) -> None:
@@ -228,10 +227,10 @@ class Founder:
             replace_whole(disk, VOTES_NAME, "founding.tmp", founding.votes.encode())
             self._votes = founding.votes
 
-    # ---- being asked ---------------------------------------------------------------------------
+    # ---- incoming requests -----------------------------------------------------------------------
 
     def greet(self, caller: Process, hello: Hello) -> tuple[Hello, Refusal | None]:  # noqa: ARG002
-        """No link can stand yet."""
+        """Refuse the link: the cluster is not founded yet."""
         host = self._host
         self._is_called |= len(self._founding.others) == 0 and hello.node_id != host.node_id
         directory_id = self._identity.directory_id.hex()
@@ -239,7 +238,7 @@ class Founder:
         return own, Refusal(f"node {host.node_id} waits until its cluster has begun", False)
 
     def answer(self, request: Message) -> Message:
-        """Answer another founder; what must not be forgotten is durable before."""
+        """Answer another founder, after making any promise durable."""
         if request.get("ask") != "found":
             return {"code": 503, "words": "the cluster of this node has not begun yet"}
         try:
@@ -255,17 +254,17 @@ class Founder:
         return found
 
     def _wake(self) -> None:
-        """That founder was missing until now, perhaps."""
+        """Start the next round early: a missing founder may have appeared."""
         if self._is_asking:
             self._is_woken = True
             return
-        self._attempt += 1  # instead of the round that is waited for
+        self._attempt += 1  # cancels the scheduled round
         self._later(0, self._go_round)
 
     # ---- joining -------------------------------------------------------------------------------
 
     def _ask_permission(self) -> None:
-        """Which cluster is it, and may this directory have the node id?"""
+        """Ask the leader for the cluster id and for permission to use the node id."""
         host = self._host
         if host.disk.names():
             forget_founder(host.disk)
@@ -274,7 +273,7 @@ class Founder:
         if leader is None:
             self._later(PAUSE_US_MAX, self._ask_permission)
             return
-        permission = leader.desk.permission(host, directory_id)
+        permission = leader.membership_api.permission(host, directory_id)
         if permission is None:
             host.give_up(f"node id {host.node_id} was used before")
             return
@@ -300,5 +299,5 @@ def first_configuration(identity: Identity) -> Configuration:
 
 
 def through_json(message: Message) -> Message:
-    """A message as it comes out at the other end."""
+    """Round-trip a message through JSON, as the wire does."""
     return cast("Message", json.loads(json.dumps(message)))

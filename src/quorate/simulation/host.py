@@ -1,17 +1,15 @@
 """One simulated node: the real replica or server on the real Store, on a virtual disk.
 
-A host does what the node process does, in virtual time: it takes turns, hands messages to the
-network, persists in the background while the next batch gathers. And it dies as processes and
-machines die: by loss of power at any operation of its disk, by a kill, by its own decision when
-the disk fails; or it stands still for a while, as after SIGSTOP, and goes on as if nothing had
-happened.
+A host does the work of the node process in virtual time: it takes turns, sends messages and
+persists in the background. It can lose power at any disk operation, be killed, stop itself after a
+disk failure, or be paused as by SIGSTOP. A *life* lasts from one start to the next stop.
 
 Invariants:
     * nothing of the core survives a crash except what the disk kept
-    * events of an earlier life never reach a later one; a paused host does nothing, and gets
-      everything that came meanwhile when it goes on; so does one that is busy with a message
-    * a host whose disk was harmed on purpose may refuse to start (it is then ``retired``); any
-      other host always starts, and never stops by itself
+    * events of an earlier life never reach a later one
+    * a paused or busy host queues its events and handles them when it continues
+    * a host with injected disk damage may refuse to start (it is then ``retired``); a host without
+      disk faults always starts and never stops by itself
 """
 
 from __future__ import annotations
@@ -57,8 +55,8 @@ if TYPE_CHECKING:
     from quorate.simulation.founder import Founder
 
 MOMENT_US = 1_000
-ROOM_US = 100_000
-"""Steps for which there is no space are tried again after this."""
+DISK_FULL_RETRY_US = 100_000
+"""Retry interval for writes that find the disk full."""
 
 BACKLOG_MAX = 20_000
 SMALL_STORAGE = StorageSettings(
@@ -114,7 +112,7 @@ class Core(Protocol):
 
 MakeEngine: TypeAlias = Callable[..., Engine]
 WrapEngine: TypeAlias = Callable[[Engine], Engine]
-"""Puts something around an engine: its own invariants, or a mutation."""
+"""Wraps an engine, with invariant checks or a mutation."""
 Build: TypeAlias = Callable[["Host", Store, Recovered, MakeEngine], Any]
 """Builds a host's core from what its disk held; the engine must come from the given maker."""
 
@@ -144,30 +142,30 @@ class Host:
     """A node that can crash and start again on the same disk.
 
     Attributes:
-        send: where its messages go; set by whoever owns the network.
-        on_turn: hears of every turn.
-        on_open: hears that its directory was opened, just after.
-        on_members: hears who belongs, before the messages of that turn leave.
-        on_moment: hears what it has come to, as ``on_moment(moment, node)``.
-        on_down: hears that it is down: crashed, killed or stopped by itself.
-        on_up: hears that it runs, when its start took time.
-        backfill: asks others for what a damaged log lacks, before the start goes on.
+        send: sends a message; set by the cluster.
+        on_turn: called after every turn.
+        on_open: called just after the data directory is opened.
+        on_members: called with a new configuration, before that turn's messages are sent.
+        on_moment: called as ``on_moment(moment, node)``; see ``ambush.py``.
+        on_down: called when the process crashes, is killed or stops itself.
+        on_up: called when a delayed start completes.
+        backfill: fetches the entries missing from a damaged log during start-up.
         is_harmed: its disk was damaged on purpose: it may stop, and may refuse to start.
-        damage: what it said at its last start about what it had lost.
+        damage: the damage reported at the last start.
         may_stop: its disk was made to fail on purpose: it may stop, and starts again.
         gauge: whether its disk counts as full.
         retired: why it will not start again, or None.
         number: of the machine; its processes may have had other node ids.
         has_power: whether the machine runs, with or without a process.
-        address: where others reach it, if they have to know.
+        address: its peer address.
         listed: the node ids and addresses in its settings, as an operator wrote them.
         joins: whether its settings say that it joins a cluster.
-        outsider: what it is, if it is no part of the cluster (``outsiders.py``); else empty.
-        is_sent_away: the operator asked for its removal.
+        outsider: its description if it is not part of the cluster (``outsiders.py``), else empty.
+        is_leaving: the operator asked for its removal.
         is_removed: the node was removed from its cluster.
-        joins_as: what it asks to be there; None: it waits until somebody adds it.
-        founder: finds out what an empty directory belongs to; None: nobody has to.
-        recovered: what the disk held at the start, until the links have looked at it.
+        joins_as: the role it asks for; None: it waits for the operator to add it.
+        founder: bootstraps an empty directory; None in a preconfigured cluster.
+        recovered: what the disk held at the start, until the links have read it.
         stopped: why it stopped itself the last time, or None.
         timing: how long its disk takes.
     """
@@ -187,7 +185,7 @@ class Host:
         self.listed: dict[int, str] = {}
         self.joins = False
         self.outsider = ""
-        self.is_sent_away = False
+        self.is_leaving = False
         self.is_removed = False
         self.joins_as: MemberRole | None = MemberRole.VOTER
         self.founder: Founder | None = None
@@ -228,16 +226,16 @@ class Host:
         self._message_us = settings.message_us
         self._is_busy = self._is_tick_late = False
 
-    # ---- life and death ------------------------------------------------------------------------
+    # ---- start and stop --------------------------------------------------------------------------
 
     def start(self, *, power_lost_after: int | None = None) -> bool:
-        """Start the process on whatever the disk holds; whether it runs now.
+        """Start the process from its disk; return whether it is running.
 
         Args:
-            power_lost_after: lose the power again after so many operations of the disk.
+            power_lost_after: lose power again after this many disk operations.
         """
         assert not self.alive
-        if self.is_removed:  # its directory says so, and ends this start
+        if self.is_removed:  # the marker in its directory aborts this start
             self.retired = None
         assert self.retired is None
         self.life += 1
@@ -251,7 +249,7 @@ class Host:
         return self._begin(self._start)
 
     def _begin(self, begin: Callable[[], bool]) -> bool:
-        """Do what a start does; whether the process runs now, or asks others first."""
+        """Run start-up; return False if it failed or is waiting for other nodes."""
         is_ready = False
 
         def go() -> None:
@@ -265,7 +263,7 @@ class Host:
         return True
 
     def attempt(self, action: Callable[[], None]) -> bool:
-        """Do something on the way to a running process; False: the start has failed."""
+        """Run one start-up step; return False if the start failed."""
         try:
             action()
         except StorageError as error:
@@ -284,7 +282,7 @@ class Host:
         return True
 
     def begin_again(self) -> None:
-        """The directory has begun: go on with the start."""
+        """Continue start-up after the bootstrap."""
         if self._begin(self._start):
             self.on_up(self)
 
@@ -331,7 +329,7 @@ class Host:
     def _go_on(
         self, open_it: Callable[..., tuple[Store, Recovered]], put_back: Callable[[], None]
     ) -> None:
-        """Others were asked for what a damaged log lacks; it is there, or nobody has it."""
+        """Continue start-up after a backfill, successful or not."""
 
         def begin() -> bool:
             put_back()
@@ -362,7 +360,7 @@ class Host:
         return True
 
     def entries_between(self, wanted: Wanted) -> list[Entry] | None:
-        """What this node has for another one's damaged log, whether it runs or asks itself."""
+        """Entries for a peer's damaged log; also served while this node is backfilling."""
         is_silent = self.paused or self.disk.is_dead
         return self.backfill.tell(wanted, None if is_silent else self._store)
 
@@ -375,25 +373,25 @@ class Host:
         self._down()
 
     def kill(self) -> None:
-        """The process dies and the machine lives on: what was written stays, synced or not."""
+        """Kill the process; all writes stay, synced or not."""
         assert self.alive or self.is_starting
         self._interrupt_disk()
         self.disk.restart()
         self._down()
 
     def crash_after(self, operations: int) -> None:
-        """Lose the power in the middle of work: after so many more operations of the disk."""
+        """Lose power after this many more disk operations."""
         self.disk.fail_after(operations)
 
     def _interrupt_disk(self) -> None:
-        """What the disk was doing is done in part."""
+        """Perform a random prefix of the write in progress."""
         if self._disk_busy and self._store is not None and self._queue and not self.disk.is_dead:
             self.disk.fail_after(self.rng.draw(6))
             with suppress(DiskFailed):  # the power went in the middle of these operations
                 self._store.persist(self._queue)
 
     def _stop(self, reason: str, *, is_excused: bool = False) -> None:
-        """The node gives up by itself: its disk failed. A full one is an excuse at a start only."""
+        """Stop after a disk failure. A full disk is a valid reason only at start-up."""
         self._checkers.conduct.nodes_stop_only_for_a_fault(
             self.node_id, reason, self.is_harmed or self.may_stop or is_excused
         )
@@ -402,7 +400,7 @@ class Host:
         self._down()
 
     def retire(self, reason: str) -> None:
-        """The node's data directory is refused, by itself or by the others: people must help."""
+        """Stop permanently: this node or its peers refuse its data directory."""
         self._checkers.conduct.directories_are_refused_only_if_damaged(
             self.node_id, reason, self.is_harmed
         )
@@ -411,12 +409,12 @@ class Host:
         self._down()
 
     def obey(self, words: str) -> None:
-        """Another node says that this one has the wrong data directory, and is believed."""
+        """Stop permanently because a peer reports that the data directory is wrong."""
         self._judge_end(words)
         self.give_up(words)
 
     def leave(self, words: str) -> None:
-        """The node is a member no more, or never becomes one: it never starts again."""
+        """Stop permanently because the node was removed or may not join."""
         assert self._store is not None
         self._judge_end(words)
         if self._guarded(partial(self._store.retire, REMOVED_NAME, words)):
@@ -425,11 +423,11 @@ class Host:
 
     def _judge_end(self, words: str) -> None:
         self._checkers.identity.healthy_nodes_stop_for_nobody(
-            self.node_id, words, is_excused=self.is_harmed or self.is_sent_away
+            self.node_id, words, is_excused=self.is_harmed or self.is_leaving
         )
 
     def give_up(self, words: str) -> None:
-        """The node must not be a member with these settings and this directory."""
+        """Stop permanently, without checking any property."""
         self.retired = words
         self.disk.restart()
         self._down()
@@ -441,7 +439,7 @@ class Host:
         self._cancel_start()
         self._backlog, self.paused = deque(), False
         if self.disk.silent_damage:
-            self.retired = "its disk lost a write that it had confirmed, and nothing can tell"
+            self.retired = "its disk undetectably lost an acknowledged write"
         if was_alive:
             self.on_down(self)
 
@@ -450,11 +448,11 @@ class Host:
         """Whether the disk still says that something is missing."""
         return self.alive and not self.disk.is_dead and MARKER_NAME in self.disk.names()
 
-    # ---- who is who ----------------------------------------------------------------------------
+    # ---- identity --------------------------------------------------------------------------------
 
     @property
     def identity(self) -> Identity:
-        """Whose data directory this is."""
+        """The identity stored in the data directory."""
         assert self._store is not None
         return self._store.identity
 
@@ -479,7 +477,7 @@ class Host:
 
     @property
     def replica(self) -> Any:
-        """The replica in the core, or the core itself."""
+        """The replica inside the core, or the core itself."""
         return getattr(self.core, "replica", self.core)
 
     def check_peer(self, node_id: int, directory_id: bytes) -> bool:
@@ -495,20 +493,20 @@ class Host:
         try:
             self._store.check_peer(node_id, directory_id)
         except DiskFull:  # not remembered yet
-            self._soon(ROOM_US, partial(self._check_peer_again, node_id, directory_id))
+            self._soon(DISK_FULL_RETRY_US, partial(self._check_peer_again, node_id, directory_id))
 
     def _check_peer_again(self, node_id: int, directory_id: bytes) -> None:
         with suppress(WrongDirectory):
             self.check_peer(node_id, directory_id)
 
-    # ---- standing still ------------------------------------------------------------------------
+    # ---- pausing ---------------------------------------------------------------------------------
 
     def pause(self) -> None:
-        """Stand still (SIGSTOP, a virtual machine being moved, garbage collection)."""
+        """Suspend the process (SIGSTOP, VM migration, a long garbage collection)."""
         self.paused = self.alive
 
     def resume(self) -> None:
-        """Go on: everything that came meanwhile is there at once."""
+        """Continue, and handle all queued events."""
         if not self.paused:
             return
         self.paused = False
@@ -516,19 +514,19 @@ class Host:
         self._tick_once()
 
     def _catch_up(self) -> None:
-        """Take what came while the host could not, until it cannot again."""
+        """Handle queued events until the host is busy, paused or down."""
         while self._backlog and self.alive and not self.paused and not self._is_busy:
             self._backlog.popleft()()
 
     def _post(self, action: Callable[[], None]) -> None:
-        """Do it now, or when the host goes on."""
+        """Run an action now, or queue it if the host is paused or busy."""
         if not self.paused and not self._is_busy:
             action()
         elif len(self._backlog) < BACKLOG_MAX:
             self._backlog.append(action)
 
     def _soon(self, delay_us: int, action: Callable[[], None]) -> None:
-        """Do it later, if this life lasts."""
+        """Schedule an action; it is dropped if the process dies first."""
         life = self.life
 
         def due() -> None:
@@ -540,7 +538,7 @@ class Host:
     # ---- work ----------------------------------------------------------------------------------
 
     def _work(self, duration_us: int) -> None:
-        """Take no further event for so long."""
+        """Stay busy for this long."""
         self._is_busy = True
         self._world.after(duration_us, partial(self._finish_work, self.life))
 
@@ -575,7 +573,7 @@ class Host:
             self.drive()
 
     def call(self, action: Callable[[Any], None]) -> None:
-        """Let something happen to the core, and take the turns that follow from it."""
+        """Apply an action to the core, then take the resulting turns."""
         if self.alive:
             self._post(partial(self._call, action))
 
@@ -587,7 +585,7 @@ class Host:
     def _tick(self, life: int) -> None:
         if life != self.life or not self.alive:
             return
-        if self.disk.is_dead:  # crash_after struck where the node expected no harm
+        if self.disk.is_dead:  # crash_after hit an operation whose failure is tolerated
             self.crash()
             return
         if self._is_busy:
@@ -673,7 +671,7 @@ class Host:
     # ---- disk ----------------------------------------------------------------------------------
 
     def _guarded(self, action: Callable[[], None]) -> bool:
-        """Use the disk; whether the node still runs afterwards."""
+        """Run a disk operation; return whether the node is still running."""
         if not self.alive:
             return False
         try:
@@ -704,11 +702,11 @@ class Host:
         if steps and not self._guarded(partial(self._store.persist, steps)):
             return
         if not steps:
-            self._soon(ROOM_US, self._disk_done)
+            self._soon(DISK_FULL_RETRY_US, self._disk_done)
             return
         sequence = steps[-1].sequence
         if is_ahead:
-            self._soon(ROOM_US, self._disk_done)
+            self._soon(DISK_FULL_RETRY_US, self._disk_done)
             self._checkers.durability.on_hard_state_confirmed(self.node_id, steps[-1])
             self.core.hard_state_persisted(sequence)
         else:
@@ -726,7 +724,7 @@ class Host:
         self._write_piece(job, self._store.begin_snapshot(job.meta), iter(job.chunks))
 
     def _use_space(self, job: SnapshotJob, action: Callable[[], None]) -> None:
-        """Do something for this snapshot; without space for it, give it up."""
+        """Run one step of a snapshot; abandon the snapshot if the disk is full."""
         try:
             action()
         except DiskFull:
@@ -753,7 +751,7 @@ class Host:
         self.drive()
 
     def _read(self, request: ReadSnapshot | ReadLog) -> None:
-        """Read something for another node, and answer."""
+        """Read log entries or a snapshot chunk for a peer, and pass them to the core."""
 
         def read() -> None:
             store = self._store

@@ -1,9 +1,7 @@
-"""Plans of who a node is and where: founders, joiners, moved machines, and directories astray.
+"""Fault plan for node identity: bootstrap, joins, address changes and wrong data directories.
 
-Every run with these faults begins with empty data directories (``set founding 1``). Drawn from rng
-of their own, so that a seed's other faults are the same with and without them.
-
-Invariant: the same rng give the same plan.
+These runs start with empty data directories (``set founding 1``). The plan uses its own random
+stream, so the seed's other faults are the same with and without it.
 """
 
 from __future__ import annotations
@@ -18,14 +16,14 @@ from quorate.simulation.world import Rng
 
 _SUCCESSIONS = ("recover", "restore")
 CLONES_SHARE = 0.1
-"""Of the runs without any other kind of fault."""
+"""Share of runs with clones, among those without other kinds of fault."""
 
 
 def draw_identity(rng: Rng, scenario: Scenario, *, is_alone: bool) -> tuple[Scenario, list[Action]]:
-    """Let some of the nodes found their cluster and the others join, and confuse who is who.
+    """Split the nodes into founders and joiners, and draw identity faults.
 
     Args:
-        rng: what is drawn from.
+        rng: the random stream.
         scenario: nodes, spares and settings of a run.
         is_alone: whether there are no other faults.
     """
@@ -54,11 +52,11 @@ def draw_identity(rng: Rng, scenario: Scenario, *, is_alone: bool) -> tuple[Scen
     return scenario, draft.actions
 
 
-# ---- where ---------------------------------------------------------------------------------------
+# ---- addresses -----------------------------------------------------------------------------------
 
 
 def _move(draft: Draft, at_us: int, _: int) -> None:
-    """One machine comes back elsewhere, or two in each other's place."""
+    """One machine changes its address, or two swap theirs."""
     rng = draft.rng
     one, other = draft.pair()
     if rng.chance(0.3) and one != other:
@@ -78,7 +76,7 @@ def _move_all(draft: Draft, at_us: int, _: int) -> None:
     _correct(draft, at_us)
 
 
-def _move_past_somebody(draft: Draft, at_us: int, _: int) -> None:
+def _move_while_peer_is_down(draft: Draft, at_us: int, _: int) -> None:
     """A machine moves while another is down, and a third dies when that one is back."""
     rng = draft.rng
     down, *others = rng.some(draft.nodes, len(draft.nodes))
@@ -94,7 +92,7 @@ def _move_past_somebody(draft: Draft, at_us: int, _: int) -> None:
 
 
 def _correct(draft: Draft, at_us: int) -> None:
-    """Somebody writes a list into the settings of some nodes, or of all, and starts them again."""
+    """The operator rewrites the address list of some nodes, and usually restarts them."""
     rng = draft.rng
     for node in rng.some(draft.nodes, rng.draw(len(draft.nodes) + 1)):
         then_us = at_us + draft.span(MS, 3 * SECOND)
@@ -104,13 +102,13 @@ def _correct(draft: Draft, at_us: int) -> None:
             draft.add(then_us + draft.span(MS, 500 * MS), "restart", node)
 
 
-# ---- who -----------------------------------------------------------------------------------------
+# ---- directories ---------------------------------------------------------------------------------
 
 
 def _unmount(draft: Draft, at_us: int, founders: int) -> None:
     """The volumes of some machines are missing for a while; perhaps all others are down then."""
     rng = draft.rng
-    # Of a single founder nobody may be there to say that the cluster has begun.
+    # A sole founder may have no peer to tell it that the cluster exists.
     nodes = [node for node in draft.nodes if founders > 1 or node != 1]
     missing = rng.some(nodes, 1 + rng.draw(max(1, len(nodes) - 1)))
     others = [node for node in draft.nodes if node not in missing]
@@ -124,7 +122,7 @@ def _unmount(draft: Draft, at_us: int, founders: int) -> None:
 
 
 def _old_copy(draft: Draft, at_us: int, _: int) -> None:
-    """A node starts several times; then an old backup of its directory is put in the place."""
+    """A node restarts several times; then an old backup replaces its directory."""
     node = draft.node()
     for _start in range(4):
         draft.add(at_us, "kill", node)
@@ -150,7 +148,7 @@ def _reinstall(draft: Draft, at_us: int, _: int) -> None:
 
 
 def _recover(draft: Draft, at_us: int, _: int) -> None:
-    """Somebody makes another cluster of one node's directory, and the old nodes come back."""
+    """A second cluster is recovered from one node's directory, and the old nodes come back."""
     if any(action.name in _SUCCESSIONS for action in draft.actions):
         return
     rng = draft.rng
@@ -162,7 +160,7 @@ def _recover(draft: Draft, at_us: int, _: int) -> None:
 def _clone(draft: Draft) -> None:
     """Running machines are copied, and nothing else happens.
 
-    Before somebody has met both, nobody could tell a copy from its original.
+    A peer can tell a clone from its original only after it has met both.
     """
     at_us = 6 * SECOND
     while at_us < draft.duration_us:
@@ -171,5 +169,5 @@ def _clone(draft: Draft) -> None:
 
 
 _KINDS: tuple[Callable[[Draft, int, int], None], ...] = (
-    _move, _move_all, _move_past_somebody, _unmount, _old_copy, _reinstall, _recover,
+    _move, _move_all, _move_while_peer_is_down, _unmount, _old_copy, _reinstall, _recover,
 )  # fmt: skip

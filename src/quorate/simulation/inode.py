@@ -1,12 +1,12 @@
-"""A simulated file's bytes in two worlds: what programs see, and what the platter holds.
+"""Contents of a simulated file: the page cache and the durable bytes.
 
-It knows neither names nor the directory; ``disk.py`` gives it both. A write is *pending* until a
-sync; a power failure lets drawn parts of the pending ones survive, sector by sector.
+``disk.py`` manages names. A write is *pending* until a sync; a power failure keeps random sectors
+of the pending writes.
 
 Invariants:
-    * ``sync`` makes ``durable`` hold every pending write, except those that the disk lies about
-    * ``newest`` covers what the last sync wrote: bytes that nothing behind them can vouch for yet
-    * a sector that cannot be read is readable again once anything was written to it
+    * ``sync`` makes every pending write durable, except those marked as lost
+    * ``newest`` covers what the last sync wrote, where damage looks like a torn write
+    * an unreadable sector becomes readable when it is written
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ Draw: TypeAlias = Callable[[int], int]
 """``draw(n)`` gives an integer in ``0 .. n-1``."""
 
 Span: TypeAlias = tuple[int, int]
-"""A range of bytes: first, and the one behind the last."""
+"""A half-open range of bytes."""
 
 
 class Write(NamedTuple):
@@ -27,7 +27,7 @@ class Write(NamedTuple):
     offset: int
     data: bytes | None
     number: int  # counts the writes of the whole disk
-    is_lost: bool = False  # a sync will say that it is durable, and lie
+    is_lost: bool = False  # the sync succeeds without making it durable
 
     @property
     def span(self) -> Span:
@@ -36,7 +36,7 @@ class Write(NamedTuple):
 
 
 class Inode:
-    """A file's bytes in both worlds, whatever its name.
+    """A file's cached and durable bytes.
 
     Attributes:
         current: what programs read.
@@ -45,7 +45,7 @@ class Inode:
         newest: where the last sync wrote.
         unreadable: numbers of the sectors that give EIO.
         kept_number: number of the newest write that a sync truly made durable; 0: none.
-        lost_number: number of the newest write that a sync lied about; 0: none.
+        lost_number: number of the newest write that was lost despite a sync; 0: none.
     """
 
     __slots__ = (
@@ -67,7 +67,7 @@ class Inode:
         self.kept_number = self.lost_number = 0
 
     def copy(self) -> Inode:
-        """An independent twin."""
+        """An independent copy."""
         twin = Inode()
         twin.current = bytearray(self.current)
         twin.durable = bytearray(self.durable)
@@ -83,7 +83,7 @@ class Inode:
         apply_write(self.current, write.offset, write.data)
 
     def sync(self) -> None:
-        """Make what is pending durable, but for the writes that are to be lost."""
+        """Make pending writes durable, except those marked as lost."""
         spans = []
         for write in self.pending:
             offset, data, number, is_lost = write
@@ -92,7 +92,7 @@ class Inode:
             if is_lost:
                 self.lost_number = number
                 end = write.span[1]
-                if end > len(self.durable):  # the size is the file system's, and no lie
+                if end > len(self.durable):  # the size is metadata and is not lost
                     apply_write(self.durable, end, None)
             else:
                 self.kept_number = number
@@ -121,7 +121,7 @@ class Inode:
             self.current[offset] ^= mask
 
     def overwrite(self, offset: int, data: bytes) -> None:
-        """Change durable bytes within the file, as somebody else's misdirected write does."""
+        """Overwrite durable bytes, as a misdirected write does."""
         for at, new in enumerate(data, offset):
             if mask := self.durable[at] ^ new:
                 self.rot(at, mask)

@@ -1,4 +1,4 @@
-"""One-way links: how good they are, what state they are in, what damage on the wire does.
+"""One-way network links: quality, state and frame corruption.
 
 It moves no message; ``network.py`` does. A link's quality is turned into integers once, so that
 a message on a good link costs one draw and one comparison.
@@ -17,7 +17,7 @@ from quorate.protocol.peer import HELLO_CHANNEL, Hello, PeerConnection, encode_f
 
 FATE_BITS = 30
 FATES = (1 << 2 * FATE_BITS) - 1
-"""A message's fate is drawn below this: the low half for trouble, the high half for latency.
+"""Bound of a message's random number: the low bits pick the fault, the high bits the latency.
 
 Not a power of two: drawing below one throws half of the drawn numbers away.
 """
@@ -27,13 +27,13 @@ _HELLO = b"".join(encode_frame(HELLO_CHANNEL, Hello("simulated", 1, "directory",
 
 @dataclass(frozen=True, slots=True)
 class LinkQuality:
-    """How bad a link is; a fresh one is perfect.
+    """Latency and fault rates of a link; the default has no faults.
 
-    A message meets at most one kind of trouble. Each probability is meant of the messages that
-    the kinds before it (in the order here) spared.
+    A message suffers at most one fault. Each probability applies to the messages spared by the
+    faults listed before it.
 
     Attributes:
-        latency_us: shortest and longest way of an untroubled message.
+        latency_us: minimum and maximum latency without a fault.
         loss: it never arrives.
         corruption: a byte is changed on the way; the receiver drops it and closes the link.
         duplication: it arrives twice; the second time up to ``delay_us`` later.
@@ -64,9 +64,9 @@ class Link:
     """A one-way link: its quality as integers, and what is wrong with it now.
 
     Attributes:
-        is_blocked: cut, clogged or broken; what a message looks at first.
-        trouble: fates below this are not just delivered; then the bounds between the troubles.
-        bytes_per_ms: how much it carries in a millisecond; 0: as much as is sent.
+        is_blocked: cut, clogged or broken; checked first for each message.
+        trouble: draws below this suffer a fault; the next three fields are cumulative thresholds.
+        bytes_per_ms: bandwidth; 0: unlimited.
         free_us: when it has carried all that was sent.
         last_us: when the latest message of an ordered link arrives.
         held: what waits for ``unclog``: (channel, payload).
@@ -93,7 +93,7 @@ class Link:
     held: list[tuple[int, bytes]] = field(default_factory=list)
 
     def become(self, quality: LinkQuality) -> None:
-        """Take on a quality, from the next message on."""
+        """Set the quality, from the next message on."""
         self.low_us = quality.latency_us[0]
         self.span_us = quality.latency_us[1] - self.low_us + 1
         self.delay_us = quality.delay_us
@@ -123,7 +123,7 @@ def receive_damaged(channel: int, payload: bytes, draw: Callable[[int], int]) ->
     """Send a frame with one drawn byte changed to a real receiver.
 
     Returning means that the receiver refused it or waits for bytes that never come: in both cases
-    nothing is delivered and the link is worth nothing any more.
+    nothing is delivered and the link is unusable.
 
     Raises:
         InvariantBroken: the receiver delivered something.

@@ -1,10 +1,7 @@
-"""Plans of scarce resources: narrow links, slow processors, and disks that stand still together.
+"""Fault plan for overload: limited bandwidth, slow processors and simultaneous disk stalls.
 
-Whoever repeats what was not answered in time makes a short standstill a long one, but only where
-messages cost something. Drawn from rng of their own, so that a seed's other faults are the same
-with and without them.
-
-Invariant: the same rng give the same plan.
+Retries can turn a short stall into a long one, but only if messages have a cost. The plan uses its
+own random stream, so the seed's other faults are the same with and without it.
 """
 
 from __future__ import annotations
@@ -19,7 +16,7 @@ SHARE = 0.15
 
 
 def draw_load(draft: Draft, rng: Rng, settings: RunSettings, *, certain: bool) -> RunSettings:
-    """Draw what messages cost, in all runs or in some, and let disks stand still meanwhile."""
+    """Draw message costs and disk stalls, in all runs or in some."""
     if not (certain or rng.chance(SHARE)):
         return settings
     draft.rng = rng
@@ -36,7 +33,7 @@ def draw_load(draft: Draft, rng: Rng, settings: RunSettings, *, certain: bool) -
 
 
 def _stall_together(draft: Draft, at_us: int) -> None:
-    """As many disks as a commit needs stand still: virtual machines that share one."""
+    """Stall a majority of the disks, as when virtual machines share one."""
     rng, nodes = draft.rng, draft.nodes
     count = len(nodes) // 2 + 1 + rng.draw(len(nodes) - len(nodes) // 2)
     duration_us = draft.span(300 * MS, 8 * SECOND)

@@ -1,10 +1,10 @@
-"""A simulated node with a damaged log asks the others for what is missing.
+"""Simulated log backfill: a node with a damaged log fetches the missing entries from its peers.
 
-What is missing and how it is put back is the real code. Here is only who can be asked and how long:
-a node is asked in no time if links to and from it stand. How patient a node is, is drawn at each
-start: some do not ask at all, so that the other way, being repaired without a vote, is taken too.
+Production code finds and fills the gaps. Here a peer answers instantly if the links in both
+directions are up. The timeout is drawn at each start and may be zero, so that the fallback, repair
+by the leader while the node does not vote, is tested too.
 
-Invariant: nothing of an attempt is left when the power goes or the directory is lost.
+Invariant: no attempt survives a power loss or a wipe.
 """
 
 from __future__ import annotations
@@ -26,78 +26,78 @@ PAUSE_US = 50_000
 
 
 class VirtualBackfill:
-    """What one host does between finding damage and starting.
+    """The backfill of one host, between detecting damage and starting.
 
     Attributes:
-        ask: gives what another node has, as ``ask(node, wanted)``; set by who owns the network.
-        patience_us: from which it is drawn how long others are asked.
+        ask: ``ask(node, wanted)`` fetches entries from a peer; set by the cluster.
+        patience_us: the timeouts to draw from.
     """
 
     def __init__(self, node_id: int, world: World) -> None:
         self.ask: Callable[[int, Wanted], list[Entry] | None] = lambda _node, _wanted: None
         self.patience_us = PATIENCE_US
-        self.mended = 0
+        self.completed = 0
         self._node_id = node_id
         self._world = world
         self._rng = world.rng(f"mending {node_id}")
-        self._mending: LogBackfill | None = None
+        self._backfill: LogBackfill | None = None
 
     @property
     def is_busy(self) -> bool:
         """Whether the start waits for others."""
-        return self._mending is not None
+        return self._backfill is not None
 
     def cancel(self) -> None:
-        """The power is gone, or the directory."""
-        self._mending = None
+        """Abort the attempt."""
+        self._backfill = None
 
     def tell(self, wanted: Wanted, store: Store | None) -> list[Entry] | None:
-        """What this node has for another one's log: a damaged one itself, or with an open store."""
-        if self._mending is not None:
-            return self._mending.entries(wanted)
+        """Entries for a peer's log, from this node's damaged log or its open store."""
+        if self._backfill is not None:
+            return self._backfill.entries(wanted)
         return store.entries_between(wanted) if store is not None else None
 
     def begin(self, disk: Disk, go_on: Callable[[Callable[[], None]], None]) -> bool:
-        """Begin to ask; False: that leads nowhere.
+        """Start a backfill; return False if none is attempted.
 
         Args:
             disk: the damaged directory.
-            go_on: called when it is over, with what is to be done before the start goes on.
+            go_on: called at the end with a function that writes the fetched entries.
         """
         patience_us = self._rng.pick(self.patience_us)
         identity = load_identity(disk)
         if not patience_us or identity is None:
             return False
-        mending = LogBackfill.find(disk, identity)
-        if mending is None or self._is_witness(mending):
+        backfill = LogBackfill.find(disk, identity)
+        if backfill is None or self._is_witness(backfill):
             return False
-        self._mending = mending
+        self._backfill = backfill
         end_us = self._world.now_us + patience_us
-        self._world.after(PAUSE_US, partial(self._try, mending, end_us, go_on))
+        self._world.after(PAUSE_US, partial(self._try, backfill, end_us, go_on))
         return True
 
-    def _is_witness(self, mending: LogBackfill) -> bool:
-        configurations = [Configuration.decode(text) for text in mending.configurations]
+    def _is_witness(self, backfill: LogBackfill) -> bool:
+        configurations = [Configuration.decode(text) for text in backfill.configurations]
         return bool(configurations) and configurations[-1].role(self._node_id) == "witness"
 
     def _try(
-        self, mending: LogBackfill, end_us: int, go_on: Callable[[Callable[[], None]], None]
+        self, backfill: LogBackfill, end_us: int, go_on: Callable[[Callable[[], None]], None]
     ) -> None:
-        if self._mending is not mending:
+        if self._backfill is not backfill:
             return
         found: dict[Wanted, list[Entry]] = {}
-        for wanted in mending.wanted:
+        for wanted in backfill.wanted:
             entries = self.ask(self._node_id, wanted)
             if entries is not None:
                 found[wanted] = entries
-        is_complete = all(wanted in found for wanted in mending.wanted)
+        is_complete = all(wanted in found for wanted in backfill.wanted)
         if not is_complete and self._world.now_us < end_us:
-            self._world.after(PAUSE_US, partial(self._try, mending, end_us, go_on))
+            self._world.after(PAUSE_US, partial(self._try, backfill, end_us, go_on))
             return
-        self._mending = None
+        self._backfill = None
 
         def put_back() -> None:
-            if is_complete and mending.put_back(found):
-                self.mended += 1
+            if is_complete and backfill.put_back(found):
+                self.completed += 1
 
         go_on(put_back)

@@ -1,8 +1,7 @@
-"""What one process does about members: asks to be one, stops when it is none, and leads changes.
+"""Simulated membership management: joining, stopping after removal, and updating addresses.
 
-In a real node ``node/membership/`` does this. Who may have which id, and which address is out of
-date, is decided by the code of real nodes (``identity/node_ids.py``,
-``identity/addresses.py``).
+The counterpart of ``node/membership/``. Production code decides which directory may use a node id
+and which address is outdated (``identity/node_ids.py``, ``identity/addresses.py``).
 """
 
 from __future__ import annotations
@@ -20,13 +19,13 @@ if TYPE_CHECKING:
     from quorate.simulation.dialled_links import Process
     from quorate.simulation.host import Host
 
-LOOK_US = 250_000
-ASK_EVERY_LOOKS = 4
+POLL_US = 250_000
+ASK_EVERY_POLLS = 4
 LEADER_FIRST_MS = 5_000
 
 
 class Permission(NamedTuple):
-    """What a cluster says to a node that may join; see ``node/membership/joining.py``."""
+    """The leader's reply to a node that may join; see ``node/membership/joining.py``."""
 
     cluster_id: bytes
     first_incarnation: int
@@ -34,7 +33,7 @@ class Permission(NamedTuple):
 
 
 class VirtualMembershipApi:
-    """The desk of one process."""
+    """Membership management of one process."""
 
     def __init__(self, process: Process, configuration: Configuration) -> None:
         self._process = process
@@ -43,18 +42,18 @@ class VirtualMembershipApi:
         self._era = era_of(own.incarnation)
         self.rows = MemberRows(self._era, own.node_id, configuration)
         self._changes = 0
-        self._looks = 0
-        process.exchange.world.after(LOOK_US, self._look)
+        self._polls = 0
+        process.exchange.world.after(POLL_US, self._poll)
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         process, host = self._process, self._host
         if process.is_gone:
             return
-        process.exchange.world.after(LOOK_US, self._look)
-        self._looks += 1
+        process.exchange.world.after(POLL_US, self._poll)
+        self._polls += 1
         if host.paused:
             return
-        if self._looks % ASK_EVERY_LOOKS == 0:
+        if self._polls % ASK_EVERY_POLLS == 0:
             self._search()
         engine = host.replica.engine.statistics()
         standing, is_committed = engine.membership.standing, engine.membership.is_committed
@@ -63,18 +62,18 @@ class VirtualMembershipApi:
             if host.node_id in configuration.members or is_committed:
                 host.leave(f"node {host.node_id} was removed from its cluster")
         elif host.joins and host.node_id not in configuration.members:
-            if host.joins_as is not None and self._looks % ASK_EVERY_LOOKS == 0:
+            if host.joins_as is not None and self._polls % ASK_EVERY_POLLS == 0:
                 self._ask_to_be_added()
         elif is_committed:
             if host.node_id in configuration.members:
                 process.exchange.judge.a_member_has_one_directory(host.identity)
             if host.replica.leadership.established:
                 self._write_rows([peer.node_id for peer in engine.peers])
-            if not configuration.is_changing and self._looks % ASK_EVERY_LOOKS == 0:
+            if not configuration.is_changing and self._polls % ASK_EVERY_POLLS == 0:
                 self._update_addresses(configuration)
 
     def _search(self) -> None:
-        """Ask the members that are reached where the others are (``member_search.py``)."""
+        """Ask connected members for the addresses of unreachable ones."""
         process = self._process
         missing = {n: link for n, link in process.links.items() if link.far is None}
         if not missing:
@@ -96,12 +95,12 @@ class VirtualMembershipApi:
     def _ask_to_be_added(self) -> None:
         leader = self._process.exchange.leader_for(self._host)
         if leader is not None and leader.hello.cluster_id == self._process.hello.cluster_id:
-            leader.desk.admit(self._host)
+            leader.membership_api.admit(self._host)
 
     # ---- as the leader -------------------------------------------------------------------------
 
     def permission(self, joiner: Host, directory_id: bytes) -> Permission | None:
-        """What this leader says to an empty directory; None: its node id was used."""
+        """Permission for an empty directory to join; None if its node id was used before."""
         if self._objects(joiner.node_id, directory_id, 0):
             return None
         identity = self._host.identity
@@ -114,7 +113,7 @@ class VirtualMembershipApi:
         return not self._objects(joiner.node_id, identity.directory_id, identity.incarnation)
 
     def admit(self, joiner: Host) -> None:
-        """Have the log say whose the id is, then add the node; it asks again until it is one."""
+        """Reserve the node id in the log, then add the node, which retries until it is added."""
         node, identity, host = joiner.node_id, joiner.identity, self._host
         if not self.grants(joiner):
             joiner.leave(f"node id {node} was used before")
@@ -150,15 +149,15 @@ class VirtualMembershipApi:
             self._host.call(partial(_change, token=token, change=change))
 
     def _write_rows(self, informed: list[int]) -> None:
-        """Write what the log lacks about starts and about ids that are closed."""
+        """Log the incarnations and retired node ids that the log does not have yet."""
         missing = self.rows.missing(self._host.core.incarnation_of)
         for node, incarnation in self.rows.writable(missing, informed).items():
             self._host.call(partial(_note, node=node, incarnation=incarnation))
 
     def _update_addresses(self, configuration: Configuration) -> None:
-        """Have the log say where members are, if they have been elsewhere for a while.
+        """Log the new address of members that have been reachable there for a while.
 
-        The leader comes first; the others ask it for members that it cannot reach itself.
+        The leader goes first; followers later report the members that it cannot reach.
         """
         process, exchange = self._process, self._process.exchange
         host = self._host
@@ -183,7 +182,7 @@ class VirtualMembershipApi:
             if far is exchange.listener_at(process.host, logged.get(node, "")):
                 del moved[node]  # it answers at both
         if moved:
-            leader.desk.change(Change(addresses=tuple(sorted(moved.items()))))
+            leader.membership_api.change(Change(addresses=tuple(sorted(moved.items()))))
 
 
 def _note(core: Any, node: int, incarnation: int) -> None:

@@ -1,4 +1,4 @@
-"""A virtual network that loses, delays, doubles, reorders, damages, holds and cuts.
+"""A virtual network with loss, delay, duplication, reordering, corruption and partitions.
 
 Links are one-way, so one-way partitions are the general case, and each may have its own quality.
 A link that is not ``ordered`` gives no order; none gives reliability: replicas need neither.
@@ -8,7 +8,7 @@ Invariants:
     * a message is dropped if its link is cut when it is sent *or* when it would arrive; on a
       clogged link it waits, and what waits is bounded
     * a damaged message is refused by the real framing; its link is broken, and with it goes what
-      else was under way on it, as on a connection that is closed
+      else was in flight on it, as on a connection that is closed
     * a link of limited bandwidth carries one message after the other, in order
 """
 
@@ -27,7 +27,7 @@ HELD_MESSAGES_MAX = 2_000
 """A clogged link holds this many messages; more are lost, as by a sender's full buffer."""
 
 PERIOD_US_MIN = 2
-"""Of a link that flaps: it is cut for one half and mended for the other."""
+"""Minimum flap period; the link is down for one half and up for the other."""
 
 _FATE_MASK = (1 << FATE_BITS) - 1
 
@@ -36,7 +36,7 @@ class NetworkCounts(NamedTuple):
     """What became of messages, each counted once per reason."""
 
     sent: int
-    lost: int  # rng, a broken link, a full clogged link
+    lost: int  # random loss, a broken link, a full clogged link
     cut: int
     duplicated: int
     delayed: int
@@ -48,7 +48,7 @@ class VirtualNetwork:
     """Carries payloads between numbered nodes.
 
     Args:
-        world: clock and rng.
+        world: virtual time and randomness.
         deliver: called as ``deliver(sender, receiver, channel, payload)``.
         bytes_per_ms: bandwidth of each one-way link; 0: no limit.
 
@@ -75,8 +75,8 @@ class VirtualNetwork:
         self._link_qualities: dict[tuple[int, int], LinkQuality] = {}
         self._node_qualities: dict[int, LinkQuality] = {}
         self._cuts: set[tuple[int, int]] = set()
-        self._deaf: set[int] = set()
-        self._mute: set[int] = set()
+        self._inbound_cut: set[int] = set()
+        self._outbound_cut: set[int] = set()
         self._flaps: dict[tuple[int, int], object] = {}
 
     # ---- messages ------------------------------------------------------------------------------
@@ -89,15 +89,15 @@ class VirtualNetwork:
             link = self._make_link(sender, receiver)
         fate = self._draw(FATES)
         if link.is_blocked or (fate & _FATE_MASK) < link.trouble:
-            self._send_badly(link, fate, channel, payload)
+            self._send_with_fault(link, fate, channel, payload)
             return
         delay = link.low_us + ((fate >> FATE_BITS) * link.span_us >> FATE_BITS)
         if link.is_ordered:
             delay = self._in_order(link, delay, len(payload))
         self._world.after(delay, bound(self._arrive, link, channel, payload))
 
-    def _send_badly(self, link: Link, fate: int, channel: int, payload: bytes) -> None:
-        """Send a message that meets trouble, or on a link that does."""
+    def _send_with_fault(self, link: Link, fate: int, channel: int, payload: bytes) -> None:
+        """Slow path of ``send``: the message suffers a fault or the link is blocked."""
         if link.is_cut:
             self._cut_count += 1
             return
@@ -160,7 +160,7 @@ class VirtualNetwork:
         self.on_broken(link.sender, link.receiver)
 
     def break_link(self, sender: int, receiver: int) -> None:
-        """Close the one-way link and open another: what is under way or held on it is lost."""
+        """Close and reopen a one-way link; messages in flight or held are lost."""
         link = self._links.pop((sender, receiver), None)
         if link is not None:
             self.lost += len(link.held)
@@ -204,7 +204,7 @@ class VirtualNetwork:
         self._refresh()
 
     def slow_node(self, node: int, quality: LinkQuality | None) -> None:
-        """Give all links from and to a node a quality, but for those of ``set_link``."""
+        """Set the quality of a node's links, except those set by ``set_link``."""
         _put(self._node_qualities, node, quality)
         self._refresh()
 
@@ -215,7 +215,7 @@ class VirtualNetwork:
         self._cuts.add((sender, receiver))
         self._refresh()
 
-    def mend(self, sender: int, receiver: int) -> None:
+    def uncut(self, sender: int, receiver: int) -> None:
         """Undo ``cut``, for the one-way link; an isolated node stays isolated."""
         self._cuts.discard((sender, receiver))
         self._flaps.pop((sender, receiver), None)
@@ -233,24 +233,24 @@ class VirtualNetwork:
         self._refresh()
 
     def isolate(self, node: int) -> None:
-        """Let a node neither be heard nor hear, whoever the others are; ends with ``heal``."""
+        """Drop all messages to and from a node, until ``rejoin`` or ``heal``."""
         self.isolate_inbound(node)
         self.isolate_outbound(node)
 
     def isolate_inbound(self, node: int) -> None:
-        """Let a node hear nothing; it is still heard."""
-        self._deaf.add(node)
+        """Drop all messages to a node."""
+        self._inbound_cut.add(node)
         self._refresh()
 
     def isolate_outbound(self, node: int) -> None:
-        """Let a node be heard by nobody; it still hears."""
-        self._mute.add(node)
+        """Drop all messages from a node."""
+        self._outbound_cut.add(node)
         self._refresh()
 
     def rejoin(self, node: int) -> None:
         """Undo ``isolate`` for this node; other cuts stay."""
-        self._deaf.discard(node)
-        self._mute.discard(node)
+        self._inbound_cut.discard(node)
+        self._outbound_cut.discard(node)
         self._refresh()
 
     def bridge(self, left: Sequence[int], right: Sequence[int], bridge_node: int) -> None:
@@ -269,10 +269,14 @@ class VirtualNetwork:
 
     def is_cut(self, sender: int, receiver: int) -> bool:
         """Whether this one-way link is cut now."""
-        return (sender, receiver) in self._cuts or sender in self._mute or receiver in self._deaf
+        return (
+            (sender, receiver) in self._cuts
+            or sender in self._outbound_cut
+            or receiver in self._inbound_cut
+        )
 
     def flap(self, sender: int, receiver: int, period_us: int, until_us: int) -> None:
-        """Cut and mend the one-way link every half period, until a virtual time or ``mend``."""
+        """Toggle a one-way link every half period, until a virtual time or ``uncut``."""
         assert period_us >= PERIOD_US_MIN
         token = self._flaps[sender, receiver] = object()
         self._flap(sender, receiver, period_us // 2, until_us, token)
@@ -282,7 +286,7 @@ class VirtualNetwork:
         if self._flaps.get(key) is not token:
             return
         if self._world.now_us >= until_us:
-            self.mend(sender, receiver)
+            self.uncut(sender, receiver)
             return
         if key in self._cuts:
             self._cuts.discard(key)
@@ -322,10 +326,10 @@ class VirtualNetwork:
         return sorted(key for key, link in links if link.is_clogged and not link.is_opening)
 
     def heal(self) -> None:
-        """Mend, unclog and reset every link; only the common ``quality`` stays as it is."""
+        """Restore and unclog every link; only the default ``quality`` stays."""
         for sender, receiver in self.clogged():
             self.unclog(sender, receiver)
-        for faults in (self._cuts, self._deaf, self._mute):
+        for faults in (self._cuts, self._inbound_cut, self._outbound_cut):
             faults.clear()
         for qualities in (self._flaps, self._link_qualities, self._node_qualities):
             qualities.clear()
@@ -343,7 +347,7 @@ class VirtualNetwork:
         return link
 
     def _refresh(self) -> None:
-        """Let every link know what it is now; rare, and there are few links."""
+        """Recompute the state of every link; rare, and there are few links."""
         for link in self._links.values():
             self._tune(link)
 

@@ -1,14 +1,12 @@
-"""The operator of a virtual cluster: asks whoever leads for other members.
+"""Simulated operator: requests membership changes from the leader.
 
-What a careful person does by hand. New machines are started before they are added; nobody removes
-healthy members while too many of the others are damaged for good. Whether the cluster takes a
-request, and how far it comes under faults, is the cluster's business; it may be refused, given up,
-or completed by a later leader. When somebody else is elected, the last request is made once more,
-at that very moment, as automata do.
+It starts new machines before adding them, and does not remove healthy members while too many others
+are permanently damaged. The cluster may refuse a request, abandon it or complete it under a later
+leader. The operator repeats its last request at the instant of the next election, as a script
+might.
 
-Invariant: of the voters of every configuration that is in force anywhere, or was asked for, fewer
-than half have a disk that was harmed on purpose. So what no membership protocol can promise (data
-whose majority is lost) is not asked of it.
+Invariant: in every configuration that is in force anywhere or was requested, fewer than half of the
+voters have injected disk damage. No protocol survives the loss of a majority.
 """
 
 from __future__ import annotations
@@ -41,7 +39,7 @@ class Operator:
         machines: the cluster.
         checkers: knows who leads, and every node's configuration.
         spares: machines that are not members at first.
-        is_present: whether members may change; else nothing is refused to those who harm disks.
+        is_present: whether membership may change; if not, ``may_harm`` allows everything.
 
     Attributes:
         grants: whether a leader lets a machine's node be a member under its id.
@@ -54,12 +52,12 @@ class Operator:
         self._judge = checkers.membership
         self._leaders = checkers.engine.leaders  # epoch -> node
         self._is_present = is_present
-        # node -> what it was added as; founders keep data, and with data nobody becomes a witness
+        # node -> whether it is a witness; a node that has kept data never becomes one
         founders = list(machines.hosts)[: len(machines.hosts) - spares]
         self._witnesses: dict[int, bool] = dict.fromkeys(founders, False)
         self.grants: Callable[[Host, Host], bool] = lambda _leader, _joiner: True
         self.asked = 0
-        self._last: Change | None = None  # asked for, and nobody else was elected since
+        self._last: Change | None = None  # requested since the last election
         self._replacement: tuple[tuple[int, ...], tuple[int, ...]] | None = None  # not ready yet
 
     # ---- requests ------------------------------------------------------------------------------
@@ -86,7 +84,7 @@ class Operator:
             self._replacement = None
 
     def on_started(self) -> None:
-        """A node runs: perhaps all are there that are to replace others."""
+        """Request a pending replacement once all its new nodes are running."""
         hosts = self._machines.hosts
         if self._replacement is None or not all(hosts[n].alive for n in self._replacement[1]):
             return
@@ -100,18 +98,18 @@ class Operator:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether it will ask when somebody is elected."""
+        """Whether a request will be repeated at the next election."""
         return self._last is not None
 
     def on_elected(self) -> None:
-        """Somebody was elected: what became of the last request nobody knows, so it is repeated."""
+        """Repeat the last request, whose outcome is unknown after an election."""
         change = self._last
         if change is not None:
             self._ask(change)
             self._last = None
 
     def leave(self) -> None:
-        """Nothing is repeated any more."""
+        """Stop repeating requests."""
         self._last = None
 
     def _prepare(self, node: int, is_witness: bool) -> bool:
@@ -126,7 +124,7 @@ class Operator:
     def _ask(self, change: Change) -> None:
         self._last = change
         for node in change.remove:
-            self._machines.hosts[node].is_sent_away = True
+            self._machines.hosts[node].is_leaving = True
         leader = self._leader()
         if leader is None or leader.paused:
             return
@@ -152,7 +150,7 @@ class Operator:
         voters |= set(change.promote)
         return self._is_sound(voters)
 
-    # ---- harm ----------------------------------------------------------------------------------
+    # ---- damage budget ---------------------------------------------------------------------------
 
     def may_harm(self, node: int) -> bool:
         """Whether all configurations can do without this node's disk for good."""
@@ -166,8 +164,8 @@ class Operator:
         lost = [node for node in voters if node == also or hosts[node].is_harmed]
         if not voters or not lost:
             return True
-        # A witness counts for a majority and keeps no data: what is committed must also be on a
-        # disk that is neither lost nor its.
+        # A witness counts toward the quorum but keeps no data: a committed entry must also be on
+        # the intact disk of a full voter.
         quorum = len(voters) // 2 + 1
         keepers = quorum - sum(self._witnesses.get(node, False) for node in voters)
         return len(lost) <= (len(voters) - 1) // 2 and len(lost) < keepers

@@ -1,12 +1,11 @@
-"""Nodes that are no part of the cluster, but look like it: strays, clones and recovered clusters.
+"""Outsiders: nodes with a wrong data directory, clones and recovered clusters.
 
-A volume is not mounted, a backup is put in its place, a machine is copied while it runs, somebody
-recovers a cluster that still lives. Each such node is a host of its own, on a disk of its own, and
-speaks to the cluster over the same links. No client ever asks it. The cluster must neither take it
-in nor suffer from it.
+They model an unmounted volume, a restored old backup, a machine copied while running, and a
+recovery from a cluster that is still alive. Each outsider is a host with its own disk and no
+clients, on the cluster's network. The cluster must neither admit it nor be disrupted by it.
 
-What no product can prevent is not done here: who is put aside always leaves somebody who knows
-better (see ``unmount`` and ``put_old_copy``).
+Only detectable cases are injected: some node always remains that can tell the outsider from the
+original (see ``unmount`` and ``put_old_copy``).
 
 Invariants:
     * the directory that belongs to a machine is set aside unharmed, and put back by ``mount``
@@ -42,7 +41,7 @@ FIRST_NUMBER = 100
 
 
 class _Party(NamedTuple):
-    """Outsiders that belong together, and to nobody else."""
+    """A group of outsiders that may link only to each other."""
 
     name: str
     checkers: Checkers
@@ -53,14 +52,14 @@ class Outsiders:
     """All outsiders of one run.
 
     Args:
-        world: time and rng.
+        world: virtual time and randomness.
         hosts: the machines of the cluster, by number.
         links: what connects all machines.
         settings: of nodes.
         checkers: of the cluster.
 
     Attributes:
-        build_for: gives what builds the cores of a party, when its checkers is known.
+        build_for: returns the core builder for a party's checkers.
     """
 
     def __init__(
@@ -88,7 +87,7 @@ class Outsiders:
     # ---- in the place of a machine's own directory ---------------------------------------------
 
     def at(self, number: int) -> Host:
-        """Whoever runs on a machine of the cluster now."""
+        """The host that now occupies a machine of the cluster."""
         return self._links.machines[number]
 
     def is_displaced(self, number: int) -> bool:
@@ -96,22 +95,22 @@ class Outsiders:
         return self.at(number) is not self._hosts[number]
 
     def unmount(self, number: int) -> bool:
-        """Put an empty directory in the place; False: then nobody would know better.
+        """Substitute an empty directory; return False if no node could detect that.
 
-        A list whose founders have all lost their directories founds a cluster, as it should. Only a
-        founder that was alone is told by the members that joined it, if they run.
+        If all founders lose their directories, they rightly found a new cluster. Only a sole
+        founder is stopped by the members that joined it, if they are running.
         """
         host = self._hosts[number]
         if host.joins or len(host.listed) == 1:
             is_known = self._is_expected(host)
         else:
-            is_known = self.knows_better(host)
+            is_known = self.has_other_founder(host)
         if not (host.has_begun and is_known):
             return False
         self._displace(host, VirtualDisk(), "an empty directory")
         return True
 
-    def knows_better(self, host: Host) -> bool:
+    def has_other_founder(self, host: Host) -> bool:
         """Whether the directory of another founder says that the cluster has begun."""
         return any(
             other.has_begun and not other.joins and not self.is_displaced(other.number)
@@ -120,13 +119,13 @@ class Outsiders:
         )
 
     def put_old_copy(self, number: int) -> bool:
-        """Put a copy from before the last starts in the place; False: not everybody knows better.
+        """Substitute a copy from an earlier start; return False unless all peers can detect it.
 
         An old copy that others cannot tell from the original would vote a second time. That of a
         removed member is linked, as every removed node is, to be told that it was removed.
         """
         host = self._hosts[number]
-        if host.is_sent_away:
+        if host.is_leaving:
             return False
         others = [each for each in self._hosts.values() if each is not host and each.life]
         if not all(other.alive for other in others) or not others:
@@ -140,7 +139,7 @@ class Outsiders:
         return False
 
     def mount(self, number: int) -> bool:
-        """Put the right directory back; False: it is there."""
+        """Put the right directory back; return False if it is already in place."""
         if not self.is_displaced(number):
             return False
         self._links.machines[number] = self._hosts[number]
@@ -160,7 +159,7 @@ class Outsiders:
         return bool(others) and all(host.node_id in o.configuration().members for o in others)
 
     def _keep_copy(self, host: Host) -> None:
-        """A node starts: somebody makes a backup."""
+        """Back up the directory of a starting node."""
         self._copies[host.number].append(self._copy(host))
 
     def _copy(self, host: Host) -> VirtualDisk:
@@ -171,7 +170,7 @@ class Outsiders:
     # ---- beside the cluster --------------------------------------------------------------------
 
     def clone(self, number: int, duration_us: int) -> None:
-        """Start a copy of a running machine beside it, until somebody notices."""
+        """Run a copy of a running machine beside it for the duration."""
         original = self._hosts[number]
         if not original.alive or self.is_displaced(number):
             return
@@ -185,7 +184,7 @@ class Outsiders:
         self._world.after(duration_us, partial(self._discard, twin))
 
     def recover(self, number: int, nodes: Iterable[int], *, is_backup: bool = False) -> bool:
-        """Make another cluster of what a machine's directory holds; False: it holds nothing yet.
+        """Recover a second cluster from a machine's directory; False if it holds nothing yet.
 
         Its nodes are at the addresses that these members of the cluster had until now. One more
         joins them, under the next id that the old cluster used.
@@ -237,7 +236,7 @@ class Outsiders:
         return [name for name, machines in self._successors.items() if not is_led(machines)]
 
     def leave(self) -> None:
-        """Strays and clones are gone; recovered clusters stay."""
+        """Remove wrong directories and clones; recovered clusters stay."""
         successors = [host for machines in self._successors.values() for host in machines]
         for number, host in list(self._links.machines.items()):
             if host.outsider and host not in successors:

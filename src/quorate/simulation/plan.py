@@ -1,12 +1,11 @@
-"""The plan: a seed becomes a scenario. Which faults exist in a run, how strong, and when.
+"""Scenario generation: a seed decides which faults a run has, how severe, and when.
 
-Swarm testing (Groce et al., ISSTA '12): a run that has every fault a little is a weaker test than
-one that has a few strongly, because faults hide each other. So each seed first draws which kinds
-of fault it has at all, then how often, then the moments.
+Swarm testing (Groce et al., ISSTA '12): faults mask each other, so a few kinds injected heavily
+test more than all kinds injected lightly. Each seed draws its kinds, then their rate, then the
+times.
 
-The plan keeps a budget: what no fault tolerance can undo (damage that a disk cannot tell from
-what it should hold, a lost directory) strikes fewer nodes than a majority needs. Everything else
-may strike all nodes at once, and does.
+Irreversible faults (silent corruption, a lost directory) hit only a minority of the nodes. All
+other faults may hit every node at once.
 
 Invariant: the same seed and wishes give the same scenario, on any machine.
 """
@@ -17,7 +16,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 
 from quorate.errors import SettingsError
-from quorate.simulation.actions import BLOWS, ROT_KINDS, Action
+from quorate.simulation.actions import NODE_FAULTS, ROT_KINDS, Action
 from quorate.simulation.clock_plan import add_wrong_clocks
 from quorate.simulation.damage_plots import add_damage_plots
 from quorate.simulation.draft import MS, SECOND, Draft
@@ -32,7 +31,7 @@ from quorate.simulation.world import Rng
 
 CHECKED_EVERY = 10
 READS_EVERY = 7
-"""Of so many seeds, one run has linearizable reads by rounds, one by leases, two have retries."""
+"""Per this many seeds, one run reads by quorum rounds, one by leases, and two retry writes."""
 ONCE_AT = (0, 4)
 ONCE_PERCENT = 50
 RETRIES = (0, 4)
@@ -46,7 +45,7 @@ AMBUSH_SHARE = 0.4
 
 @dataclass(frozen=True, slots=True)
 class Wishes:
-    """What a caller wants runs to be like; everything left open is drawn from the seed.
+    """Constraints on generated scenarios; the seed decides the rest.
 
     Attributes:
         workload: name of a workload; "": drawn.
@@ -101,17 +100,17 @@ def _pause(draft: Draft, at_us: int) -> None:
 
 
 def _unrest(draft: Draft, at_us: int) -> None:
-    """One election after the other: short blows, each about as long as an election takes.
+    """Force back-to-back elections with faults about as long as an election.
 
-    Logs part, votes split and leaders fall before they have committed anything of their own only
-    if the next blow comes before the last one is forgotten (Raft Fig. 8 needs five in a row).
+    Logs diverge, votes split and leaders fail before their first commit only if a fault comes
+    before the cluster has recovered from the last (Raft Fig. 8 needs five in a row).
     """
     rng = draft.rng
     for _ in range(4 + rng.draw(16)):
         kind, over_us = rng.draw(10), draft.span(5 * MS, SECOND)
         if kind < 4:
-            draft.add(at_us, "strike-leader", rng.pick(BLOWS), over_us)
-        elif kind == 4:  # it stands still, and nobody can tell it what it missed
+            draft.add(at_us, "strike-leader", rng.pick(NODE_FAULTS), over_us)
+        elif kind == 4:  # the leader resumes while it is still isolated
             still_us = draft.span(200 * MS, 3 * SECOND)
             draft.add(at_us, "strike-leader", "pause", still_us)
             draft.add(at_us, "strike-leader", "isolate", still_us + over_us)
@@ -177,7 +176,7 @@ def _flapping(draft: Draft, at_us: int) -> None:
 
 
 def _clogging(draft: Draft, at_us: int) -> None:
-    """Swizzle-clogging (FoundationDB): clog some links one by one, let go in another order."""
+    """Swizzle-clogging (FoundationDB): clog links one by one, unclog in another order."""
     links = [(a, b) for a in draft.nodes for b in draft.nodes if a != b]
     chosen = draft.rng.some(links, 1 + draft.rng.draw(len(links))) if links else []
     for link in chosen:
@@ -208,9 +207,9 @@ def _bad_links(draft: Draft, at_us: int) -> None:
 
 
 def _distance(draft: Draft, at_us: int) -> None:
-    """Messages take milliseconds and disks too: whatever breaks breaks in the middle of something.
+    """Raise network and disk latency, so that other faults hit operations in progress.
 
-    On fast links nearly every crash finds a cluster that has just finished what it was asked for.
+    With low latency nearly every crash finds the cluster idle.
     """
     rng, low_us = draft.rng, draft.span(MS, 15 * MS)
     far = LinkQuality(latency_us=(low_us, low_us * (2 + rng.draw(3))))
@@ -240,7 +239,7 @@ def _failing_disk(draft: Draft, at_us: int) -> None:
 
 
 def _full_disks(draft: Draft, at_us: int) -> None:
-    """One disk is full, or several: what fills the one often fills all. Space comes back later."""
+    """Fill one disk or several, since disks often fill together; free the space later."""
     rng = draft.rng
     for node in rng.some(draft.nodes, 1 + rng.draw(len(draft.nodes))):
         full_us = at_us + draft.span(MS, SECOND)
@@ -258,7 +257,7 @@ def _slow_disk(draft: Draft, at_us: int) -> None:
 
 
 def _damage(draft: Draft, at_us: int) -> None:
-    """What a disk does not notice: only to as many nodes as the cluster can lose for good."""
+    """Inject permanent damage, into no more nodes than the cluster can lose."""
     if not draft.victims:
         return
     rng, node = draft.rng, draft.rng.pick(draft.victims)
@@ -290,14 +289,14 @@ _KINDS: dict[str, tuple[Callable[[Draft, int], None], str]] = {
     "crash": (_crash, "power loss at any operation of the disk, kill, restart"),
     "blackout": (_blackout, "power loss of all nodes at once"),
     "unrest": (_unrest, "crashes, pauses, cuts and slow disks, one election after the other"),
-    "pause": (_pause, "a process stands still and goes on"),
+    "pause": (_pause, "a process is suspended and resumed"),
     "partition": (_partition, "two groups, one node alone, one pair, bridge, chain"),
     "one-way": (_one_way, "links dead in one direction"),
     "flapping": (_flapping, "links that come and go"),
-    "clogging": (_clogging, "links that hold everything back and let go at once"),
+    "clogging": (_clogging, "links that hold messages and release them in a burst"),
     "links": (_bad_links, "loss, duplication, delay, reordering, damage; slow nodes"),
-    "distance": (_distance, "long ways and slow disks everywhere"),
-    "transfer": (_transfer, "leadership handed over on purpose"),
+    "distance": (_distance, "high network and disk latency on all nodes"),
+    "transfer": (_transfer, "leadership transfers"),
     "disk": (_failing_disk, "failed syncs, unreadable files, no space"),
     "slow-disk": (_slow_disk, "slow and stalled disks"),
     "damage": (
@@ -305,45 +304,45 @@ _KINDS: dict[str, tuple[Callable[[Draft, int], None], str]] = {
         "rot, unreadable sectors, misdirected and lost writes, lost directories",
     ),
     "clocks": (_clocks, "wall clocks that jump, clocks that drift"),
-    AMBUSH: (add_plot, "blows at the very moment of an election, a promise, a commit, a read"),
+    AMBUSH: (add_plot, "faults triggered by an election, a vote, a commit or a read"),
 }
 
 MEMBERSHIP = "membership"
-"""The kind that is drawn apart (``membership_plan.py``), so that the others stay as they are."""
+"""Generated by ``membership_plan.py``."""
 
 MEMBERSHIP_SHARE = 0.35
 
 LEFT_ALONE_SHARE = 0.3
-"""Of the runs in which members change."""
+"""Share of the runs with membership changes that get the ``left-alone`` plot."""
 
 REPAIR = "repair"
-"""Another kind that is drawn apart (``damage_plots.py``)."""
+"""Generated by ``damage_plots.py``."""
 
 WALL_CLOCKS = "wall-clocks"
-"""Another one (``clock_plan.py``)."""
+"""Generated by ``clock_plan.py``."""
 
 LOAD = "load"
-"""And another (``load_plan.py``)."""
+"""Generated by ``load_plan.py``."""
 
 IDENTITY = "identity"
-"""And the last (``identity_plan.py``)."""
+"""Generated by ``identity_plan.py``."""
 
 IDENTITY_SHARE = 0.2
 
 DRAWN_APART = (MEMBERSHIP, REPAIR, WALL_CLOCKS, LOAD, IDENTITY)
-"""Kinds with rng of their own: a run has them in addition to what it has without them."""
+"""Kinds with their own random stream: enabling them leaves a seed's other faults unchanged."""
 
 KINDS = {name: words for name, (_, words) in _KINDS.items()} | {
-    REPAIR: "damage to what a majority stands on, while the others are away or ask for votes",
+    REPAIR: "damage to data that a majority needs, while other nodes are down or ask for votes",
     MEMBERSHIP: "members added, removed, replaced, promoted and preferred, several at once",
     WALL_CLOCKS: "wall clocks of one node, some or all are wrong by up to 400 days, for a while",
-    LOAD: "narrow links, busy nodes, and disks that stand still together",
-    IDENTITY: "clusters found themselves, machines move, directories are missing, old or copied",
+    LOAD: "limited bandwidth, busy nodes, simultaneous disk stalls",
+    IDENTITY: "bootstrap, address changes, and missing, old or copied data directories",
 }
-"""Kinds of fault, with a word on each."""
+"""Kinds of fault, with a description of each."""
 
 PLOT_KINDS = {f"{AMBUSH}:{name}": name for name in PLOTS}
-"""What may be wished for instead of all ambushes: one plot each."""
+"""Kinds that select a single ambush plot."""
 
 
 def parse_kinds(text: str) -> tuple[str, ...] | None:
@@ -373,7 +372,7 @@ def draw_scenario(seed: int, wishes: Wishes, workload_of: Callable[[str], Worklo
 
     Args:
         seed: the only source of choice.
-        wishes: what is given.
+        wishes: the caller's constraints.
         workload_of: makes a workload by name.
     """
     rng = Rng(seed, "plan")
@@ -415,7 +414,7 @@ def draw_scenario(seed: int, wishes: Wishes, workload_of: Callable[[str], Worklo
 
 
 def _draw_reads(seed: int, wishes: Wishes, settings: RunSettings) -> RunSettings:
-    """How clients read and whether they retry; by the seed itself, so that no other draw moves."""
+    """Choose read mode and retries from the seed number, consuming no random draw."""
     place = seed % READS_EVERY
     by_lease = place == READS_EVERY - 1 if wishes.leases is None else wishes.leases
     retries = place in ONCE_AT if wishes.once is None else wishes.once
@@ -476,7 +475,7 @@ def _draw_actions(
 
 
 def _lay_ambushes(draft: Draft, plots: tuple[str, ...]) -> None:
-    """Add ambushes, from rng of their own: the rest of a scenario is the same without them."""
+    """Add ambushes from their own random stream, leaving the rest of the scenario unchanged."""
     rng = draft.rng
     gap_us = rng.pick((500 * MS, 1500 * MS, 4 * SECOND))
     at_us = rng.between(0, SECOND)

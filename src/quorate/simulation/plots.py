@@ -1,8 +1,8 @@
-"""Plots: stories of blows that wait for their moments, each aimed at one kind of mistake.
+"""Plots: scripted fault sequences, each aimed at one class of bug.
 
-A random schedule rarely does five things in the right order. Each plot below is such an order,
-with everything else about it drawn: who is struck, with what, how soon after, for how long. They
-are stories that papers and bug reports tell; the function names the one it comes from.
+A random schedule rarely does five things in the right order. A plot fixes the order, taken from a
+paper or bug report, and draws the nodes, faults, delays and durations. The first paragraph of its
+docstring is its help text.
 """
 
 from __future__ import annotations
@@ -37,16 +37,16 @@ def add_plot(draft: Draft, at_us: int, names: tuple[str, ...] = ()) -> None:
 
 
 def claim(name: str) -> str:
-    """What a plot tells, in a sentence."""
+    """A plot's one-sentence description."""
     return " ".join((PLOTS[name].__doc__ or "").split("\n\n")[0].split())
 
 
-def _lie_in_wait(
-    draft: Draft, at_us: int, moment: str, blow: str, after_us: int, away_us: int, *nodes: int
+def _add_ambush(
+    draft: Draft, at_us: int, moment: str, fault: str, after_us: int, away_us: int, *nodes: int
 ) -> None:
     """One ambush, for these nodes or for all."""
     whom = tuple(sorted(nodes)) or tuple(draft.nodes)
-    draft.add(at_us, "strike-when", moment, whom, blow, after_us, away_us)
+    draft.add(at_us, "strike-when", moment, whom, fault, after_us, away_us)
 
 
 def _soon_us(draft: Draft) -> int:
@@ -55,10 +55,9 @@ def _soon_us(draft: Draft) -> int:
 
 
 def _fence_leader_off(draft: Draft, at_us: int, away_us: int) -> None:
-    """Nobody hears the leader, and before it can hear of the next one it hears nobody.
+    """Cut the leader's outbound links, then its inbound ones before it learns of a successor.
 
-    Until then it takes in what its own clients and those of the others ask for, so that it has
-    many entries that only it has, and keeps them.
+    Until then it accepts writes, so it ends up with many entries that no other node has.
     """
     draft.add(at_us, "strike-leader", "isolate-outbound", away_us)
     hears_us = min(away_us - 1, draft.span(draft.election_us // 4, draft.election_us))
@@ -73,19 +72,19 @@ def _succession(draft: Draft, at_us: int) -> None:
     rng = draft.rng
     draft.add(at_us, "strike-leader", rng.pick(LOSSES), draft.span(100 * MS, 2 * SECOND))
     for _ in range(2 + rng.draw(8)):
-        moment, blow = rng.pick((ELECTED, ELECTED, COMMITS)), rng.pick(LOSSES)
+        moment, fault = rng.pick((ELECTED, ELECTED, COMMITS)), rng.pick(LOSSES)
         away_us = draft.span(50 * MS, 2 * SECOND)
-        _lie_in_wait(draft, at_us, moment, blow, _soon_us(draft), away_us)
+        _add_ambush(draft, at_us, moment, fault, _soon_us(draft), away_us)
 
 
 def _overwritten(draft: Draft, at_us: int) -> None:
-    """Entries of a lost leader are shown to a majority by that leader, and overwritten by another.
+    """A returning leader replicates old entries to a majority; another leader overwrites them.
 
-    Raft Fig. 8, as told: (a) leader 1 is lost with entries that only it has, (b) leader 2 too,
-    (c) leader 1 is back, elected, shows its entry to a majority and is lost, (d) leader 2 is back.
-    Each is away for as long as the others need to go on without it. If (b) is lost only when it
-    has committed, leader 1's longer log stands against a newer one (§5.4.1); and if the only other
-    node is lost for good then, these two must come to terms.
+    Raft Fig. 8: (a) leader 1 fails with entries that only it has, (b) so does leader 2, (c) leader
+    1 is re-elected, replicates its entry to a majority and fails, (d) leader 2 returns. Each is
+    down until the others have moved on. If leader 2 fails only after a commit, leader 1's longer
+    log competes with a newer one (§5.4.1); if the third node is then wiped, these two must elect a
+    leader.
     """
     rng, election_us = draft.rng, draft.election_us
     away_us = draft.span(2 * election_us, 3 * election_us)
@@ -97,18 +96,18 @@ def _overwritten(draft: Draft, at_us: int) -> None:
     second = COMMITS if is_last else rng.pick((ELECTED, ELECTED, COMMITS))
     for moment in (second, COMMITS):
         away_us = draft.span(3 * election_us, 5 * election_us)
-        _lie_in_wait(draft, at_us, moment, rng.pick(MUTINGS), rng.draw(100), away_us)
+        _add_ambush(draft, at_us, moment, rng.pick(MUTINGS), rng.draw(100), away_us)
     if is_last:
         lost_us = at_us + draft.span(2 * election_us, 3 * election_us)
         draft.add(lost_us, "wipe", rng.pick(draft.victims))
 
 
 def _rivals(draft: Draft, at_us: int) -> None:
-    """Two candidates of one epoch, who do not hear each other, ask a third at the same time.
+    """Two candidates of one epoch, cut off from each other, ask a third node for its vote.
 
-    The third has led both of them; when it is back both ask it in the same instant. Then either
-    the third dies with its promise, and one candidate, whose disk is slow, asks its next life; or
-    the winner dies before its own vote is on disk, and its next life hears the loser's question.
+    The third node was their leader; both ask it as it restarts. Either it crashes while voting and
+    is asked after the restart by the candidate with the slow disk, or the winner crashes before its
+    own vote is durable and gets the loser's request after the restart.
     """
     rng = draft.rng
     if len(draft.nodes) < 3:
@@ -126,7 +125,7 @@ def _rivals(draft: Draft, at_us: int) -> None:
             draft.add(at_us, "transfer", node)
     at_us += draft.span(50 * MS, 200 * MS)
     draft.add(at_us, "kill", voter)
-    # long enough for both to have begun to ask: after a hint, or after their timeouts
+    # long enough for both to campaign: after a closed connection, or after their timeouts
     is_noticed, election_us = rng.chance(0.6), draft.election_us
     low_us, high_us = (25 * MS, 80 * MS) if is_noticed else (2 * election_us, 3 * election_us)
     back_us = at_us + draft.span(low_us, high_us)
@@ -134,8 +133,8 @@ def _rivals(draft: Draft, at_us: int) -> None:
     for _ in range(1 + rng.draw(3)):
         moment = ELECTED if is_winner_to_die else rng.pick((PROMISES, PROMISED))
         whom = (one, other) if is_winner_to_die else (voter,)
-        blow, again_us = rng.pick(DEATHS), draft.span(500, 5 * MS)
-        _lie_in_wait(draft, back_us, moment, blow, rng.draw(150), again_us, *whom)
+        fault, again_us = rng.pick(DEATHS), draft.span(500, 5 * MS)
+        _add_ambush(draft, back_us, moment, fault, rng.draw(150), again_us, *whom)
     over_us = back_us + draft.span(2 * MS, 60 * MS)
     draft.add(over_us, "heal")
     for node in slow:
@@ -143,9 +142,9 @@ def _rivals(draft: Draft, at_us: int) -> None:
 
 
 def _broken_promises(draft: Draft, at_us: int) -> None:
-    """Voters die when they have promised, or are about to, and are back in the same election.
+    """Voters crash while or just after persisting a vote, and restart in the same election.
 
-    Raft Fig. 2: term and vote are on disk before anybody learns of them.
+    Raft Fig. 2: term and vote are durable before any message reveals them.
     """
     rng = draft.rng
     for _ in range(1 + rng.draw(3)):
@@ -154,19 +153,19 @@ def _broken_promises(draft: Draft, at_us: int) -> None:
             moment = rng.pick((PROMISES, PROMISES, PROMISED, ELECTED))
             after_us = rng.draw(200) if rng.chance(0.7) else _soon_us(draft)
             back_us = draft.span(MS, 40 * MS)
-            _lie_in_wait(draft, at_us, moment, rng.pick(DEATHS), after_us, back_us)
+            _add_ambush(draft, at_us, moment, rng.pick(DEATHS), after_us, back_us)
         at_us += draft.span(20 * MS, 600 * MS)
 
 
 def _behind_its_back(draft: Draft, at_us: int) -> None:
-    """A leader hears nothing for a moment, is replaced meanwhile, then hears all of it at once.
+    """A leader's incoming messages are held while it is replaced, then arrive at once.
 
-    What confirms that it led was sent before it was replaced (dissertation §6.4). It is replaced
-    because its connections closed, or on its own order, given just before or in the meantime.
+    The replies that confirm its leadership are stale (dissertation §6.4). It is replaced because
+    its connections closed, or by its own leadership transfer.
     """
     rng, election_us = draft.rng, draft.election_us
     over_us = draft.span(election_us // 3, election_us)
-    if rng.chance(0.1):  # somebody who perhaps does not lead
+    if rng.chance(0.1):  # any node, not necessarily the leader
         node = draft.node()
         draft.add(at_us, "clog-inbound", node)
         draft.add(at_us + over_us // 2, "reset-links", node)
@@ -185,21 +184,21 @@ def _behind_its_back(draft: Draft, at_us: int) -> None:
 
 
 def _earlier_lives(draft: Draft, at_us: int) -> None:
-    """Nodes die with questions and batches under way, and ask again at once in a new life.
+    """Nodes crash with reads and batches in flight, restart at once and send new ones.
 
-    What arrives late is of a life that is over (dissertation §6.3 and §6.4).
+    Late messages belong to the previous incarnation (dissertation §6.3 and §6.4).
     """
     rng = draft.rng
     for _ in range(2 + rng.draw(10)):
         moment, back_us = rng.pick((ASKS, FORWARDS)), draft.span(500, 5 * MS)
-        _lie_in_wait(draft, at_us, moment, rng.pick(DEATHS), _soon_us(draft), back_us)
+        _add_ambush(draft, at_us, moment, rng.pick(DEATHS), _soon_us(draft), back_us)
 
 
 def _half_installed(draft: Draft, at_us: int) -> None:
-    """A node falls far behind, and dies while it takes the others' snapshot over.
+    """A node falls far behind and crashes while it installs a snapshot.
 
-    If it was a leader whom nobody heard, it has entries where the snapshot has others (Raft
-    Fig. 13, rule 7), as long as the others do not go on for long after the snapshot.
+    If it was an isolated leader, its log conflicts with the snapshot (Raft Fig. 13, rule 7),
+    provided that the others have not advanced far beyond it.
     """
     rng, node, election_us = draft.rng, draft.node(), draft.election_us
     if rng.chance(0.4):
@@ -209,18 +208,17 @@ def _half_installed(draft: Draft, at_us: int) -> None:
     else:
         _fence_leader_off(draft, at_us, draft.span(2 * election_us, 4 * election_us))
         away_us = draft.span(election_us, 3 * election_us)
-        _lie_in_wait(draft, at_us, SAVES, rng.pick(LOSSES), rng.draw(300), away_us)
+        _add_ambush(draft, at_us, SAVES, rng.pick(LOSSES), rng.draw(300), away_us)
     for _ in range(rng.draw(4)):
         after_us = rng.draw(300) if rng.chance(0.8) else _soon_us(draft)
-        _lie_in_wait(draft, at_us, INSTALLS, "crash", after_us, draft.span(MS, 500 * MS))
+        _add_ambush(draft, at_us, INSTALLS, "crash", after_us, draft.span(MS, 500 * MS))
 
 
 def _last_two(draft: Draft, at_us: int) -> None:
     """Of the last two nodes one has the longer log and the other the newer one (§5.4.1).
 
-    A leader is fenced off with entries that only it has. The next one gets the vote of a third
-    node, which is lost for good with its disk before there is much to agree on (hashicorp/raft
-    lets such clusters stand still).
+    A leader is isolated with entries that only it has. Its successor is elected by a third node,
+    which soon loses its disk (hashicorp/raft stalls in this case).
     """
     election_us = draft.election_us
     voter = draft.rng.pick(draft.victims or draft.nodes)
@@ -228,13 +226,13 @@ def _last_two(draft: Draft, at_us: int) -> None:
     at_us += draft.span(5 * MS, 100 * MS)
     _fence_leader_off(draft, at_us, draft.span(5 * election_us, 8 * election_us))
     soon_us = draft.span(500, 30 * MS)
-    _lie_in_wait(draft, at_us, PROMISED, "crash", soon_us, 10 * election_us, voter)
+    _add_ambush(draft, at_us, PROMISED, "crash", soon_us, 10 * election_us, voter)
     if draft.victims:
         draft.add(at_us + 4 * election_us, "wipe", voter)
 
 
 def _told_twice(draft: Draft, at_us: int) -> None:
-    """Many messages arrive twice while the cluster is in two parts.
+    """Many messages are duplicated during a partition.
 
     One voter of a minority that answers twice is still one voter (known bug of PySyncObj).
     """
@@ -249,10 +247,10 @@ def _told_twice(draft: Draft, at_us: int) -> None:
 
 
 def _stood_still(draft: Draft, at_us: int) -> None:
-    """All processes stand still at once, as virtual machines of one host, and go on one by one.
+    """All processes pause together, like virtual machines on one host, and resume one by one.
 
-    What they find waiting was sent a moment ago, and the time they know is old (etcd #20418). The
-    leader goes on first, and is lost when somebody may have answered it.
+    They handle recent messages with a stale clock reading (etcd #20418). The leader resumes first
+    and fails once a follower may have replied.
     """
     rng, election_us = draft.rng, draft.election_us
     on_us = at_us + draft.span(election_us // 3, 4 * election_us)
@@ -269,9 +267,9 @@ def _stood_still(draft: Draft, at_us: int) -> None:
 
 
 def _late_echoes(draft: Draft, at_us: int) -> None:
-    """The echoes of a leader's last round reach it late, and after them nothing does.
+    """The replies to a leader's last heartbeat round arrive late; then it is isolated.
 
-    They say that a quorum promised when it was sent, and nothing of now (dissertation §6.4.1).
+    They prove a quorum as of when the round was sent, not as of now (dissertation §6.4.1).
     """
     election_us = draft.election_us
     late_us = draft.span(election_us // 3, election_us * 4 // 5)
@@ -283,9 +281,9 @@ def _late_echoes(draft: Draft, at_us: int) -> None:
 
 
 def _clocks_apart(draft: Draft, at_us: int) -> None:
-    """One clock runs as slow and the others as fast as clocks may, while leaders are lost.
+    """One clock drifts slow and the others fast, at the limit, while leaders fail.
 
-    Whoever is slow when it leads believes for longest that it does (dissertation §6.4.1).
+    A leader with a slow clock trusts its lease longest (dissertation §6.4.1).
     """
     rng, election_us, slow = draft.rng, draft.election_us, draft.node()
     for node in draft.nodes:
@@ -303,11 +301,11 @@ def _clocks_apart(draft: Draft, at_us: int) -> None:
 def _left_alone(draft: Draft, at_us: int) -> None:
     """All voters but one are removed, and that one starts again before the last leader knows.
 
-    It needs nobody else to be elected; the leader that was removed may still read by its promise
-    (dissertation §6.4.1). In the end all are members again.
+    It can elect itself while the removed leader still reads under a lease that it granted
+    (dissertation §6.4.1). At the end all nodes are added back.
     """
     left, *others = draft.rng.some(draft.nodes, len(draft.nodes))
-    for node in draft.nodes:  # what was stored is acknowledged late, and heartbeats are at once
+    for node in draft.nodes:  # appends are acknowledged late, heartbeats at once
         draft.add(at_us, "slow-disk", node, draft.span(20, 100))
     for node in others:
         at_us += draft.span(200 * MS, SECOND)
@@ -343,7 +341,9 @@ PLOTS: dict[str, Callable[[Draft, int], None]] = {
     "clocks-apart": _clocks_apart,
     LEFT_ALONE: _left_alone,
 }
-"""All of them, by name."""
+"""All plots by name."""
 
 _ALL = (*(name for name in PLOTS if name != LEFT_ALONE), "overwritten", "rivals")
-"""What needs the most luck stands twice. The other one changes members: ``plan.py`` adds it."""
+"""Plots that rarely succeed appear twice. ``plan.py`` adds ``left-alone`` with membership
+faults.
+"""

@@ -1,13 +1,14 @@
-"""Properties: what must hold, declared as safety or liveness, and what it is called.
+"""Decorators that declare safety and liveness properties, and their catalogue.
 
 Safety: nothing bad ever happens; checked at each step, and a finite run shows a breach. Liveness:
 something good happens in the end; checked after faults have stopped, within a stated bound
 (Alpern & Schneider 1985; the two modes of Paxos Made Live §5.1). A replica that always answers 42
 is perfectly live: only both kinds together mean anything.
 
-A property is a method of a judge. It returns None when all is well and otherwise says what it
-saw; the decorator gives that a name and raises. So a mutant's report can say which property
-caught it, and ``quorate simulate properties`` can list them all.
+A property is a method of a *judge*, a checker that observes the run. It returns None if the
+property holds, else a description of the violation, which the decorator raises under the method's
+name. Mutant reports and ``quorate simulate properties`` use that name and the docstring's first
+paragraph.
 
 Invariant: the catalogue is complete: a judge can only raise through a declared property.
 """
@@ -62,7 +63,7 @@ class Violation(InvariantBroken):
         self.detail = detail
 
     def __reduce__(self) -> tuple[type[Violation], tuple[Property, str]]:
-        """Travel between processes."""
+        """Support pickling."""
         return Violation, (self.property, self.detail)
 
 
@@ -94,12 +95,12 @@ def _declare(kind: Kind, source: str) -> Callable[[Rule[J, P]], Check[J, P]]:
 
 
 def safety(source: str) -> Callable[[Rule[J, P]], Check[J, P]]:
-    """Declare a method as a safety property: None, or what was seen to be wrong."""
+    """Declare a safety property; the method returns None or describes the violation."""
     return _declare(Kind.SAFETY, source)
 
 
 def liveness(source: str) -> Callable[[Rule[J, P]], Check[J, P]]:
-    """Declare a method as a liveness property, asked once its bound has passed."""
+    """Declare a liveness property, checked once its time bound has passed."""
     return _declare(Kind.LIVENESS, source)
 
 

@@ -1,8 +1,8 @@
-"""One run: a scenario put on a virtual cluster, judged at every step and at the end.
+"""One simulation run: a scenario executed on a virtual cluster and checked at every step.
 
-Two halves (Paxos Made Live §5.1). While faults act, nothing bad may happen. Then everything is
-mended, and something good must: within the scenario's bound all replicas are equal and every
-request is answered.
+It has two phases (Paxos Made Live §5.1). While faults are injected, safety must hold. Then the
+faults end, and within the scenario's bound all replicas must converge and every request be
+answered.
 
 Invariants: the same scenario gives the same Outcome, digest included, in any process; the only
 way out other than an Outcome is a Violation, which carries the property that was broken.
@@ -40,11 +40,11 @@ FRAMES_SHOWN = 3
 
 @dataclass(slots=True)
 class Outcome:
-    """What a run did.
+    """Statistics of a successful run.
 
     Attributes:
         seed: of the run.
-        scenario: in a few words.
+        scenario: its summary.
         digest: of everything that happened, and of the final state.
         events: things that happened in virtual time.
         virtual_us: how long the run was in virtual time.
@@ -53,10 +53,10 @@ class Outcome:
         stops: nodes that gave up because of their disk.
         partitions: of any kind.
         elections: won.
-        changes: of members that came to their end.
+        changes: completed membership changes.
         delivered: entries, each counted once.
         retired: nodes that could not be started again.
-        figures: of the workload.
+        figures: the workload's counters.
     """
 
     seed: int
@@ -75,23 +75,23 @@ class Outcome:
     figures: dict[str, int] = field(default_factory=dict)
 
     def as_dict(self) -> dict[str, Any]:
-        """For programs."""
+        """The outcome as a JSON object."""
         return asdict(self)
 
 
 class Run:
-    """A scenario in motion.
+    """Executes one scenario.
 
     Args:
         scenario: what happens.
-        workload: instead of the scenario's by name, for a state machine of the user's own.
-        wrap_engine: puts something around each engine: a mutation, for example.
+        workload: overrides the scenario's workload, for a user's state machine.
+        wrap_engine: wraps each engine, for example with a mutation.
 
     Attributes:
         world: virtual time.
         checkers: the judges.
         cluster: the nodes.
-        workload: what runs on them.
+        workload: overrides the scenario's workload, for a user's state machine.
     """
 
     def __init__(
@@ -133,7 +133,7 @@ class Run:
         self.workload.enter(Stage(scenario, self.world, self.cluster, self.checkers))
         if self.cluster.outsiders is not None:
             self.cluster.outsiders.build_for = self._build_for
-        self._seats: dict[int, deque[Step]] = {}
+        self._step_queues: dict[int, deque[Step]] = {}
         self._acting: set[int] = set()
 
     def run(self) -> Outcome:
@@ -152,7 +152,7 @@ class Run:
         return self._outcome()
 
     def _build_for(self, checkers: Checkers) -> Build:
-        """What builds the same cores for nodes that this workload never hears of."""
+        """A core builder for outsiders, backed by a separate copy of the workload."""
         twin = copy(self.workload)
         twin.enter(Stage(self.scenario, self.world, self.cluster, checkers))
         return twin.build
@@ -162,27 +162,27 @@ class Run:
         for action in scenario.actions:
             world.at(action.at_us, partial(self._act, action))
         for step in scenario.steps:
-            self._seats.setdefault(step.client, deque()).append(step)
+            self._step_queues.setdefault(step.client, deque()).append(step)
         self.cluster.start()
-        for client in self._seats:
+        for client in self._step_queues:
             self._next_step(client)
         world.run(scenario.duration_us)
-        for seat in self._seats.values():
-            seat.clear()
-        self.cluster.mend()
+        for queue in self._step_queues.values():
+            queue.clear()
+        self.cluster.end_faults()
         end_us = world.now_us + scenario.calm_us
         if isinstance(self.cluster.links, DialledLinks):
             self._wait_for_leaders(self.cluster.links)
         while world.now_us < end_us and not self._is_settled():
             world.run(min(CALM_STEP_US, end_us - world.now_us))
-        for host in self.cluster.members():  # nobody repairs a node that does not belong any more
+        for host in self.cluster.members():  # removed nodes are not repaired
             self.checkers.conduct.damaged_nodes_are_repaired(
                 host.node_id, is_repaired=not host.is_being_repaired
             )
         self.workload.judge()
 
     def _wait_for_leaders(self, links: DialledLinks) -> None:
-        """See that clusters are led again, if no disk was harmed."""
+        """Check that every cluster elects a leader in time, unless a disk was damaged."""
         begun_us = self.world.now_us
         end_us = max(begun_us, links.noticed_us) + LEADER_US
         while self.cluster.leaderless() and self.world.now_us < end_us:
@@ -194,7 +194,7 @@ class Run:
     def _is_settled(self) -> bool:
         if self._acting or any(host.is_being_repaired for host in self.cluster.members()):
             return False
-        if any(h.is_starting and not h.is_sent_away for h in self.cluster.hosts.values()):
+        if any(h.is_starting and not h.is_leaving for h in self.cluster.hosts.values()):
             return False
         return self.workload.is_settled()
 
@@ -206,10 +206,10 @@ class Run:
     # ---- clients -------------------------------------------------------------------------------
 
     def _next_step(self, client: int) -> None:
-        seat = self._seats[client]
+        queue = self._step_queues[client]
         self._acting.discard(client)
-        if seat:
-            step = seat.popleft()
+        if queue:
+            step = queue.popleft()
             self.world.at(step.at_us, partial(self._begin, step))
 
     def _begin(self, step: Step) -> None:
@@ -237,12 +237,12 @@ class Run:
             changes=self.checkers.membership.changes,
             delivered=engine.delivered_last,
             retired=len(cluster.hosts) - len(cluster.usable()),
-            figures=self.workload.figures(),
+            figures=self.workload.counters(),
         )
 
 
 def _wrapping(wrap_engine: WrapEngine | None) -> WrapEngine:
-    """The engine's own invariants around whatever else is put around it."""
+    """Add the engine's own invariant checks outside any other wrapper."""
 
     def wrap(engine: Engine) -> Engine:
         return check_steps("raft", engine if wrap_engine is None else wrap_engine(engine))

@@ -1,9 +1,8 @@
-"""Scenarios: everything that fixes a run, as a value and as a text file that people can read.
+"""Scenarios: the complete description of a run, and its text file format.
 
-A scenario is what a seed is turned into (``plan.py``), what shrinking makes smaller
-(``shrink.py``) and what a run is made from (``run.py``): the cluster, its settings, what happens
-to it and when, and what each client wants to do. Only small things stay with the seed's rng: how
-long this message takes, whether that one is lost.
+``plan.py`` generates a scenario from a seed, ``shrink.py`` minimises it and ``run.py`` executes it.
+It lists the cluster, its settings, the faults and the clients' requests. The seed still decides
+details such as each message's latency and loss.
 
     quorate scenario 1
     seed 42
@@ -17,7 +16,7 @@ long this message takes, whether that one is lost.
     at 2.5s restart 2
     client 1 at 0.31s write a 17
 
-Empty lines and everything after ``#`` mean nothing. Actions are in ``actions.py``; what clients
+Empty lines and everything after ``#`` are ignored. Actions are in ``actions.py``; what clients
 can do is the workload's business.
 
 Invariants: writing and reading back gives an equal scenario; equal scenarios run alike, bit for
@@ -58,16 +57,15 @@ class RunSettings:
         log_keep_entries: entries kept behind a snapshot.
         append_bytes_max: see EngineSettings; 1: every entry travels alone.
         announce_at_once: 1: commits are announced at once.
-        snapshot_bytes_min: a snapshot is due after so many bytes of log.
+        snapshot_bytes_min: log bytes after which a snapshot is due.
         hints: 1: closed connections are noticed at once.
         fresh_reads: 1: all reads of a tree's clients are linearizable; of cells they always are.
         lease_percent: 0: no leases; else reads are answered by leases whose clock drift bound is
             this many hundredths.
-        once_percent: how many writes of a tree's clients are asked for exactly once.
+        once_percent: share of the tree workload's writes that are exactly-once.
         checked: 1: the engine's own invariants, with deltas, are checked around every step.
         link_bytes_per_ms: bandwidth of each link in one direction; 0: no limit.
-        message_us: how long a node is busy with a message of another one, and with each kilobyte
-            of it; 0: no time.
+        message_us: processing time per peer message, and again per kilobyte of it.
         founding: 1: nodes begin with empty data directories, found their cluster and dial each
             other at addresses; 0: they know each other from the beginning.
     """
@@ -91,16 +89,16 @@ class RunSettings:
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """A run, fixed.
+    """The complete description of a run.
 
     Attributes:
-        seed: of all rng of the run.
+        seed: seeds all random streams.
         workload: what runs on the nodes and what clients do: a name of ``workloads/``.
         nodes: how many voters.
-        spares: machines beside them, numbered on, that may be added while the run lasts.
+        spares: extra machines, numbered after the nodes, that may be added during the run.
         clients: how many clients.
         duration_us: how long faults and clients act.
-        calm_us: bound on getting well afterwards: the liveness half.
+        calm_us: liveness bound: the time allowed for recovery after the faults end.
         settings: of the nodes.
         actions: what happens to the cluster, by time.
         steps: what clients do, by time.
@@ -211,7 +209,7 @@ def _parse_line(
             steps.append(Step(parse_duration_us(time), parse_whole(client), tuple(rest)))
         case _:
             raise ValueError(
-                f"{' '.join(words)!r} means nothing; a line is `{' X`, `'.join(_HEAD)} X`, "
+                f"{' '.join(words)!r} is not valid; a line is `{' X`, `'.join(_HEAD)} X`, "
                 "`set NAME N`, `at TIME ACTION ...` or `client N at TIME ...`"
             )
 

@@ -1,20 +1,17 @@
-"""A ZooKeeper client in virtual time: it keeps one session alive on whatever nodes there are.
+"""A simulated ZooKeeper client that keeps one session alive across node failures.
 
-It does what client libraries do, byte by byte, with the real codecs: the handshake, pings after a
-third of the timeout, another node when the connection closes or nothing was heard for two thirds,
-the session resumed with its id, password and last zxid, ``setWatches`` for the watches it still
-waits for, a new session once the old one is refused. What was outstanding when a connection broke
-has an unknown outcome; unless it was asked for exactly once: then it is sent again, wherever the
-session goes on, until it is answered. On a new connection the last such answer is asked for again.
+It behaves like a client library, using the real codecs: it pings after a third of the timeout,
+changes node when the connection closes or is silent for two thirds, resumes the session with id,
+password and last zxid, sends ``setWatches``, and opens a new session if the old one is refused.
+Requests outstanding on a broken connection have an unknown outcome, except exactly-once requests,
+which it resends until answered. With none to resend, it repeats the last answered one.
 
-Everything that it sends and is told goes to a witness, who judges. The client itself believes what
-it is told and refuses to know what is right.
+The client checks nothing itself; it reports all its traffic to an observer.
 
 Invariants:
-    * requests leave in the order in which they were asked, and at most one pipeline is under way
-    * a watch is waited for from the reply that left it until an event for it comes or the session
-      is over
-    * while it sleeps or is dead it neither reads nor sends
+    * requests are sent in order, and at most one pipeline is in flight
+    * a watch is pending from the reply that set it until its event or the end of the session
+    * a sleeping or dead client neither reads nor sends
 """
 
 from __future__ import annotations
@@ -31,7 +28,7 @@ from quorate.protocol.zookeeper_client import Reply, decode_reply, once
 from quorate.simulation.cluster import VirtualCluster
 from quorate.simulation.connections import ClientConnections, VirtualConnection
 from quorate.simulation.judges.model_tree import Changes, Outcome
-from quorate.simulation.workloads.tree_words import Ask, encode, resolve
+from quorate.simulation.workloads.tree_steps import Ask, encode, resolve
 from quorate.simulation.world import World
 
 MOVE_US: Final = 20_000
@@ -53,15 +50,15 @@ class Request:
         session_id: by which session.
         xid: its number; SET_WATCHES for what a reconnecting client sends.
         client: number of the client.
-        process: a client's life: a new one after an unknown outcome.
+        process: process id in the history; changes after an unknown outcome.
         lane: place within its pipeline.
         sync: the sync before it in its pipeline, if any: its answer must be fresh.
         invoked: position among all calls and returns.
         returned: the same; 0 until it was answered.
         invoked_us: when it was sent.
         returned_us: when it was answered.
-        floor: the newest zxid that anybody had been shown when it was sent.
-        outcome: what the log made of it, once it did.
+        floor: the newest zxid that any client had seen when it was sent.
+        outcome: its result in the model, once applied.
         reply: the answer, once it came.
         serial: its number when it is asked for exactly once; 0 otherwise.
         first: the lowest serial without an answer when it was sent.
@@ -101,8 +98,8 @@ class Watch:
     Attributes:
         kind: "data", "exists" (on a path where nothing was) or "children".
         path: of the znode.
-        changes: all that such watches hear there; the witness's.
-        place: in ``changes``, of the first that this one must hear; the witness's.
+        changes: all events for such watches on this path; set by the observer.
+        place: index in ``changes`` of the event that must fire it; set by the observer.
     """
 
     __slots__ = ("changes", "kind", "path", "place")
@@ -114,32 +111,32 @@ class Watch:
         self.place = 0
 
 
-class Witness(Protocol):
-    """Who hears of everything that clients send and are told."""
+class SessionObserver(Protocol):
+    """Observes everything that clients send and receive."""
 
     def on_opened(self, session: SimulatedSession) -> None:
-        """It was given a new session."""
+        """The client got a new session."""
 
     def on_refused(self, session: SimulatedSession) -> None:
-        """Its session was refused."""
+        """The client's session was refused."""
 
     def on_resumed(self, session: SimulatedSession, session_id: int, password: bytes) -> None:
-        """Its session goes on."""
+        """The client resumed its session."""
 
     def on_sent(self, session: SimulatedSession, request: Request) -> None:
-        """It sends a request."""
+        """The client sends a request."""
 
     def on_sent_again(self, session: SimulatedSession, request: Request) -> None:
-        """It sends a request that it sent before."""
+        """The client resends a request."""
 
     def on_told(self, session: SimulatedSession, zxid: int) -> None:
-        """Any answer comes in: with this zxid, and before anything is done about it."""
+        """A reply with this zxid arrives; called before the client handles it."""
 
     def on_reply(self, session: SimulatedSession, expected: Request | None, reply: Reply) -> None:
         """An answer comes in; ``expected`` is the oldest request without one."""
 
     def on_ping(self, session: SimulatedSession, pings: int, zxid: int) -> None:
-        """A ping is answered, with so many on their way."""
+        """A ping is answered while ``pings`` are outstanding."""
 
     def on_event(
         self, session: SimulatedSession, event: int, path: bytes, zxid: int, waiting: list[Watch]
@@ -147,10 +144,10 @@ class Witness(Protocol):
         """An event comes in, which these watches may have waited for."""
 
     def on_watching(self, session: SimulatedSession, watch: Watch, zxid: int) -> None:
-        """A watch is waited for; the reply that left it has this zxid."""
+        """A reply with this zxid set a watch."""
 
     def on_lost(self, session: SimulatedSession, request: Request) -> None:
-        """Nobody will ever tell it what became of a request."""
+        """The client will never learn the outcome of this request."""
 
 
 class SimulatedSession:
@@ -158,10 +155,10 @@ class SimulatedSession:
 
     Args:
         number: of the client; decides where it goes first.
-        world: time and rng.
+        world: virtual time and randomness.
         cluster: the nodes.
         connections: how it reaches them.
-        witness: who hears of everything.
+        observer: observes all its traffic.
 
     Attributes:
         session_id: 0 while it has none.
@@ -179,7 +176,7 @@ class SimulatedSession:
         world: World,
         cluster: VirtualCluster,
         connections: ClientConnections,
-        witness: Witness,
+        observer: SessionObserver,
     ) -> None:
         self.number = number
         self.node = (number - 1) % len(cluster.hosts) + 1
@@ -193,7 +190,7 @@ class SimulatedSession:
         self._world = world
         self._cluster = cluster
         self._connections = connections
-        self._witness = witness
+        self._observer = observer
         self._connection: VirtualConnection | None = None
         self._is_ready = False
         self._is_asleep = False
@@ -213,7 +210,7 @@ class SimulatedSession:
     # ---- what a client does --------------------------------------------------------------------
 
     def ask(self, asks: tuple[Ask, ...], done: Callable[[], None]) -> None:
-        """Ask all of these at once; ``done`` is called when nothing of it is under way any more."""
+        """Pipeline these requests; call ``done`` when none is outstanding."""
         assert not self._outstanding_asks()
         assert not self._waiting
         self._waiting, self._done = asks, done
@@ -224,12 +221,12 @@ class SimulatedSession:
         self._world.after(PATIENCE_US, partial(self._give_up, asks))
 
     def sleep(self, duration_us: int, done: Callable[[], None]) -> None:
-        """Stand still."""
+        """Neither read nor ping for the duration."""
         self._is_asleep = True
         self._world.after(duration_us, partial(self._wake, done))
 
     def die(self) -> None:
-        """Lose power: nobody is told, and nothing is remembered."""
+        """Lose power: forget the session without closing the connection."""
         connection = self._connection
         if connection is not None:
             connection.on_data = _nothing
@@ -241,7 +238,7 @@ class SimulatedSession:
         self._finish()
 
     def move(self, node: int) -> None:
-        """Go to another node, 0: the next one, and take the session along."""
+        """Move the session to another node; 0: the next one."""
         self.wants = True
         self._go_to(node or self._next_node())
 
@@ -258,7 +255,7 @@ class SimulatedSession:
 
     @property
     def is_at_rest(self) -> bool:
-        """Whether it has what it wants: a session, and an answer to everything."""
+        """Whether the client is idle and has a session, if it wants one."""
         if self._outstanding or self._retries or self._waiting or self._is_asleep:
             return False
         return self._is_ready or not self.wants
@@ -362,7 +359,7 @@ class SimulatedSession:
         self._alarm(self._alarms)
         done()
 
-    # ---- asking --------------------------------------------------------------------------------
+    # ---- requests --------------------------------------------------------------------------------
 
     def _send(self, frame: bytes) -> None:
         assert self._connection is not None
@@ -390,7 +387,7 @@ class SimulatedSession:
         return part.frame(request.xid)
 
     def _send_again(self) -> None:
-        """What is unanswered, or else the last answered one: both may be asked for again."""
+        """Resend the unanswered exactly-once requests, or else the last answered one."""
         again, self._retries = self._retries, deque()
         answered = self._answered
         if not again and answered is not None:
@@ -404,7 +401,7 @@ class SimulatedSession:
             request.xid = self._xid
             request.attempts += 1
             self._outstanding.append(request)
-            self._witness.on_sent_again(self, request)
+            self._observer.on_sent_again(self, request)
             frames.append(self._frame(request))
         if frames:
             self._send(b"".join(frames))
@@ -419,7 +416,7 @@ class SimulatedSession:
         request.client, request.process = self.number, self.process
         request.invoked_us = self._world.now_us
         self._outstanding.append(request)
-        self._witness.on_sent(self, request)
+        self._observer.on_sent(self, request)
         return request
 
     def _give_up(self, asks: tuple[Ask, ...]) -> None:
@@ -444,7 +441,7 @@ class SimulatedSession:
         if any(request.xid > 0 for request in lost):
             self.process += 1
         for request in lost:
-            self._witness.on_lost(self, request)
+            self._observer.on_lost(self, request)
         self._pings = 0
 
     def _outstanding_asks(self) -> bool:
@@ -453,7 +450,7 @@ class SimulatedSession:
         )
 
     def _finish(self) -> None:
-        """Let the next step come, when nothing of this one is under way."""
+        """Call ``done`` once no request of this step is outstanding."""
         if self._done is not None and not self._waiting and not self._outstanding_asks():
             done, self._done = self._done, None
             done()
@@ -465,7 +462,7 @@ class SimulatedSession:
         self.watches.clear()
         self._seen.clear()
 
-    # ---- being told ----------------------------------------------------------------------------
+    # ---- replies and events ----------------------------------------------------------------------
 
     def _take_frame(self, frame: bytes) -> None:
         if not self._is_ready:
@@ -477,20 +474,20 @@ class SimulatedSession:
             return
         expected = self._outstanding[0] if self._outstanding else None
         is_again = expected is not None and expected.attempts > 0 and expected.xid == reply.xid
-        if not is_again:  # what is told again is as old as it was
-            self._witness.on_told(self, reply.zxid)
+        if not is_again:  # a replayed reply carries its original zxid
+            self._observer.on_told(self, reply.zxid)
         self.last_zxid = max(self.last_zxid, reply.zxid)
         if reply.xid == Xid.PING:
-            self._witness.on_ping(self, self._pings, reply.zxid)
+            self._observer.on_ping(self, self._pings, reply.zxid)
             self._pings -= 1
             return
-        self._witness.on_reply(self, expected, reply)
+        self._observer.on_reply(self, expected, reply)
         request = self._outstanding.popleft()
         if request.original is not None:
             self._finish()
             return
         if request.serial and reply.error == ErrorCode.THROTTLED_OP:
-            self._retries.append(request)  # this copy was not done: ask again, elsewhere
+            self._retries.append(request)  # this copy was refused: retry on another node
             self._go_to(self._next_node())
             return
         if request.serial:
@@ -504,17 +501,17 @@ class SimulatedSession:
     def _take_handshake(self, frame: bytes) -> None:
         _, _, timeout_ms, session_id, _, password = _CONNECTED(frame)
         if session_id == 0:
-            self._witness.on_refused(self)
+            self._observer.on_refused(self)
             self._lose_outstanding(for_good=True)
             self._forget_session()
             self.process += 1
             self._finish()
             return  # the node closes; then a new session is asked for
         if self.session_id:
-            self._witness.on_resumed(self, session_id, password)
+            self._observer.on_resumed(self, session_id, password)
         else:
             self.session_id, self.password = session_id, password
-            self._witness.on_opened(self)
+            self._observer.on_opened(self)
         self.timeout_us = timeout_ms * 1000
         self._is_ready = True
         if self.watches:
@@ -543,12 +540,12 @@ class SimulatedSession:
         }[EventType(event)]
         keys = [(each, path) for each in of_children if (each, path) in self.watches]
         waiting = [self.watches[key] for key in keys]
-        self._witness.on_event(self, event, path, reply.zxid, waiting)
+        self._observer.on_event(self, event, path, reply.zxid, waiting)
         for key in keys:
             del self.watches[key]
 
     def _learn(self, request: Request, reply: Reply) -> None:
-        """Remember versions, and which watches are left."""
+        """Record the version seen and any watch that was set."""
         ask = request.ask
         if reply.error == 0 and ask.verb in ("get", "exists", "set"):
             self._seen[ask.path] = reply.stat().version
@@ -563,7 +560,7 @@ class SimulatedSession:
             kind = "exists"
         watch = Watch(kind, ask.path)
         self.watches[kind == "children", ask.path] = watch
-        self._witness.on_watching(self, watch, reply.zxid)
+        self._observer.on_watching(self, watch, reply.zxid)
 
     def _leave(self) -> None:
         """The session is closed: the node hangs up, and so do we."""
@@ -578,4 +575,4 @@ class SimulatedSession:
 
 
 def _nothing() -> None:
-    """Nobody listens any more."""
+    """Ignore data on an abandoned connection."""

@@ -1,23 +1,18 @@
-"""Shrinking: a failing scenario is made as small as it gets while it still fails the same way.
+"""Shrinking: minimise a failing scenario while it still violates the same property.
 
-Delta debugging (Zeller & Hildebrandt 2002) over what happens and what clients do, then simpler
-values for what is left. Cheap cuts come first: most of a run comes after the moment of the failure
-or belongs to clients and faults that have nothing to do with it, and every later attempt is as
-fast as what is left.
+Delta debugging (Zeller & Hildebrandt 2002) over faults and requests, then simpler values. Large
+cuts come first, because they speed up every later attempt:
 
-    1. nothing after the failure; shorter runs; snapshots sooner; no faults, no requests, fewer
-       clients, fewer kinds
-    2. actions together with what undoes them, then single actions; then requests
-    3. fewer nodes, usual settings, better links, rounder times
+    1. everything after the failure; shorter runs; earlier snapshots; whole clients and fault kinds
+    2. actions together with what undoes them, then single actions, then requests
+    3. fewer nodes, default settings, better links, rounder times
 
-This works because rng have names (``world.py``): what is left draws what it drew before.
-
-Pure: it asks a function whether a scenario fails and knows nothing of how that is found out.
+This works because random streams are named (``world.py``): the remaining parts draw the same values
+as before. The caller supplies the function that runs a scenario.
 
 Invariants:
-    * the result fails with the same property as the original
-    * the same scenario and answers give the same result; at most ``runs_max`` questions are asked,
-      none twice
+    * the result violates the same property as the original
+    * shrinking is deterministic and tries at most ``runs_max`` scenarios, none twice
 """
 
 from __future__ import annotations
@@ -38,7 +33,7 @@ from quorate.simulation.trial import Failure
 RUNS_MAX = 600
 GRIDS_US = (1_000_000, 100_000, 10_000, 1_000)
 GAPS_US = (100_000, 500_000, 1_000_000)
-CALM_US = 5_000_000  # for the attempts that never get well; how long matters to liveness only
+CALM_US = 5_000_000  # bounds attempts that never recover; matters only to liveness
 EAGER_BYTES = (1, 200)
 PROVOKED_ROUNDS = 3
 ROUNDED_MAX = 12
@@ -63,12 +58,12 @@ _UNDOES = {
 
 
 class Shrunk(NamedTuple):
-    """How far shrinking has come.
+    """Progress of shrinking.
 
     Attributes:
         scenario: the smallest that failed so far.
         failure: how it fails.
-        runs: questions asked so far.
+        runs: scenarios tried so far.
     """
 
     scenario: Scenario
@@ -86,13 +81,13 @@ def shrink(
     runs_max: int = RUNS_MAX,
     progress: Callable[[Shrunk], None] | None = None,
 ) -> Shrunk:
-    """Make a failing scenario small.
+    """Minimise a failing scenario.
 
     Args:
-        scenario: fails.
+        scenario: must fail.
         fails: runs a scenario; None when all is well.
         runs_max: bound on the runs; the smallest found by then is the result.
-        progress: hears after each run.
+        progress: called after each run.
 
     Raises:
         UsageError: the scenario does not fail.
@@ -101,12 +96,12 @@ def shrink(
     if failure is None:
         raise UsageError("this scenario does not fail: there is nothing to shrink")
     shrinker = _Shrinker(Shrunk(scenario, failure, 1), fails, runs_max, progress)
-    with suppress(_Enough):
+    with suppress(_BudgetSpent):
         shrinker.work()
     return shrinker.state
 
 
-class _Enough(Exception):
+class _BudgetSpent(Exception):
     """All runs are used up."""
 
 
@@ -150,11 +145,11 @@ class _Shrinker:
         if scenario in self._tried:
             return False
         if self.state.runs >= self._runs_max:
-            raise _Enough
+            raise _BudgetSpent
         self._tried.add(scenario)
         try:
             found = self._fails(scenario)
-        except UsageError:  # what is left makes no scenario
+        except UsageError:  # the reduced scenario is invalid
             found = None
         is_same = found is not None and found.broken.name == self.state.failure.broken.name
         if found is not None and is_same:
@@ -169,16 +164,16 @@ class _Shrinker:
         return self._try(replace(self._best, **changes))
 
     def _provoke(self) -> None:
-        """Snapshots are due after little log: then little needs to be asked for to have one."""
+        """Lower the snapshot threshold, so that fewer requests trigger a snapshot."""
         usual = self._best.settings.snapshot_bytes_min
         for size in (*EAGER_BYTES, max(1, usual // 4), max(1, usual // 2)):
             if self._with(settings=replace(self._best.settings, snapshot_bytes_min=size)):
                 return
 
-    # ---- less of it ----------------------------------------------------------------------------
+    # ---- removal ---------------------------------------------------------------------------------
 
     def _cut_time(self) -> None:
-        """Nothing after the failure; if only the end of the run shows it, shorter runs."""
+        """Cut everything after the failure, then try shorter runs."""
         failure = self.state.failure
         self._until(failure.at_us + MARGIN_US)
         if failure.broken.kind is Kind.SAFETY:
@@ -201,7 +196,7 @@ class _Shrinker:
         )
 
     def _cut_groups(self) -> None:
-        """No faults at all; no requests; then without each client and each name of an action."""
+        """Try without faults, without requests, then without each client and kind of action."""
         self._with(actions=())
         self._with(steps=())
         for client in sorted({step.client for step in self._best.steps}):
@@ -245,10 +240,10 @@ class _Shrinker:
                 return
             parts = min(max(2, len(items)), parts * 2)
 
-    # ---- simpler -------------------------------------------------------------------------------
+    # ---- simplification --------------------------------------------------------------------------
 
     def _simplify(self) -> None:
-        # Spares are numbered after the nodes: with fewer nodes they would be others.
+        # Spares are numbered after the nodes, so removing nodes would renumber them.
         for nodes in range(1, self._best.nodes if not self._best.spares else 1):
             if self._try(_with_nodes(self._best, nodes)):
                 break
@@ -274,13 +269,13 @@ class _Shrinker:
         return self._try_actions(actions)
 
     def _close_gaps(self) -> None:
-        """No long waits in which nothing is asked for and nothing breaks."""
+        """Shorten idle periods."""
         for gap_us in GAPS_US:
             if self._try(_with_gaps_closed(self._best, gap_us)):
                 return
 
     def _round_all(self) -> None:
-        """Rounder times: all at once, then each for itself on the roughest grid that will do."""
+        """Round times: all at once, then each on the coarsest grid that still fails."""
         for grid_us in GRIDS_US:
             if self._try(_rounded(self._best, grid_us)):
                 break
@@ -315,7 +310,7 @@ def _is_about_the_same(cause: Action, cure: Action) -> bool:
 
 
 def _with_nodes(scenario: Scenario, nodes: int) -> Scenario:
-    """The scenario on fewer nodes: what names others leaves them out, or is left out."""
+    """The scenario on fewer nodes; actions on the removed nodes are trimmed or dropped."""
     kept: list[Action] = []
     for action in scenario.actions:
         arguments = tuple(
@@ -329,7 +324,7 @@ def _with_nodes(scenario: Scenario, nodes: int) -> Scenario:
 
 
 def _with_gaps_closed(scenario: Scenario, gap_us: int) -> Scenario:
-    """Nothing waits longer than this for what comes next."""
+    """The scenario with every idle period capped at ``gap_us``."""
     times = {action.at_us for action in scenario.actions} | {step.at_us for step in scenario.steps}
     earlier: dict[int, int] = {}
     before_us = now_us = 0
@@ -381,7 +376,7 @@ def _rounder(value: int) -> Iterator[int]:
 
 
 def _rounded(scenario: Scenario, grid_us: int) -> Scenario:
-    """All times on a grid; what happened in some order still does."""
+    """Round all times to a grid, keeping their order."""
 
     def down(at_us: int) -> int:
         return at_us // grid_us * grid_us

@@ -1,8 +1,7 @@
-"""A run told as it happens: a line for each thing that people care about.
+"""Human-readable trace of a run: faults, starts and stops, elections, requests and replies.
 
-It puts itself between the run and its parts and repeats what passes by: faults as they strike,
-nodes that go down and come back, elections, what clients ask and are told. It changes nothing,
-draws nothing and schedules nothing, so a run with a timeline is the same run.
+It wraps methods of the cluster, the engine judge and the workload. It draws and schedules nothing,
+so tracing does not change the run.
 """
 
 from __future__ import annotations
@@ -20,12 +19,12 @@ from quorate.simulation.workloads.replicas import ReplicaWorkload
 
 
 class Happening(NamedTuple):
-    """Something that happened.
+    """One line of the trace.
 
     Attributes:
         at_us: virtual time.
         who: "node 2", "client 1", or "fault".
-        what: in words.
+        what: the description.
     """
 
     at_us: int
@@ -37,24 +36,24 @@ class Happening(NamedTuple):
 
 
 class Timeline:
-    """Listens to a run.
+    """Traces a run.
 
     Args:
-        run: has not begun.
-        tell: hears each happening as it happens.
+        run: must not have started.
+        tell: called with each line.
     """
 
     def __init__(self, run: Run, tell: Callable[[Happening], None]) -> None:
         self._world = run.world
         self._tell = tell
-        self._cluster: Any = run.cluster  # Any: its methods are put in the place of
+        self._cluster: Any = run.cluster  # Any, because its methods are replaced
         self._judge: Any = run.checkers.engine
         self._workload: Any = run.workload
         self._answers: dict[int, str] = {}
-        self._is_mending = False
+        self._faults_ended = False
         for name in ACTIONS:
             self._wrap(self._cluster, method_name(name), partial(self._on_action, name))
-        self._wrap(self._cluster, "mend", self._on_mend)
+        self._wrap(self._cluster, "end_faults", self._on_end_faults)
         self._wrap(self._judge, "on_leadership", self._on_leadership)
         self._wrap(self._workload, "begin", self._on_begin)
         if isinstance(run.workload, ReplicaWorkload):
@@ -70,16 +69,16 @@ class Timeline:
     def _say(self, who: str, what: str) -> None:
         self._tell(Happening(self._world.now_us, who, what))
 
-    # ---- what passes by ------------------------------------------------------------------------
+    # ---- hooks -----------------------------------------------------------------------------------
 
     def _on_action(self, name: str, inner: Callable[..., Any], *arguments: Any) -> Any:
-        if not self._is_mending:
+        if not self._faults_ended:
             self._say("fault", format_action(Action(0, name, arguments)))
         return inner(*arguments)
 
-    def _on_mend(self, inner: Callable[[], None]) -> None:
-        self._say("fault", "none from here on: everything is mended, and must get well")
-        self._is_mending = True
+    def _on_end_faults(self, inner: Callable[[], None]) -> None:
+        self._say("fault", "none from here on: the cluster must recover")
+        self._faults_ended = True
         inner()
 
     def _on_start(self, host: Host, inner: Callable[..., bool], **arguments: Any) -> bool:
@@ -135,7 +134,7 @@ class Timeline:
     ) -> Any:
         operation = inner(call, result, returned)
         is_unknown = operation is not None and operation.is_unknown
-        told = "no answer; nobody knows" if is_unknown else f"{result!r}"
+        told = "no answer; outcome unknown" if is_unknown else f"{result!r}"
         self._answers[call.client.number] = told
         return operation
 

@@ -1,9 +1,8 @@
-"""A trial: one scenario tried, with an Outcome or a Failure for an answer and no exception.
+"""Runs one scenario and returns an Outcome or a Failure instead of raising.
 
-What farms send between processes, what shrinking asks over and over, what the command line and
-the pytest plugin report. It knows nothing of many seeds, of files and of terminals.
+The farm, the shrinker, the command line and the pytest plugin all use it.
 
-Invariant: a Failure holds all that is needed to see it again: its scenario.
+Invariant: a Failure holds the scenario that reproduces it.
 """
 
 from __future__ import annotations
@@ -55,7 +54,7 @@ class Failure:
 
     @property
     def digest(self) -> str:
-        """In the place of an outcome's digest."""
+        """Identifies the run, like ``Outcome.digest``."""
         return f"{self.trace}-{self.broken.name.replace(' ', '_')}"
 
     def describe(self) -> str:
@@ -70,7 +69,7 @@ class Failure:
         )
 
     def moment(self) -> str:
-        """When it was seen, in words."""
+        """The time of the violation, as text."""
         late_us = self.at_us - self.scenario.duration_us
         if late_us < 0:
             return f"after {format_duration(self.at_us)}"
@@ -79,13 +78,13 @@ class Failure:
         )
 
     def to_file(self, about: str) -> str:
-        """The scenario as a file that says on top what it shows."""
+        """The scenario file, with the violation as a leading comment."""
         head = [f"{self.broken.name}: {self.broken.claim}"]
         head += self.detail.splitlines()[:SEEN_LINES_MAX]
         return format_scenario(self.scenario, "\n".join([*head, about]))
 
     def as_dict(self) -> dict[str, Any]:
-        """For programs; ``failure_of`` reads it back."""
+        """The failure as a JSON object; ``failure_of`` reads it back."""
         return {
             "seed": self.seed,
             "property": self.broken.name,
@@ -102,7 +101,7 @@ class Failure:
 
 
 def _below(text: str) -> str:
-    """Further lines below the first; not too many of them."""
+    """Indent continuation lines, and truncate long text."""
     lines = text.splitlines()
     if len(lines) > SEEN_LINES_MAX:
         lines = [*lines[:SEEN_LINES_MAX], f"... and {len(lines) - SEEN_LINES_MAX} more lines"]
@@ -121,16 +120,16 @@ Verdict: TypeAlias = Outcome | Failure
 
 
 class Overdue(BaseException):
-    """Real time is up for a run. No Exception: nobody on the way may take it for one of his."""
+    """A run exceeded its real-time limit. Not an Exception, so that no handler swallows it."""
 
 
-class PatienceJudge:
-    """The judge of runs as such."""
+class TimeoutJudge:
+    """Reports runs that time out."""
 
     @liveness("the simulator's bound on real time")
     def runs_come_to_an_end(self, how_far: str) -> str | None:
-        """A run ends before the patience of whoever started it."""
-        return f"broken off {how_far}"
+        """A run ends within its real-time limit."""
+        return f"aborted {how_far}"
 
 
 def attempt(
@@ -145,13 +144,13 @@ def attempt(
     Args:
         scenario: what happens.
         workload_of: makes the scenario's workload by name.
-        wrap_engine: puts something around each engine: a mutation, for example.
+        wrap_engine: wraps each engine, for example with a mutation.
         watch: gets the run before it begins.
 
-    ``Overdue``, raised by a signal for example, breaks the run off and makes it a Failure.
+    ``Overdue``, raised by a signal for example, aborts the run and makes it a Failure.
 
     Raises:
-        UsageError: the scenario cannot be run; nothing was.
+        UsageError: the scenario is invalid; nothing was run.
     """
     run = Run(scenario, workload=workload_of(scenario.workload), wrap_engine=wrap_engine)
     if watch is not None:
@@ -161,7 +160,7 @@ def attempt(
         try:
             return run.run()
         except Overdue:
-            PatienceJudge().runs_come_to_an_end(
+            TimeoutJudge().runs_come_to_an_end(
                 f"after {world.events} events, at {world.now_us / 1e6:.3f} s of virtual time"
             )
             raise
@@ -171,16 +170,16 @@ def attempt(
 
 
 def never_began(scenario: Scenario, error: Overdue) -> Failure:
-    """The verdict where time was up while a scenario was drawn, or its run was made.
+    """The verdict for a timeout during scenario generation or set-up.
 
     Args:
         scenario: as far as it is known.
         error: tells where time was spent.
     """
-    frames = traceback.extract_tb(error.__traceback__)[-FRAMES_SHOWN:-1]  # without the alarm's
+    frames = traceback.extract_tb(error.__traceback__)[-FRAMES_SHOWN:-1]  # omit the signal handler
     where = " > ".join(f"{Path(frame.filename).name}:{frame.lineno}" for frame in frames)
     try:
-        PatienceJudge().runs_come_to_an_end(f"before it began, in {where}")
+        TimeoutJudge().runs_come_to_an_end(f"before it began, in {where}")
     except Violation as violation:
         return Failure(scenario, violation.property, violation.detail, 0, 0, f"{0:08x}")
     raise AssertionError("the judge has only one answer")

@@ -16,10 +16,10 @@ def parse_whole(text: str) -> int:
     """Read a whole number, which may be negative.
 
     Raises:
-        ValueError: it is none.
+        ValueError: the text is not one.
     """
     if _WHOLE.fullmatch(text) is None:
-        raise ValueError(f"{text!r} is no whole number")
+        raise ValueError(f"{text!r} is not a whole number")
     return int(text)
 
 
@@ -27,11 +27,11 @@ def parse_duration_us(text: str) -> int:
     """Read a duration into microseconds.
 
     Raises:
-        ValueError: no duration, or finer than a microsecond.
+        ValueError: not a duration, or finer than a microsecond.
     """
     found = _DURATION.fullmatch(text)
     if found is None:
-        raise ValueError(f"{text!r} is no duration: write 1.5s, 20ms, 300us, 3h or 400d")
+        raise ValueError(f"{text!r} is not a duration: write 1.5s, 20ms, 300us, 3h or 400d")
     sign, whole, fraction, unit = found.groups()
     scale = _UNITS_US[unit]
     part = int((fraction or "0").ljust(6, "0")) * scale

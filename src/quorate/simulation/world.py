@@ -1,12 +1,11 @@
-"""Virtual time and rng: one queue of things to happen, one seed for every choice.
+"""Discrete-event core: virtual time, the event queue and seeded random streams.
 
 Everything in a simulated run happens because it was scheduled here, in an order that the seed
 fixes. Time is an integer in microseconds and moves only from event to event, so a minute of
 cluster life takes as long as its events take to compute.
 
-Choices come from rng with names. Each name is a stream of its own, so that taking one fault or
-one request out of a run does not change what all others draw: that is what lets a failing run be
-made smaller and stay a failing run.
+Each random stream has a name and is independent of the others, so removing a fault or a request
+does not change what the other streams draw. Shrinking relies on that.
 
 Invariants:
     * events at the same time happen in the order in which they were scheduled
@@ -30,7 +29,7 @@ EVENTS_MAX = 2_000_000
 
 
 class Rng:
-    """A named stream of choices.
+    """A named, seeded random stream.
 
     Args:
         seed: of the run.
@@ -50,7 +49,7 @@ class Rng:
         return int(self._random() * n)
 
     def chance(self, probability: float) -> bool:
-        """Return True with this probability; a certain answer draws nothing."""
+        """Return True with this probability; probability 0 consumes no draw."""
         return probability > 0 and self._random() < probability
 
     def between(self, low: int, high: int) -> int:
@@ -101,7 +100,7 @@ class World:
         return self.now_us // 1000
 
     def rng(self, name: str) -> Rng:
-        """A stream of choices of its own."""
+        """A new random stream with this name."""
         return Rng(self.seed, name)
 
     def mark(self, data: bytes) -> None:
@@ -122,7 +121,7 @@ class World:
         """Let everything scheduled within the next ``duration_us`` happen.
 
         Raises:
-            InvariantBroken: there is no end to it.
+            InvariantBroken: the run exceeded ``events_max``.
         """
         end = self.now_us + duration_us
         queue = self._queue

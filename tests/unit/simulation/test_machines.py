@@ -278,7 +278,7 @@ def test_what_a_test_gets_wrong_is_said():
         MachineTest(Counters, a_word, model="register")
     with pytest.raises(UsageError, match="no model 'regster'"):
         MachineTest(Counters, a_word, operation=in_words, model="regster")
-    with pytest.raises(UsageError, match="dict is no state machine: it has no apply, snapshot"):
+    with pytest.raises(UsageError, match="dict is not a state machine: it has no apply, snapshot"):
         MachineTest(dict, a_word)
     with pytest.raises(UsageError, match="commands must return bytes, not str"):
         tried(MachineTest(Counters, lambda rng: "text"))

@@ -172,7 +172,7 @@ def test_a_cut_is_one_way_and_drops_what_is_under_way():
     net.send(2)
     net.send(1, 2, 1)
     assert net.run() == [b"0"]
-    net.network.mend(1, 2)
+    net.network.uncut(1, 2)
     assert net.run() == []
     assert net.reached() == all_links()
     assert net.network.counts().cut == 5
@@ -228,7 +228,7 @@ def test_a_flapping_link_is_cut_half_of_the_time_until_its_time_is_over():
     assert net.reached() == all_links()
 
 
-@pytest.mark.parametrize("end", [lambda n: n.heal(), lambda n: n.mend(1, 2)])
+@pytest.mark.parametrize("end", [lambda n: n.heal(), lambda n: n.uncut(1, 2)])
 def test_healing_ends_flapping(end):
     """No timer of the past cuts a healed network."""
     net = Net()

@@ -152,9 +152,9 @@ def test_a_saved_scenario_replays(run):
     ("call", "wrong"),
     [
         ("check(Counter)", "commands=... is missing"),
-        ("check(dict, commands=amount)", "dict is no state machine"),
+        ("check(dict, commands=amount)", "dict is not a state machine"),
         ("check(Counter, commands=amount, color=1)", "color"),
-        ("check(Counter, commands=amount, duration='soon')", "duration: 'soon' is no duration"),
+        ("check(Counter, commands=amount, duration='soon')", "duration: 'soon' is not a duration"),
         ("check(Counter, commands=amount, faults='rain')", "unknown kind of fault 'rain'"),
         ("check(MachineTest(Counter, amount), commands=amount)", "leave commands out"),
         ("check(Counter, commands=amount, clients=0, seeds=1)", "nothing was tested"),

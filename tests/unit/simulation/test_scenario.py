@@ -51,7 +51,7 @@ def test_days_and_hours_are_written_as_such():
 @pytest.mark.parametrize("text", ["", "5", "s", "1.5", "1,5s", "1.0000001s", "0.5us", "--1s"])
 def test_what_is_no_duration_is_refused(text):
     """Units are needed, and nothing is finer than a microsecond."""
-    with pytest.raises(ValueError, match=r"no duration|finer"):
+    with pytest.raises(ValueError, match=r"not a duration|finer"):
         parse_duration_us(text)
 
 
@@ -66,23 +66,23 @@ def test_what_is_no_duration_is_refused(text):
         (HEAD + "at 1s jump-clock 1\n", 4, "takes 2 to 3 arguments"),
         (HEAD + "at 1s jump-clock 1 400d 1s 1s\n", 4, "takes 2 to 3 arguments"),
         (HEAD + "at 1s jump-clock 1 400d -1s\n", 4, "not be negative"),
-        (HEAD + "at 1s crash zero\n", 4, "no node"),
+        (HEAD + "at 1s crash zero\n", 4, "not a node"),
         (HEAD + "at 1s crash 9\n", 0, "does not exist"),
-        (HEAD + "at soon crash 1\n", 4, "no duration"),
+        (HEAD + "at soon crash 1\n", 4, "not a duration"),
         (HEAD + "at 1s rot 1 everything\n", 4, "does not rot"),
         (HEAD + "at 1s link-quality loss=2\n", 4, "probability"),
-        (HEAD + "at 1s link-quality smell=1\n", 4, "quality of a link"),
+        (HEAD + "at 1s link-quality smell=1\n", 4, "not a link quality"),
         (HEAD + "at 1s drift-clock 1 5\n", 4, "ppm"),
         (HEAD + "at 1s drift-clock 1 999999ppm\n", 4, "at most 100000"),
-        (HEAD + "at 1s crash-after 1 -3\n", 4, "no count"),
+        (HEAD + "at 1s crash-after 1 -3\n", 4, "not a count"),
         (HEAD + "at 1s strike-leader pause -5s\n", 4, "not be negative"),
         (HEAD + "at 1s flap 1 2 1us 1s\n", 4, "too short"),
         (HEAD + "at 1s partition , 1\n", 4, "no nodes"),
         (HEAD + "set colour 3\n", 4, "unknown setting"),
-        (HEAD + "set hints yes\n", 4, "no whole number"),
+        (HEAD + "set hints yes\n", 4, "not a whole number"),
         (HEAD + "client 9 at 1s read a\n", 0, "client 9"),
         (HEAD + "nodes 99\n", 0, "nodes must be"),
-        (HEAD + "hello world again\n", 4, "means nothing"),
+        (HEAD + "hello world again\n", 4, "is not valid"),
     ],
 )
 def test_what_is_wrong_is_named_by_file_and_line(text, line, words):

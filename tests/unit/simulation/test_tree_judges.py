@@ -2,8 +2,8 @@
 
 from quorate.protocol.zookeeper import EventType
 from quorate.simulation.judges.model_tree import ModelTree, place_after
-from quorate.simulation.judges.tree_log import Ears
-from quorate.simulation.workloads.tree_words import parse_step
+from quorate.simulation.judges.tree_log import SessionActivity
+from quorate.simulation.workloads.tree_steps import parse_step
 
 
 def perform(tree, session, text):
@@ -75,17 +75,17 @@ def test_watch_waits_for_what_comes_after_its_read():
 
 def test_silence_is_counted_while_a_node_leads_and_listens():
     """Not before its reign, not after it, not before the session, and not by any clock."""
-    ears = Ears()
-    assert ears.silence_ms(1, 4) == -1
-    ears.ticks = 100
-    ears.lead(4)
-    ears.ticks = 150
-    ears.attach(1)
-    ears.ticks = 180
-    ears.hear(1)
-    ears.ticks = 240
-    assert ears.silence_ms(1, 4) == 600
-    ears.lead(0)
-    ears.ticks = 900
-    assert ears.silence_ms(1, 4) == 600
-    assert ears.silence_ms(1, 5) == -1
+    activity = SessionActivity()
+    assert activity.silence_ms(1, 4) == -1
+    activity.ticks = 100
+    activity.lead(4)
+    activity.ticks = 150
+    activity.attach(1)
+    activity.ticks = 180
+    activity.hear(1)
+    activity.ticks = 240
+    assert activity.silence_ms(1, 4) == 600
+    activity.lead(0)
+    activity.ticks = 900
+    assert activity.silence_ms(1, 4) == 600
+    assert activity.silence_ms(1, 5) == -1

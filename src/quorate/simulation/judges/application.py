@@ -1,7 +1,7 @@
-"""The judge of replicas: each batch is applied once, in order, at the same place everywhere.
+"""Checks that each batch is applied once, in order and at the same index on every replica.
 
-It wraps a state machine and sees what the replica hands to it. It knows nothing of what a batch
-means.
+The judge wraps each node's state machine and observes the batches that the replica passes to it. It
+treats their contents as opaque.
 """
 
 from __future__ import annotations
@@ -20,12 +20,11 @@ class ApplicationJudge:
     """Judge of what all replicas apply.
 
     Attributes:
-        on_first: hears of each batch when it is applied for the first time anywhere, just before:
-            so of all batches, once, in the order of the log.
+        on_first: called just before a batch is first applied on any node: once each, in log order.
     """
 
     def __init__(self) -> None:
-        self.on_first: Callable[[bytes, ApplyContext], None] = _nobody
+        self.on_first: Callable[[bytes, ApplyContext], None] = _ignore
         self.applied = 0  # batches, each counted once
         self._places: dict[tuple[int, int, int], tuple[int, int]] = {}
         self._last: dict[Origin, int] = {}  # number of the newest batch applied anywhere
@@ -72,7 +71,7 @@ class ApplicationJudge:
 
 
 class JudgedMachine:
-    """A state machine with the judge looking over its shoulder."""
+    """A state machine wrapper that reports each batch to the judge."""
 
     def __init__(self, node_id: int, machine: StateMachine, judge: ApplicationJudge) -> None:
         self.inner = machine
@@ -82,7 +81,7 @@ class JudgedMachine:
         self.digest: Callable[[], int] = machine.digest
 
     def apply(self, payload: bytes, context: ApplyContext) -> Any:
-        """Pass the batch in, judged."""
+        """Check the batch, then apply it."""
         self._judge.on_apply(self._node_id, payload, context)
         return self._apply(payload, context)
 
@@ -95,5 +94,5 @@ class JudgedMachine:
         self.inner.restore(chunks)
 
 
-def _nobody(payload: bytes, context: ApplyContext) -> None:
-    """Nobody wants to know."""
+def _ignore(payload: bytes, context: ApplyContext) -> None:
+    """The default ``on_first``: do nothing."""

@@ -1,4 +1,4 @@
-"""All judges of one simulated cluster, and the judge of how nodes conduct themselves."""
+"""The property checkers of one simulated cluster, and the checks on how nodes handle faults."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from quorate.simulation.properties import liveness, safety
 
 
 class ConductJudge:
-    """Judge of what a node does about faults, and of what it may blame."""
+    """Checks that nodes stop, refuse to start or report damage only for a real fault."""
 
     @safety("Pillai et al. 2014; Rebello et al. 2020")
     def nodes_stop_only_for_a_fault(self, node_id: int, reason: str, is_harmed: bool) -> str | None:
@@ -34,10 +34,10 @@ class ConductJudge:
     def damage_is_reported_only_if_there_is_some(
         self, node_id: int, damage: Damage | None, is_harmed: bool
     ) -> str | None:
-        """A node lets itself be repaired only after its disk was damaged."""
+        """A node asks for repair only after its disk was damaged."""
         if damage is None or is_harmed:
             return None
-        return f"node {node_id} says of a disk that nobody damaged: {damage.words}"
+        return f"node {node_id} reports damage on an intact disk: {damage.words}"
 
     @liveness("protocol-aware recovery, FAST '18")
     def damaged_nodes_are_repaired(self, node_id: int, *, is_repaired: bool) -> str | None:
@@ -51,17 +51,17 @@ class ConductJudge:
 
     @safety("peer protocol")
     def peers_speak_properly(self, node_id: int, sender: int, reason: str) -> str | None:
-        """What a node sends is what its peers understand; damage is caught by the frame."""
+        """Peers can decode every message; the frame checksum catches corruption."""
         return f"node {node_id} does not understand node {sender}: {reason}"
 
     @safety("assertions stay on")
     def nothing_unexpected_happens(self, what: str) -> str | None:
-        """No assertion of the code under test fails, and nothing raises what nobody expects."""
+        """The code under test fails no assertion and raises no unexpected exception."""
         return what
 
 
 class Checkers:
-    """The judges that sit over one cluster, whatever it is used for."""
+    """The judges of one cluster that apply to every workload."""
 
     def __init__(self) -> None:
         self.durability = DurabilityJudge()
@@ -89,10 +89,10 @@ class _UnjudgedMachines(ApplicationJudge):
 
 
 class OutsideCheckers(Checkers):
-    """The judges of nodes that run beside the cluster under judgement.
+    """The judges of outsiders (``outsiders.py``).
 
-    They begin in the middle of a history that nobody can tell these judges: so their disks, their
-    conduct and who they are is judged, and neither their engines nor their state machines.
+    Outsiders start in the middle of a history that these judges have not seen, so only durability,
+    fault handling and identity are checked, not engines or state machines.
 
     Args:
         identity: of the whole run.

@@ -1,10 +1,10 @@
-"""The judge of disks: what a node was told is durable is there when it starts again.
+"""Checks durability: every write confirmed to a node is present when it restarts.
 
-It follows every persistence step from being asked for to being confirmed, and compares with what
-the data directory gives back after a crash. It knows nothing of files.
+The judge tracks each persistence step from request to confirmation and compares that with what
+recovery returns.
 
-Invariant: a start gives back everything that was confirmed, plus at most what was on its way; or
-it says that the disk was damaged and what it cannot vouch for.
+Invariant: recovery returns everything confirmed, plus at most the writes in flight, or it reports
+damage.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class _Life:
         self.waiting: list[Persist] = []
 
     def confirm(self, sequence: int) -> bool:
-        """Note what is durable now; whether a promise is among it."""
+        """Mark steps as durable; return whether they include a hard state."""
         is_promised = False
         while self.waiting and self.waiting[0].sequence <= sequence:
             step = self.waiting.pop(0)
@@ -55,7 +55,7 @@ class DurabilityJudge:
     """Judge of what all nodes' disks keep.
 
     Attributes:
-        on_moment: hears what a node has come to, as ``on_moment(moment, node)``.
+        on_moment: called as ``on_moment(moment, node)``; see ``ambush.py``.
     """
 
     def __init__(self) -> None:
@@ -65,7 +65,7 @@ class DurabilityJudge:
         self._lost: dict[int, list[_Loss]] = {}  # by damaged node
 
     def on_start(self, node_id: int, recovered: Recovered) -> None:
-        """A node starts with this."""
+        """Check what a starting node recovered."""
         before = self._lives.get(node_id)
         if before is not None:
             damage = recovered.damage
@@ -98,7 +98,7 @@ class DurabilityJudge:
         self.on_moment(PROMISED, node_id)
 
     def on_told(self, node_id: int, sender: int) -> None:
-        """A node hears of another one that it lost something."""
+        """A node learns that ``sender`` lost data."""
         for loss in self._lost.get(sender, ()):
             loss.told.add(node_id)
 
@@ -124,13 +124,13 @@ class DurabilityJudge:
         return node_id in self._forgotten or (mark is not None and mark[0] == entry.epoch)
 
     def forget(self, node_id: int) -> None:
-        """The disk was replaced on purpose: no promise is left."""
+        """Expect nothing more from a disk that was wiped on purpose."""
         self._lives.pop(node_id, None)
         self._forgotten.add(node_id)
 
     @safety("Raft §5.6")
     def votes_survive(self, node_id: int, before: _Life, recovered: Recovered) -> str | None:
-        """Term and vote after a crash are the last confirmed ones, or newer ones on their way."""
+        """Term and vote after a crash are the last confirmed ones, or newer ones in flight."""
         newer = [step.hard_state for step in before.waiting if step.hard_state is not None]
         if recovered.hard_state in [before.hard_state, *newer]:
             return None

@@ -1,16 +1,14 @@
-"""The judge of engines: Raft's Fig. 3 and ZAB's broadcast contract, at every effect.
+"""Checks consensus safety at every effect: Raft's Fig. 3 and ZAB's broadcast properties.
 
-Stated on the Engine interface, so it judges any engine: an observer wraps each node's engine and
-sees what goes in and what comes out. The judge knows everything that any node ever said, restarts
-included.
+An observer wraps each node's engine, so the checks apply to any Engine. The judge remembers the
+effects of all nodes across restarts.
 
-The five of the Raft paper's Fig. 3: election safety, leader append-only, log matching (by
-induction: two entries with equal index and epoch have equal content and equal predecessors),
-leader completeness, state machine safety.
+From Raft: election safety, leader append-only, log matching (by induction: entries with equal index
+and epoch have equal content and predecessors), leader completeness, state machine safety.
 
-The six of ZAB (Junqueira et al. 2011, §II) in terms of indexes: everybody delivers the same entry
-at an index, without gaps. From that total order and agreement follow; integrity, the two primary
-orders and primary integrity are checked on top, against what each primary was asked to broadcast.
+From ZAB (Junqueira et al. 2011, §II): all nodes deliver the same entry at each index without gaps,
+which implies total order and agreement. Integrity, both primary orders and primary integrity are
+checked against what each primary was asked to broadcast.
 """
 
 from __future__ import annotations
@@ -66,7 +64,7 @@ class EngineJudge:
     """Judge of one simulated cluster's engines.
 
     Attributes:
-        on_moment: hears what a node has come to, as ``on_moment(moment, node)``.
+        on_moment: called as ``on_moment(moment, node)``; see ``ambush.py``.
         news: how often any node learned who leads.
     """
 
@@ -102,7 +100,7 @@ class EngineJudge:
         delivered = recovered.snapshot.index if recovered.snapshot is not None else 0
         return ObservedEngine(node_id, engine, self, delivered)
 
-    # ---- what happens --------------------------------------------------------------------------
+    # ---- events ----------------------------------------------------------------------------------
 
     def on_persist(self, node_id: int, step: Persist, epoch: int, *, leads: bool) -> None:
         """A node in this epoch asks for a persistence step."""
@@ -163,7 +161,7 @@ class EngineJudge:
         self._clocks.pop(node_id, None)
 
     def on_leadership(self, node_id: int, news: Leadership) -> None:
-        """A node says who leads."""
+        """A node reports a change of leadership."""
         self.news += 1
         if not news.leader:
             return
@@ -229,7 +227,7 @@ class EngineJudge:
 
     @safety(FIG_3)
     def later_leaders_have_it(self, node_id: int, entry: Entry, epoch: int) -> str | None:
-        """An entry that is committed late, in an old epoch, was given to all later leaders too."""
+        """An entry committed late, in an old epoch, is also in the log of every later leader."""
         for later in reversed(self._began_with):
             if later <= epoch:
                 return None
@@ -240,11 +238,11 @@ class EngineJudge:
                 )
         return None
 
-    @safety("dissertation §6.4.1; acceptance RA-8")
+    @safety("dissertation §6.4.1")
     def leases_end_before_another_leads(self, node_id: int, epoch: int) -> str | None:
-        """When a leader has committed in its epoch, no earlier one would still read by a lease.
+        """Once a leader has committed in its epoch, no earlier leader holds a lease.
 
-        By its own clock: a process that stands still looks at it when it goes on.
+        Measured on the earlier leader's clock, which a paused process reads when it resumes.
         """
         for other, (engine, clock_ms) in self._clocks.items():
             statistics = engine.statistics()
@@ -272,8 +270,8 @@ class EngineJudge:
     ) -> str | None:
         """No node deletes an entry that was committed in its epoch or an earlier one.
 
-        Before it hears of the epoch in which an older entry was committed, it may have to: for the
-        leader of an epoch between, who does not have it.
+        A node that has not seen the committing epoch may have to delete the entry for the leader of
+        an intermediate epoch that lacks it.
         """
         covered = self.delivered.get(index)
         held = log.at(index)
@@ -287,10 +285,10 @@ class EngineJudge:
 
     @safety(ZAB)
     def integrity(self, node_id: int, entry: Entry, checksum: int) -> str | None:
-        """What enters a log was broadcast once, by the primary of its epoch, who was asked to."""
+        """Every entry was proposed to the primary of its epoch and broadcast by it once."""
         broadcast = self._broadcasts.get(entry.epoch)
         if broadcast is None or self.leaders.get(entry.epoch) != node_id:
-            return f"node {node_id} has entry {entry.index} of epoch {entry.epoch} from nobody"
+            return f"node {node_id} has entry {entry.index} of epoch {entry.epoch} from no primary"
         try:
             broadcast.used = broadcast.asked.index(checksum, broadcast.used) + 1
         except ValueError:
@@ -329,7 +327,7 @@ class EngineJudge:
 
     @safety(ZAB)
     def deliveries_precede_later_primaries(self, entry: Entry) -> str | None:
-        """Nothing of an earlier epoch is delivered that a broadcasting later primary had not."""
+        """An old epoch's entry is delivered only if later primaries had it before broadcasting."""
         for epoch in reversed(self._broadcasts):
             if epoch <= entry.epoch:
                 return None
@@ -344,7 +342,7 @@ def _with_epoch(table: dict[int, _T], epoch: int, value: _T) -> dict[int, _T]:
 
 
 class ObservedEngine:
-    """An engine with the judge looking over its shoulder."""
+    """An engine wrapper that reports events and effects to the judge."""
 
     def __init__(self, node_id: int, engine: Engine, judge: EngineJudge, delivered: int) -> None:
         self.inner = engine
@@ -354,7 +352,7 @@ class ObservedEngine:
         self._leads = False
         self._established = False
         self._epoch = self._delivered_epoch = 0
-        # without a detour, because these are called for every message
+        # bound directly, because these are called for every message
         self.is_quiet: Callable[[], bool] = engine.is_quiet
         self.encode: Callable[[Message], bytes] = engine.encode
         self.decode: Callable[[bytes], Message] = engine.decode
@@ -374,7 +372,7 @@ class ObservedEngine:
         self.inner.step(event)
 
     def take(self) -> Effects:
-        """Pass the effects out, judged."""
+        """Check the effects, then return them."""
         effects = self.inner.take()
         judge, node_id, news = self._judge, self._node_id, effects.leadership
         if news is not None:
@@ -411,5 +409,5 @@ class ObservedEngine:
         return self.inner.describe()
 
     def __getattr__(self, name: str) -> Any:
-        """Let tests reach the engine behind."""
+        """Expose the inner engine's attributes to tests."""
         return getattr(self.inner, name)

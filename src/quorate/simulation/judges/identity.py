@@ -1,7 +1,7 @@
-"""The judge of who nodes are: which clusters there are, and which directories take part in them.
+"""Checks cluster and node identity: which clusters exist and which directories belong to them.
 
-It is told the truth about machines (whose directory is in its place, whose is a copy, who was
-removed), and hears of every node that runs, is a member, is linked or ends.
+The judge gets the ground truth about machines (right directory, copy, removed) and observes every
+node that starts, becomes a member, links to a peer or stops.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ class IdentityJudge:
     """Judge of all clusters and data directories of one run."""
 
     def __init__(self) -> None:
-        # By what their first directories were made from; those that were empty are one source.
+        # Cluster id by the source of its first directories; all empty ones count as one source.
         self._clusters: dict[bytes, bytes] = {}
         self._directories: dict[tuple[bytes, int], bytes] = {}
 
     @safety("etcd #12227: a second cluster, founded in the middle of the first")
     def one_list_founds_one_cluster(self, identity: Identity) -> str | None:
-        """While a founder's directory is in its place, its list founds no other cluster.
+        """While one founder keeps its directory, the same founders start no second cluster.
 
-        Asked whenever a node runs with a directory that has begun.
+        Checked whenever a node starts with a bootstrapped directory.
         """
         source = identity.files_id if identity.is_made else b""
         known = self._clusters.setdefault(source, identity.cluster_id)
@@ -37,9 +37,9 @@ class IdentityJudge:
             f"{known.hex()[:8]} already"
         )
 
-    @safety("dissertation §3.8: who lost its disk has forgotten its promises")
+    @safety("dissertation §3.8")
     def a_member_has_one_directory(self, identity: Identity) -> str | None:
-        """In one cluster the members with one node id have the same data directory, for ever."""
+        """Within a cluster, a node id always belongs to the same data directory."""
         place = identity.cluster_id, identity.node_id
         known = self._directories.setdefault(place, identity.directory_id)
         if identity.directory_id == known:
@@ -56,19 +56,19 @@ class IdentityJudge:
             return None
         return f"node {node} ({one or 'a member'}) links to node {other} ({two or 'a member'})"
 
-    @safety("documentation: one stray directory stops nobody")
+    @safety("documentation: one stray directory stops no other node")
     def healthy_nodes_stop_for_nobody(
         self, node: int, reason: str, *, is_excused: bool
     ) -> str | None:
-        """A node whose directory is whole and in its place stops only if it is removed."""
+        """A node with its own, intact directory stops only if it is removed."""
         return None if is_excused else f"node {node} stops: {reason}"
 
     @liveness("documentation: moving machines")
     def clusters_serve_soon(self, leaderless: list[str], waited_us: int) -> str | None:
-        """With whole disks and one right list of addresses a leader is there within 5 seconds.
+        """With intact disks and one correct address list, a leader is elected within 5 seconds.
 
-        After a loss of power that is: once it is noticed that connections have ended.
+        After a power loss the time counts from when dead connections are detected.
         """
         if not leaderless:
             return None
-        return f"{waited_us / 1e6:.0f} s after the faults nobody leads {', '.join(leaderless)}"
+        return f"{waited_us / 1e6:.0f} s after the faults no node leads {', '.join(leaderless)}"

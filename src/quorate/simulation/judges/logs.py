@@ -1,7 +1,7 @@
 """ShadowLog: what one node's log must hold, computed from the persistence steps it asked for.
 
-The judges' own memory of a log, independent of engine and storage. It keeps what two equal entries
-share instead of entries.
+The judges keep this copy independently of engine and storage. It holds a fingerprint of each entry
+instead of the entry.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class ShadowLog:
         return None
 
     def epoch_before(self, index: int) -> int:
-        """Epoch of the entry before ``index``; UNKNOWN_EPOCH when nobody knows."""
+        """Epoch of the entry before ``index``, or UNKNOWN_EPOCH."""
         if index - 1 == self.base:
             return self.base_epoch
         previous = self.at(index - 1)
@@ -67,7 +67,7 @@ class ShadowLog:
         del self.entries[max(0, index - self.base - 1) :]
 
     def reset(self, meta: SnapshotMeta, *, discard: bool) -> None:
-        """Take a snapshot's place: keep what lies behind it unless ``discard``."""
+        """Install a snapshot; keep the entries after it unless ``discard``."""
         keep = [] if discard else self.entries[meta.index - self.base :]
         self.base, self.base_epoch, self.entries = meta.index, meta.epoch, list(keep)
 

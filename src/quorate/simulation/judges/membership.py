@@ -1,8 +1,7 @@
-"""The judge of changing members: which configuration may follow which, and who decided.
+"""Checks membership changes: the sequence of configurations and the quorum of each commit.
 
-Stated on persistence steps and deliveries, so it judges any engine that keeps its configurations
-in the log. It keeps the configurations of every node's log by itself, and asks the judge of disks
-what was confirmed.
+It observes persistence steps and deliveries, so it applies to any engine that logs its
+configurations. It tracks those of every node and asks the durability judge what was confirmed.
 
 The rule that everything else serves is ``deliveries_have_a_quorum``: when an entry is delivered for
 the first time anywhere, a majority of every half of the configuration in force there has it on
@@ -27,7 +26,7 @@ class MembershipJudge:
 
     Attributes:
         steps: configurations that were proposed, each counted once.
-        changes: changes that came to their end, each counted once.
+        changes: completed changes, each counted once.
     """
 
     def __init__(self, durability: DurabilityJudge) -> None:
@@ -39,10 +38,10 @@ class MembershipJudge:
         self._new: dict[int, list[Entry]] = {}  # node -> proposed there in this turn
         self._delivered = 0
 
-    # ---- what happens --------------------------------------------------------------------------
+    # ---- events ----------------------------------------------------------------------------------
 
     def on_start(self, node_id: int, recovered: Recovered, bootstrap: Configuration) -> None:
-        """A node starts with this."""
+        """Load the configurations of a starting node."""
         places = [(0, bootstrap)]
         if recovered.snapshot is not None:
             places = [_base(recovered.snapshot)]
@@ -72,7 +71,7 @@ class MembershipJudge:
             self._logs[node_id] = [_base(chunk.meta), *later]
 
     def on_told(self, node_id: int, sender: int) -> None:
-        """A node hears of another one that it lost something."""
+        """A node learns that ``sender`` lost data."""
         self._durability.on_told(node_id, sender)
 
     def on_turn(self, node_id: int, effects: Effects, delivered: int, epoch: int) -> None:
@@ -106,19 +105,19 @@ class MembershipJudge:
         for entry in self._new.pop(node_id):
             before, known = next(p for p in reversed(places) if p[0] < entry.index)
             if known.encode() == entry.payload:
-                continue  # the first leader of all writes down what everybody was told
+                continue  # the first leader logs the bootstrap configuration
             self.steps += 1
             self.one_change_at_a_time(node_id, entry.index, before, delivered)
             self.changes_wait_for_the_own_epoch(node_id, entry, epoch)
 
-    # ---- looking -------------------------------------------------------------------------------
+    # ---- queries ---------------------------------------------------------------------------------
 
     def in_force(self, node_id: int) -> Configuration:
         """The configuration that a node acts on."""
         return self._logs[node_id][-1][1]
 
     def halves(self) -> set[tuple[int, ...]]:
-        """The sets of voters that decide anywhere, or are about to."""
+        """All voter sets that are in force or planned on any node."""
         latest = [places[-1][1] for places in self._logs.values()]
         return {half for each in latest for half in (each.voters, each.outgoing, each.next_voters)}
 
@@ -128,7 +127,7 @@ class MembershipJudge:
     def configurations_follow_each_other(
         self, node_id: int, index: int, before: Configuration, after: Configuration
     ) -> str | None:
-        """Voters change through a joint configuration of exactly those before and those after."""
+        """Voters change through a joint configuration of exactly the old and the new voters."""
         if not before.members:
             allowed = True  # a new node learns of the first configuration of all
         elif before.is_joint:
@@ -161,7 +160,7 @@ class MembershipJudge:
             return None
         return f"node {node_id} changes members in epoch {entry.epoch}, having delivered {epoch}"
 
-    @safety("acceptance RA-5")
+    @safety("docs/membership.md")
     def done_means_delivered(self, node_id: int, index: int, delivered: int) -> str | None:
         """A change that is reported done is committed and delivered where it was asked for."""
         if index <= delivered:
@@ -172,7 +171,7 @@ class MembershipJudge:
     def deliveries_have_a_quorum(
         self, node_id: int, entry: Entry, configuration: Configuration
     ) -> str | None:
-        """What is delivered is on the disks of a majority of each half in force."""
+        """A delivered entry is durable on a majority of each voter set in force."""
         for half in (configuration.voters, configuration.outgoing):
             holders = [node for node in half if self._durability.may_count_on(node, entry, node_id)]
             if half and len(holders) <= len(half) // 2:
@@ -184,12 +183,12 @@ class MembershipJudge:
 
     @safety("dissertation §4.2.2")
     def leaders_are_voters_with_data(self, node_id: int, news: Leadership) -> str | None:
-        """Who leads is a voter that keeps data, in force or as of what is committed."""
+        """A leader is a voter that keeps data, in its current or a committed configuration."""
         places = self._logs[node_id]
         recent = [places[-1][1], *(each for index, each in places if index <= self._delivered)]
         if any(each.may_lead(node_id) for each in recent):
             return None
-        return f"{news}: node {node_id} is no voter in {recent[0].describe()}"
+        return f"{news}: node {node_id} is not a voter in {recent[0].describe()}"
 
 
 def _base(meta: SnapshotMeta) -> Place:

@@ -1,12 +1,10 @@
-"""ModelTree: what a tree must be, computed anew from what was asked, with every state it ever had.
+"""Reference model of the znode tree, with its full history.
 
-The judges' own idea of ZooKeeper's semantics: requests come as values, not as frames, and nothing
-of ``tree/`` is used. It is told of requests in the order of the log and remembers, for each path,
-which facts held from which zxid on, and which events a watch there would have to hear. So any
-answer of any replica can be judged by the zxid that it carries.
+It implements ZooKeeper's semantics without using ``tree/``. It takes requests in log order and
+records each path's states and watch events by zxid, so any reply can be checked at the zxid it
+carries.
 
-Knows nothing of nodes, connections or clients. No ACLs, containers or TTLs: nobody in a simulated
-run asks for them.
+ACLs, containers and TTLs are not modelled, because simulated clients do not use them.
 
 Invariant: ``history[path]`` has one entry for each transaction that changed the facts of ``path``.
 """
@@ -17,16 +15,16 @@ from bisect import bisect_right
 from typing import Any, Final, NamedTuple
 
 from quorate.protocol.zookeeper import ANY_VERSION, ErrorCode, EventType
-from quorate.simulation.workloads.tree_words import EPHEMERAL, SEQUENTIAL, Ask
+from quorate.simulation.workloads.tree_steps import EPHEMERAL, SEQUENTIAL, Ask
 
 Changes = list[tuple[int, int]]
-"""(zxid, EventType) of what a watch hears, in order."""
+"""Watch events as (zxid, EventType), in order."""
 
-_AFTER: Final = 99  # behind every event type
+_AFTER: Final = 99  # sorts after every event type
 
 
 class Facts(NamedTuple):
-    """What a read of a znode shows, but for times."""
+    """What a read of a znode returns, without timestamps."""
 
     data: bytes
     czxid: int
@@ -39,7 +37,7 @@ class Facts(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    """What becomes of a request.
+    """The result of a request.
 
     Attributes:
         error: 0, or the ErrorCode.
@@ -75,7 +73,7 @@ class ModelZnode:
         self.children: tuple[bytes, ...] = ()
 
     def copy(self) -> ModelZnode:
-        """One that can be put back."""
+        """A copy for rollback."""
         other = ModelZnode(self.data, self.czxid, self.owner)
         for name in self.__slots__:
             setattr(other, name, getattr(self, name))
@@ -96,14 +94,14 @@ class ModelZnode:
 
 
 class ModelTree:
-    """The tree and its past.
+    """The tree and its history.
 
     Attributes:
         zxid: of the last transaction.
         znodes: by path, now.
         ephemerals: paths by session, now.
-        data_changes: what data watches hear, by path.
-        child_changes: what child watches hear, by path.
+        data_changes: events for data watches, by path.
+        child_changes: events for child watches, by path.
     """
 
     def __init__(self) -> None:
@@ -126,7 +124,7 @@ class ModelTree:
             self._touched[path] = None
         self._commit(0)
 
-    # ---- looking -------------------------------------------------------------------------------
+    # ---- queries ---------------------------------------------------------------------------------
 
     def facts_at(self, path: bytes, zxid: int) -> Facts | None:
         """What held at a zxid; None: there was no such znode."""
@@ -137,20 +135,20 @@ class ModelTree:
         return past[1][place - 1] if place else None
 
     def changes_of(self, path: bytes, *, of_children: bool) -> Changes:
-        """What a watch hears there: a list that goes on growing."""
+        """The live list of watch events for a path."""
         table = self.child_changes if of_children else self.data_changes
         return table.setdefault(path, [])
 
     # ---- changing ------------------------------------------------------------------------------
 
     def open_session(self) -> int:
-        """A session begins; its id."""
+        """Open a session; return its id."""
         self.zxid += 1
         self.ephemerals[self.zxid] = {}
         return self.zxid
 
     def end_session(self, session_id: int) -> int:
-        """A session ends, and its ephemerals with it; the zxid."""
+        """End a session and delete its ephemerals; return the zxid."""
         zxid = self.zxid + 1
         for path in sorted(self.ephemerals[session_id]):
             self._remove(path, zxid)
@@ -159,7 +157,7 @@ class ModelTree:
         return zxid
 
     def perform(self, session_id: int, ask: Ask) -> Outcome:
-        """A write of a living session takes its turn."""
+        """Apply a write of a live session."""
         zxid = self.zxid + 1
         if ask.verb == "close":
             return Outcome(0, self.end_session(session_id), happened=True)
@@ -264,7 +262,7 @@ class ModelTree:
         self._fired.append((table, path, int(event)))
 
     def _commit(self, zxid: int) -> None:
-        """What was done becomes part of the past."""
+        """Record the transaction in the history."""
         self.zxid = zxid
         for path in self._touched:
             znode = self.znodes.get(path)
@@ -278,7 +276,7 @@ class ModelTree:
 
 
 def place_after(changes: Changes, zxid: int) -> int:
-    """Where in ``changes`` those begin that came after ``zxid``."""
+    """Index of the first change after ``zxid``."""
     return bisect_right(changes, (zxid, _AFTER))
 
 

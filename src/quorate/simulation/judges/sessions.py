@@ -1,15 +1,11 @@
-"""The judge of sessions: what ZooKeeper promises one client, at everything the client is told.
+"""Checks ZooKeeper's guarantees to a client on every frame that the client receives.
 
-It hears what clients send and receive, frame by frame, and holds it against the one account of
-what happened (``tree_log.py``). Each answer carries a zxid; the account says what the tree was at
-that zxid, so an answer is right or wrong by itself, and order remains to be judged: of answers
-among themselves, of events before answers, of writes and syncs in real time.
+Each reply is compared with the reference model (``tree_log.py``) at the reply's zxid. The judge
+also checks order: among replies, of events before replies, and of writes and syncs in real time.
 
-Linearizability with a witness: the zxids are an order of all writes; if each write and sync is
-newer than everything that was shown before it was sent, and answers are right at their zxids, that
-order explains everything. The search of ``checking/`` finds the same without believing any zxid.
-
-Knows nothing of nodes and of bytes.
+Together these imply linearizability: zxids order all writes, each write and sync is newer than
+anything seen before it was sent, and replies are correct at their zxids. The search in
+``checking/`` verifies the same without trusting zxids.
 """
 
 from __future__ import annotations
@@ -24,10 +20,10 @@ from quorate.simulation.judges.model_tree import Facts, place_after
 from quorate.simulation.judges.tree_log import TreeLog
 from quorate.simulation.properties import safety
 from quorate.simulation.sessions import Request, SimulatedSession, Watch
-from quorate.simulation.workloads.tree_words import READS, SEQUENTIAL, WRITES
+from quorate.simulation.workloads.tree_steps import READS, SEQUENTIAL, WRITES
 
 ZOOKEEPER: Final = "ZooKeeper §2.3"
-WATCHES: Final = "ZooKeeper §2.1; acceptance ZK-7"
+WATCHES: Final = "ZooKeeper §2.1"
 MISSED: Final = -1
 """The zxid of an event that tells a returning client what it missed."""
 
@@ -35,20 +31,19 @@ _DIGITS: Final = 10
 
 
 class SessionJudge:
-    """Witness of all clients of one run.
+    """Observes all clients of one run.
 
     Args:
-        log: the account of what happened.
+        log: the reference model.
         is_fresh: every read must be linearizable.
 
     Attributes:
-        log: the account of what happened.
         requests: all that were sent, in order.
-        shown: the newest zxid that any client was shown.
-        events: how many were told.
-        unknown: how many requests will never be answered.
-        refused: how many times a session was refused.
-        again: how many requests were sent again.
+        shown: the newest zxid that any client has seen.
+        events: number of watch events received.
+        unknown: number of requests that will never be answered.
+        refused: number of refused sessions.
+        again: number of resent requests.
     """
 
     def __init__(self, log: TreeLog, *, is_fresh: bool = False) -> None:
@@ -66,7 +61,7 @@ class SessionJudge:
         self.positions += 1
         return self.positions
 
-    # ---- what clients say happens --------------------------------------------------------------
+    # ---- client events ---------------------------------------------------------------------------
 
     def on_opened(self, session: SimulatedSession) -> None:
         """A client was given a session."""
@@ -75,17 +70,17 @@ class SessionJudge:
         self.log.session_of[session.connection_number] = session.session_id
 
     def on_resumed(self, session: SimulatedSession, session_id: int, password: bytes) -> None:
-        """A session goes on elsewhere."""
+        """A client resumed its session."""
         self.sessions_keep_their_identity(session, session_id, password)
         self.log.session_of[session.connection_number] = session_id
 
     def on_refused(self, session: SimulatedSession) -> None:
-        """A session is said to be over."""
+        """A node refused a client's session."""
         self.refused += 1
         self.only_ended_sessions_are_refused(session)
 
     def on_sent(self, session: SimulatedSession, request: Request) -> None:  # noqa: ARG002
-        """A request is on its way."""
+        """Record a request's invocation."""
         request.invoked, request.floor = self.next_position(), self.shown
         if request.xid > 0:
             self.requests.append(request)
@@ -93,16 +88,16 @@ class SessionJudge:
                 self.log.ask(request)
 
     def on_sent_again(self, session: SimulatedSession, request: Request) -> None:  # noqa: ARG002
-        """A request is on its way once more; when it began has not changed."""
+        """Record a resend; the invocation time stays."""
         self.again += 1
         self.log.ask(request)
 
     def on_lost(self, session: SimulatedSession, request: Request) -> None:  # noqa: ARG002
-        """Its outcome stays unknown."""
+        """Count a request whose outcome stays unknown."""
         self.unknown += request.xid > 0
 
     def on_told(self, session: SimulatedSession, zxid: int) -> None:
-        """Any answer shows how new the node's tree is."""
+        """Check the zxid of a reply."""
         self.sessions_never_see_the_past(session, zxid)
         if session.watches and not session.is_restoring:
             self.events_come_before_what_they_report(session, zxid)
@@ -122,7 +117,7 @@ class SessionJudge:
         if reply.error == ErrorCode.THROTTLED_OP and verb in WRITES:
             self.refused_writes_are_not_in_the_log(request)
             if request.serial:
-                return  # of a copy: it asks again
+                return  # only this copy was refused; the client retries
         elif request.original is not None:
             self.answers_stay_the_same(request.original, reply)
             return
@@ -146,7 +141,7 @@ class SessionJudge:
             self.replies_are_what_the_log_says(request, reply)
 
     def on_watching(self, session: SimulatedSession, watch: Watch, zxid: int) -> None:  # noqa: ARG002
-        """A watch is left."""
+        """Record which event must fire a new watch."""
         watch.changes = self.log.model.changes_of(watch.path, of_children=watch.kind == "children")
         watch.place = place_after(watch.changes, zxid)
 
@@ -158,7 +153,7 @@ class SessionJudge:
         self.events_tell_what_happened_once(session, (event, path, zxid), waiting)
 
     def _watch_again(self, session: SimulatedSession, since: int, zxid: int) -> None:
-        """All that was missed has been told; the rest is watched again."""
+        """After ``setWatches``, check that no event was missed and re-arm the other watches."""
         for watch in session.watches.values():
             self.returning_clients_are_told_what_they_missed(session, watch, since, zxid)
             watch.place = place_after(watch.changes, zxid)
@@ -173,7 +168,7 @@ class SessionJudge:
 
     # ---- order ---------------------------------------------------------------------------------
 
-    @safety(f"{ZOOKEEPER}: FIFO client order; acceptance ZK-3")
+    @safety(f"{ZOOKEEPER}: FIFO client order")
     def replies_come_in_order(
         self, session: SimulatedSession, expected: Request | None, reply: Reply
     ) -> str | None:
@@ -184,19 +179,19 @@ class SessionJudge:
 
     @safety(ZOOKEEPER)
     def pings_are_answered_once(self, session: SimulatedSession, pings: int) -> str | None:
-        """Every answer to a ping answers a ping."""
+        """Every ping reply matches an outstanding ping."""
         return None if pings > 0 else f"{session.describe()} has no ping on its way"
 
-    @safety(f"{ZOOKEEPER}; acceptance ZK-5")
+    @safety(ZOOKEEPER)
     def sessions_never_see_the_past(self, session: SimulatedSession, zxid: int) -> str | None:
-        """What a session is shown is never older than before, on whichever node."""
+        """The zxid that a session sees never decreases, on any node."""
         if zxid >= session.last_zxid:
             return None
         return f"{session.describe()} is shown {zxid}"
 
-    @safety("Herlihy & Wing 1990; acceptance ZK-2")
+    @safety("Herlihy & Wing 1990")
     def answers_are_newer_than_what_was_shown(self, request: Request, reply: Reply) -> str | None:
-        """A write or sync takes effect after everything that anybody was shown before it began.
+        """A write or sync takes effect after everything that any client saw before it began.
 
         So does a read where reads are linearizable.
         """
@@ -209,44 +204,44 @@ class SessionJudge:
 
     # ---- content -------------------------------------------------------------------------------
 
-    @safety("Schneider 1990; acceptance ZK-9")
+    @safety("Schneider 1990")
     def replies_are_what_the_log_says(self, request: Request, reply: Reply) -> str | None:
-        """A write is answered with what became of it at its place in the log."""
+        """The reply to a write matches its result at its position in the log."""
         outcome = request.outcome
         if request.refused is not None and reply.error == request.refused.error:
             outcome = request.refused
         if outcome is None:
             return f"{request} is answered, and is not in the log"
         if (reply.error, reply.zxid) != outcome[:2]:
-            return f"{request} is answered {reply}; it came to {outcome}"
+            return f"{request} is answered {reply}; expected {outcome}"
         if reply.error or outcome.result is None:
             return None
         told = _result_of(request, reply)
         expected = _expected(outcome.result)
-        return None if told == expected else f"{request} is told {told}; it came to {expected}"
+        return None if told == expected else f"{request} is told {told}; expected {expected}"
 
     @safety("ZooKeeper's THROTTLEDOP: not executed at all")
     def refused_writes_are_not_in_the_log(self, request: Request) -> str | None:
-        """A write that is refused because a disk is full has not happened, and never does.
+        """A write refused for a full disk has not taken effect.
 
-        Of a command that is asked for exactly once a copy may be refused.
+        One copy of an exactly-once command may be refused while another is applied.
         """
         if request.serial or request.outcome is None:
             return None
-        return f"{request} is refused, and came to {request.outcome}"
+        return f"{request} is refused, but was applied: {request.outcome}"
 
-    @safety("dissertation §6.3; acceptance RA-7")
+    @safety("dissertation §6.3")
     def answers_stay_the_same(self, request: Request, reply: Reply) -> str | None:
-        """A command that is asked again is answered as the first time, byte for byte."""
+        """A retried exactly-once command gets its first reply again, byte for byte."""
         first = request.reply
         assert first is not None
         if reply[1:] == first[1:] or reply.error == ErrorCode.SESSION_EXPIRED:
             return None
         return f"{request}, asked again, is answered {reply}; the first answer was {first}"
 
-    @safety(f"{ZOOKEEPER}; acceptance ZK-2")
+    @safety(ZOOKEEPER)
     def reads_show_the_tree_at_their_zxid(self, request: Request, reply: Reply) -> str | None:
-        """A read shows exactly what all writes up to its zxid made of the znode."""
+        """A read returns the znode exactly as of the reply's zxid."""
         ask = request.ask
         facts = self.log.model.facts_at(ask.path, reply.zxid)
         if reply.zxid > self.log.model.zxid:
@@ -264,7 +259,7 @@ class SessionJudge:
             is_right &= sorted(reply.names()) == sorted(facts.names)
         return None if is_right else f"{request} is told {reply} at {reply.zxid}; it was {facts}"
 
-    @safety("ZooKeeper §2.2; acceptance ZK-8")
+    @safety("ZooKeeper §2.2")
     def sequential_names_ascend(self, path: bytes, zxid: int) -> str | None:
         """The numbers of sequential znodes below one parent rise with their zxids."""
         parent = path[: path.rfind(b"/")] or b"/"
@@ -299,7 +294,7 @@ class SessionJudge:
     def events_tell_what_happened_once(
         self, session: SimulatedSession, event: tuple[int, bytes, int], waiting: list[Watch]
     ) -> str | None:
-        """A watch fires once, for the first change after the read that left it."""
+        """A watch fires once, for the first change after the read that set it."""
         kind, path, zxid = event
         told = f"{session.describe()} is told of {_event_name(kind)} {path.decode()} at {zxid}"
         if not waiting:
@@ -318,7 +313,7 @@ class SessionJudge:
     def returning_clients_are_told_what_they_missed(
         self, session: SimulatedSession, watch: Watch, since: int, zxid: int
     ) -> str | None:
-        """When a client's watches are set again, it was told of all that changed meanwhile."""
+        """A client that restores its watches gets the events it missed."""
         facts = self.log.model.facts_at(watch.path, zxid)
         if watch.kind == "exists":
             is_due = facts is not None
@@ -335,7 +330,7 @@ class SessionJudge:
 
     # ---- sessions ------------------------------------------------------------------------------
 
-    @safety("ZooKeeper §2.2; acceptance ZK-6")
+    @safety("ZooKeeper §2.2")
     def sessions_have_one_holder(self, session: SimulatedSession) -> str | None:
         """A new session was opened through the log, for this client alone."""
         session_id = session.session_id
@@ -347,27 +342,27 @@ class SessionJudge:
             return None
         return f"client {session.number} is given session {session_id:#x}, which is not in the log"
 
-    @safety("ZooKeeper §2.2; acceptance ZK-6")
+    @safety("ZooKeeper §2.2")
     def sessions_keep_their_identity(
         self, session: SimulatedSession, session_id: int, password: bytes
     ) -> str | None:
-        """A session that goes on is the same session."""
+        """A resumed session keeps its id and password."""
         if (session_id, password) == (session.session_id, session.password):
             return None
         return f"{session.describe()} is given session {session_id:#x}"
 
-    @safety("ZooKeeper §2.2; acceptance ZK-6")
+    @safety("ZooKeeper §2.2")
     def only_ended_sessions_are_refused(self, session: SimulatedSession) -> str | None:
-        """A client hears that its session is over only after the log said so."""
+        """A session is refused only after the log has ended it."""
         if session.session_id in self.log.ended:
             return None
         return f"{session.describe()} is refused, and its session lives"
 
-    @safety("ZooKeeper §2.2; acceptance ZK-6")
+    @safety("ZooKeeper §2.2")
     def ended_sessions_are_silent(
         self, session: SimulatedSession, what: str, zxid: int
     ) -> str | None:
-        """Nothing succeeds for a session at or after its end, but the close that ended it."""
+        """No request succeeds at or after the end of its session, except the close itself."""
         end = self.log.ended.get(session.session_id)
         if end is None or zxid < end:
             return None

@@ -1,14 +1,12 @@
-"""The judge of traffic: how many bytes nodes send for each byte that is new to the receiver.
+"""Checks that retransmission is bounded, since needless resends worsen overload.
 
-What was sent may have to be sent again: after a lost message, a broken connection, a new leader.
-Without such a reason a node that repeats itself adds load exactly where there is too much already.
-So the account of all links begins anew at every reason, and between two of them repetitions are
-bounded: everything once, and one item in each election timeout to find out whether it was lost.
-A node whose disk is full drops what it is sent, as if it had been lost, and asks for it again; how
-seldom it may do so is a rule of its own (``consensus/raft/space.py``) and not judged here.
+A lost message, a broken connection or a new leader justifies resending and resets all counters.
+Between two such events a node may repeat everything once, plus one probe per election timeout. A
+node with a full disk drops what it receives and asks again; that rate has its own rule
+(``consensus/raft/space.py``) and is not checked here.
 
-Counted are batches for the leader, entries and pieces of snapshots; heartbeats and votes are not.
-It decodes every message, so it sits only where links have a limited bandwidth.
+Forwarded batches, entries and snapshot chunks count; heartbeats and votes do not. The judge decodes
+every message, so it runs only when bandwidth is limited.
 """
 
 from __future__ import annotations
@@ -72,11 +70,11 @@ class TrafficJudge:
         """The receiver cannot keep what it is sent now: all of it may have to be sent again."""
         self._accounts.pop((sender, receiver), None)
 
-    @safety("load that grows when there is too much of it")
+    @safety("metastable failures, HotOS '21")
     def nodes_repeat_little(
         self, link: tuple[int, int], account: _Account, now_us: int
     ) -> str | None:
-        """Without a reason, a node sends nothing a third time but one item now and then."""
+        """Without loss or a new leader, a node resends data at most once, apart from probes."""
         probes = 2 + (now_us - account.begun_us) // self._interval_us
         if account.repeated <= account.useful + account.largest * probes:
             return None

@@ -1,11 +1,9 @@
-"""TreeLog: the log of a simulated ensemble read once, into a model tree and an outcome per request.
+"""Replays the committed log into the reference model, giving each request its expected result.
 
-It hears of each batch when it is first applied anywhere, finds the requests that clients sent in
-it, and lets the model say what becomes of them. So every later answer can be compared with one
-account of what happened. It also judges what sessions die of, which only nodes know: so it keeps
-what each node heard, in that node's own running time.
+It sees each batch when it is first applied on any node. It also checks session expiry, for which it
+records when each node heard from each session, in that node's running time.
 
-It knows batches (``service/batch.py``) and frame headers, and nothing of the tree under test.
+It parses batches (``service/batch.py``) and frame headers but does not use the tree under test.
 
 Invariant: ``model`` is the state after all batches applied anywhere, never behind any node.
 """
@@ -28,7 +26,7 @@ TICK_MS: Final = 10
 HEARD_EVERY_TICKS: Final = 5
 HEARD_MAX: Final = 300
 REASON_TICKS: Final = 1_500
-"""How far back a silence may lie: timeouts are shorter, and proposals take their time."""
+"""Maximum age of a silence that justifies an expiry: above any timeout plus proposal delay."""
 
 _SESSION_BYTES: Final = 8
 
@@ -44,22 +42,21 @@ class ModelSession:
         self.owner = owner
 
 
-class Ears:
-    """When one start of a node heard which sessions, and when it led, in its own running time.
+class SessionActivity:
+    """When one incarnation heard from each session, and when it led.
 
-    Its time stands still while its process does: a node that stood still has heard nothing, but
-    has not listened either.
+    Time is counted in the node's own ticks, so a pause does not count as a client's silence.
     """
 
     def __init__(self) -> None:
         self.ticks = 0
         self._heard: dict[int, deque[int]] = {}
         self._attached: dict[int, int] = {}
-        self._reigns: dict[int, list[tuple[int, int]]] = {}  # by epoch: from, to; the last goes on
-        self._epoch = 0  # of the present reign
+        self._periods: dict[int, list[tuple[int, int]]] = {}  # epoch -> (from, to); last is open
+        self._epoch = 0  # in which it leads now, or 0
 
     def hear(self, session_id: int) -> None:
-        """A sign of life came in."""
+        """Record activity of a session."""
         heard = self._heard.get(session_id)
         if heard is None:
             heard = self._heard[session_id] = deque(maxlen=HEARD_MAX)
@@ -67,31 +64,28 @@ class Ears:
             heard.append(self.ticks)
 
     def attach(self, session_id: int) -> None:
-        """A session was opened or attached: no silence began before."""
+        """Restart the silence of a session that was opened or attached."""
         self._attached[session_id] = self.ticks
 
     def lead(self, epoch: int) -> None:
-        """It leads in this epoch now; 0: it does not lead."""
+        """Record that the node leads in this epoch; 0: it does not lead."""
         if epoch == self._epoch:
             return
         if self._epoch:
-            reigns = self._reigns[self._epoch]
-            reigns[-1] = (reigns[-1][0], self.ticks)
-        if epoch:  # perhaps again: a hand-over that is given up interrupts a reign
-            self._reigns.setdefault(epoch, []).append((self.ticks, self.ticks))
+            periods = self._periods[self._epoch]
+            periods[-1] = (periods[-1][0], self.ticks)
+        if epoch:  # possibly again, after an aborted leadership transfer
+            self._periods.setdefault(epoch, []).append((self.ticks, self.ticks))
         self._epoch = epoch
 
     def silence_ms(self, session_id: int, epoch: int) -> int:
-        """The longest time that it led in this epoch and heard nothing; -1: it did not lead.
-
-        What lies too far back is no reason any more.
-        """
-        if epoch not in self._reigns:
+        """A session's longest recent silence while leading this epoch; -1 if it did not lead."""
+        if epoch not in self._periods:
             return -1
-        reigns = self._reigns[epoch]
+        periods = self._periods[epoch]
         if epoch == self._epoch:
-            reigns = [*reigns[:-1], (reigns[-1][0], self.ticks)]
-        return max(self._silence_ms(session_id, begin, end) for begin, end in reigns)
+            periods = [*periods[:-1], (periods[-1][0], self.ticks)]
+        return max(self._silence_ms(session_id, begin, end) for begin, end in periods)
 
     def _silence_ms(self, session_id: int, begin: int, end: int) -> int:
         begin = max(begin, self.ticks - REASON_TICKS, self._attached.get(session_id, 0))
@@ -103,38 +97,40 @@ class Ears:
 
 
 class ObservedServer:
-    """A coordination server whose ears are known.
+    """A coordination server wrapper that records session activity.
 
-    It stands before the server and is not derived from it, as that may be compiled.
+    It delegates instead of subclassing, because the server may be compiled.
 
     Args:
-        log: who wants to know; its ``session_of`` tells which session a connection is.
+        log: receives the records; its ``session_of`` maps connections to sessions.
         arguments: see CoordinationServer.
     """
 
     def __init__(self, *, log: TreeLog, **arguments: Any) -> None:
         self._server = CoordinationServer(**arguments)
         self._log = log
-        self._ears = log.ears[arguments["node_id"], arguments["incarnation"]] = Ears()
+        self._activity = log.activity[arguments["node_id"], arguments["incarnation"]] = (
+            SessionActivity()
+        )
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._server, name)
 
     def tick(self, now_ms: int, wall_ms: int) -> None:
-        """Count what time this process had."""
-        self._ears.ticks += 1
+        """Count the node's running time."""
+        self._activity.ticks += 1
         self._server.tick(now_ms, wall_ms)
 
     def client_received(self, connection: int, data: bytes) -> None:
-        """Note who is heard."""
-        self._ears.hear(self._log.session_of.get(connection, 0))
+        """Record activity of the connection's session."""
+        self._activity.hear(self._log.session_of.get(connection, 0))
         self._server.client_received(connection, data)
 
     def peer_received(self, peer: int, channel: int, payload: bytes) -> None:
-        """Note of whom is heard."""
+        """Record the session activity that a peer reports."""
         if channel == Channel.NOTICE:
             for at in range(0, len(payload), _SESSION_BYTES):
-                self._ears.hear(int.from_bytes(payload[at : at + _SESSION_BYTES]))
+                self._activity.hear(int.from_bytes(payload[at : at + _SESSION_BYTES]))
         self._server.peer_received(peer, channel, payload)
 
     def take(self) -> ServerTurn:
@@ -142,20 +138,20 @@ class ObservedServer:
         turn = self._server.take()
         if turn.leadership is not None:
             leads = turn.leadership.established
-            self._ears.lead(turn.leadership.epoch if leads else 0)
+            self._activity.lead(turn.leadership.epoch if leads else 0)
         return turn
 
 
 class TreeLog:
-    """The account of everything that was applied.
+    """The reference state after all applied batches.
 
     Attributes:
         model: the tree as it must be, and as it was.
         sessions: living ones, by id.
         ended: zxid at which a session was closed or expired.
         expired: how many expired.
-        session_of: session by number of connection: filled in by who knows.
-        ears: what each start of a node heard.
+        session_of: session by connection number; filled in by the session judge.
+        activity: session activity by (node, incarnation).
     """
 
     def __init__(self) -> None:
@@ -164,7 +160,7 @@ class TreeLog:
         self.ended: dict[int, int] = {}
         self.expired = 0
         self.session_of: dict[int, int] = {}
-        self.ears: dict[tuple[int, int], Ears] = {}
+        self.activity: dict[tuple[int, int], SessionActivity] = {}
         self._asked: dict[tuple[int, int], Request] = {}
         self._commands: dict[tuple[int, int], Request] = {}  # asked for exactly once, by serial
 
@@ -175,7 +171,7 @@ class TreeLog:
             self._commands.setdefault((request.session_id, request.serial), request)
 
     def take(self, payload: bytes, context: ApplyContext) -> None:
-        """The next batch of the log."""
+        """Apply the next batch of the log."""
         node, incarnation = context.node, context.incarnation
         for run in read_runs(payload):
             if isinstance(run, Frames):
@@ -195,9 +191,9 @@ class TreeLog:
                 self._expire(run, context)
 
     def _attach(self, session_id: int) -> None:
-        """An attachment is a sign of life to everybody, through the log."""
-        for ears in self.ears.values():
-            ears.attach(session_id)
+        """Count an attachment as activity on every node, since it is in the log."""
+        for activity in self.activity.values():
+            activity.attach(session_id)
 
     def _frames(self, run: Frames, owner: tuple[int, int, int]) -> None:
         frames, at = run.frames, 0
@@ -223,7 +219,7 @@ class TreeLog:
                     self._end(run.session_id)
 
     def _command(self, request: Request, owner: tuple[int, int, int]) -> None:
-        """A command that may be in the log again and again: the first time counts."""
+        """Apply an exactly-once command; only its first valid copy takes effect."""
         session = self.sessions.get(request.session_id)
         if session is None:
             request.refused = Outcome(ErrorCode.SESSION_EXPIRED, self.model.zxid)
@@ -258,14 +254,14 @@ class TreeLog:
         """Every request in the log was sent by a client."""
         return None if request is not None else f"session {session_id:#x} never sent {xid}"
 
-    @safety("dissertation §6.3; acceptance RA-7")
+    @safety("dissertation §6.3")
     def requests_take_effect_once(self, request: Request) -> str | None:
-        """A request of a client is in the log at most once, whatever becomes of connections."""
+        """A request is in the log at most once, even across reconnects."""
         return None if request.outcome is None else f"{request} is applied a second time"
 
     @safety("ZooKeeper's THROTTLEDOP: not executed at all")
     def refused_requests_take_no_effect(self, request: Request) -> str | None:
-        """A request that was refused because a disk is full never comes into the log."""
+        """A request refused for a full disk never enters the log."""
         reply = request.reply
         if reply is None or reply.error != ErrorCode.THROTTLED_OP:
             return None
@@ -275,19 +271,19 @@ class TreeLog:
     def only_silence_ends_a_session(
         self, session_id: int, proposer: tuple[int, int], epoch: int
     ) -> str | None:
-        """A session expires only if its leader of the day listened and heard nothing for a timeout.
+        """A session expires only if the current leader heard nothing from it for a full timeout.
 
-        In that node's own time: its clock may drift or jump, and it may have stood still. A leader
-        that was replaced has no say any more, however its proposal found its way into the log.
+        Measured in that node's running time, despite clock faults and pauses. A deposed leader's
+        proposal must have no effect, even if it reaches the log.
         """
         timeout_ms = self.sessions[session_id].timeout_ms
-        silence_ms = self.ears[proposer].silence_ms(session_id, epoch)
+        silence_ms = self.activity[proposer].silence_ms(session_id, epoch)
         if silence_ms >= timeout_ms:
             return None
         what = f"session {session_id:#x} with a timeout of {timeout_ms} ms expires"
         if silence_ms < 0:
             return f"{what}; node {proposer[0]}, which proposed it, does not lead epoch {epoch}"
         return (
-            f"{what}; node {proposer[0]}, which proposed it, was without a sign of it for "
+            f"{what}; node {proposer[0]}, which proposed it, had not heard from it for "
             f"{silence_ms} ms"
         )

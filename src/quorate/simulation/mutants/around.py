@@ -1,4 +1,4 @@
-"""Mutants by import path, for workers that get words and no functions.
+"""Exposes mutants by import path, because farm workers cannot be sent functions.
 
 ``quorate.simulation.mutants.around:commits_old_terms_by_counting`` gives a context manager that
 applies this mutant; see ``simulation/farm.py``.

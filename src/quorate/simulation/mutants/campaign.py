@@ -1,8 +1,8 @@
-"""A campaign: all mutants hunted side by side, then the code as it is over the same seeds.
+"""Mutation testing campaign: all mutants in parallel, then the unmutated code as a control.
 
-Each mutant has a worker process of its own (a farm of one), because a patch changes the process;
-threads here only wait for them. Runs of the code as it is are the same runs that the mutants
-failed: same workloads, same faults, as many seeds as the hardest of each kind took.
+Each mutant gets its own worker process, because patches are process-wide; the threads here only
+wait. The control uses the same workloads and faults, with as many seeds as the hardest mutant of
+each kind needed.
 
 Invariant: what is found does not depend on the number of jobs.
 """
@@ -26,7 +26,7 @@ SECONDS_MAX = 60
 
 
 class Effort(NamedTuple):
-    """How much is tried.
+    """The budget of a campaign.
 
     Attributes:
         duration_us: how long faults act in a run.
@@ -43,12 +43,12 @@ class Effort(NamedTuple):
 
 @dataclass(slots=True)
 class Standing:
-    """How far a campaign is.
+    """Progress of a campaign.
 
     Attributes:
         found: by name of the mutant, in the order in which hunts ended.
         runs: so far.
-        unmutated: the code as it is: caught means that something is really wrong.
+        unmutated: result of the control; Caught means a real bug.
     """
 
     found: dict[str, Found] = field(default_factory=dict)
@@ -62,21 +62,21 @@ class Standing:
 
     @property
     def is_good(self) -> bool:
-        """Whether every mutant was caught, and the code as it is was not."""
+        """Whether every mutant was caught and the unmutated code passed."""
         return not self.survivors and isinstance(self.unmutated, Survived)
 
 
-class _BrokenOff(Exception):
-    """The campaign is over before its time."""
+class _Aborted(Exception):
+    """The campaign was aborted."""
 
 
 class Campaign:
-    """Hunts, and keeps count.
+    """Runs mutants and tracks progress.
 
     Args:
-        mutants: whom to hunt.
-        effort: how hard.
-        watch: hears of every run; called by one thread at a time.
+        mutants: the mutants to run.
+        effort: the budget.
+        watch: called after every run, by one thread at a time.
     """
 
     def __init__(
@@ -86,11 +86,11 @@ class Campaign:
         self._effort = effort
         self._watch = watch
         self._lock = Lock()
-        self._is_broken_off = False
+        self._is_aborted = False
         self.standing = Standing()
 
     def run(self) -> Standing:
-        """Hunt the mutants, then try the code as it is.
+        """Run the mutants, then the unmutated code.
 
         Raises:
             FarmFailed: a worker died.
@@ -101,7 +101,7 @@ class Campaign:
                 for done in as_completed(hunts):
                     done.result()
             except BaseException:  # Ctrl-C, or a worker died: the pool would go on to the end
-                self._is_broken_off = True
+                self._is_aborted = True
                 pool.shutdown(cancel_futures=True)
                 raise
         self.standing.unmutated = self._run_unmutated()
@@ -128,13 +128,13 @@ class Campaign:
         return Survived(UNMUTATED, sum(seeds.values()))
 
     def _try(self, name: str, job: Job, seeds: int, *, jobs: int) -> Found:
-        """Try seeds until one fails; of several that do, the first."""
+        """Try seeds until one fails; report the lowest failing seed."""
         first_seed = self._effort.first_seed
         failure: Failure | None = None
         with Farm(job, jobs) as farm:
             for verdict in farm.run(range(first_seed, first_seed + seeds)):
-                if self._is_broken_off:
-                    raise _BrokenOff
+                if self._is_aborted:
+                    raise _Aborted
                 if isinstance(verdict, Failure):
                     farm.stop()
                     if failure is None or verdict.seed < failure.seed:

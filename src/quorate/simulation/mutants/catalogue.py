@@ -1,9 +1,8 @@
-"""All mutants by name: the only place that knows which exist.
+"""Registry of mutants by name.
 
-Not among them, and why:
-    * leading on without a majority (check-quorum), forgetting a live leader (stickiness), taking
-      over a pre-vote's term, proposals during a hand-over: they cost time and never an answer;
-      the traces of the engine tell their stories
+Rules whose removal costs time but never correctness have no mutant; the engine's trace tests cover
+them: check-quorum, leader stickiness, not adopting a pre-vote's term, and no proposals during a
+leadership transfer.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Mutants of commitment and delivery: when an entry counts as decided, and who hears of it."""
+"""Mutants of commitment and delivery: when an entry is committed and when it is applied."""
 
 from __future__ import annotations
 

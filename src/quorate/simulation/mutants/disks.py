@@ -1,4 +1,4 @@
-"""Mutants of storage and of driving it: what is durable, what is believed, what is refused."""
+"""Mutants of storage: durability, full disks, recovery and repair."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ GROUP = MutantGroup("disks")
 
 @GROUP.mutant("Raft Fig. 2; known bug of PySyncObj")
 def confirms_before_the_fsync(patches: Patches) -> None:
-    """The node says that a step is durable after the disk said so, not before."""
+    """A step is confirmed only after the disk has synced it."""
 
     def pump(self: Host) -> None:
         if self._disk_busy or not self._queue:
@@ -81,13 +81,13 @@ class _Unsynced:
 
 @GROUP.mutant("Pillai et al. 2014")
 def never_syncs_the_directory(patches: Patches) -> None:
-    """A file that was made or renamed has its name durably before anybody relies on it."""
+    """The directory is synced before the node relies on a created or renamed file."""
     patches.put(VirtualDisk, "sync_directory", lambda self: self.enter("write", ""))
 
 
 @GROUP.mutant("Pillai et al. 2014")
 def never_syncs_the_names_of_segments(patches: Patches) -> None:
-    """A new segment of the log has its name durably before the group in it counts."""
+    """A new WAL segment's name is durable before a group in it is confirmed."""
     patches.put(Wal, "_sync_directory", lambda _self: None)
 
 
@@ -151,7 +151,7 @@ def tries_a_failed_fsync_again(patches: Patches) -> None:
     """After a failed fsync nothing that was written counts: the node stops."""
 
     def write(self: Any, records: Sequence[Record], header: bytes, chain: int) -> None:
-        file, self._file = self._file, _Stubborn(self._file)
+        file, self._file = self._file, _RetriedSync(self._file)
         try:
             original(self, records, header, chain)
         finally:
@@ -160,8 +160,8 @@ def tries_a_failed_fsync_again(patches: Patches) -> None:
     original = patches.put(Wal, "_write", write)
 
 
-class _Stubborn:
-    """A file that is synced until it works."""
+class _RetriedSync:
+    """A file that retries a failed fsync."""
 
     def __init__(self, file: Any) -> None:
         self._file = file
@@ -174,7 +174,7 @@ class _Stubborn:
             self._file.sync()
 
 
-# ---- running full --------------------------------------------------------------------------------
+# ---- full disks ----------------------------------------------------------------------------------
 
 _SPACE = ("disk", "crash")
 
@@ -187,7 +187,7 @@ def writes_without_asking_for_room(patches: Patches) -> None:
 
 @GROUP.mutant("docs/disks.md", _SPACE)
 def never_notices_that_there_is_space_again(patches: Patches) -> None:
-    """A disk that was full is looked at again, and the node goes on by itself."""
+    """A node rechecks a full disk and resumes by itself when there is space."""
 
     def look(self: SpaceGauge, free_bytes: int) -> bool:
         return not self.is_full and original(self, free_bytes)
@@ -197,7 +197,7 @@ def never_notices_that_there_is_space_again(patches: Patches) -> None:
 
 @GROUP.mutant("docs/disks.md", _SPACE)
 def skips_batches_for_which_there_is_no_space(patches: Patches) -> None:
-    """A full follower acknowledges only what it has stored, and nothing behind a hole."""
+    """A follower with a full disk acknowledges only what it has stored without a gap."""
 
     def on_append(state: RaftState, sender: int, message: Append) -> None:
         original(state, sender, message)
@@ -234,7 +234,7 @@ def takes_entries_for_durable_with_the_vote(patches: Patches) -> None:
     original = patches.put_item(engine._ON_EVENT, HardStatePersisted, on_persisted)
 
 
-# ---- believing at start --------------------------------------------------------------------------
+# ---- recovery ------------------------------------------------------------------------------------
 
 
 @GROUP.mutant("Rebello et al. 2020 (fsync failures)")
@@ -301,7 +301,7 @@ def takes_a_wiped_node_back(patches: Patches) -> None:
 
 @GROUP.mutant("dissertation §6.3")
 def starts_again_under_the_same_incarnation(patches: Patches) -> None:
-    """Each start of a node has a number of its own, higher than all before."""
+    """Each start of a node gets a higher incarnation."""
 
     def same(thing: Any, **changes: Any) -> Any:
         if "incarnation" in changes:
@@ -320,15 +320,15 @@ def delivers_damaged_frames(patches: Patches) -> None:
 
 
 _REPAIRS = ("repair",)
-"""Damage must meet what a majority stands on, at that moment."""
+"""These mutants show only if damage hits data that a majority needs at that moment."""
 
 
-# ---- being repaired ------------------------------------------------------------------------------
+# ---- repair --------------------------------------------------------------------------------------
 
 
 @GROUP.mutant("protocol-aware recovery, FAST '18", _REPAIRS)
 def votes_with_a_damaged_disk(patches: Patches) -> None:
-    """A node that lost entries or its vote votes for nobody until they are back."""
+    """A node that lost entries or its vote does not vote until it is repaired."""
 
     def on_vote_request(state: RaftState, sender: int, message: VoteRequest) -> None:
         kept, state.repair = state.repair, None
@@ -340,7 +340,7 @@ def votes_with_a_damaged_disk(patches: Patches) -> None:
 
 @GROUP.mutant("protocol-aware recovery, FAST '18", _REPAIRS)
 def speaks_with_a_lost_vote(patches: Patches) -> None:
-    """A node that may have lost its vote follows nobody before it has asked every other voter."""
+    """A node that may have lost its vote follows no leader until it has asked every other voter."""
     patches.put(repair, "may_hear", lambda _state, _kind: True)
 
 

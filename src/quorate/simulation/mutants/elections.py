@@ -1,4 +1,4 @@
-"""Mutants of elections: who may vote, for whom, and when a vote may be told."""
+"""Mutants of elections: granting, counting and persisting votes."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def prefers_long_logs_to_new_ones(patches: Patches) -> None:
 
 @GROUP.mutant("Raft §5.4.1; known bug of openraft")
 def takes_one_good_coordinate_for_enough(patches: Patches) -> None:
-    """Last term and last index are compared in dictionary order, not each for itself."""
+    """Last term and last index are compared lexicographically, not independently."""
 
     def is_up_to_date(self: Log, last_index: int, last_epoch: int) -> bool:
         return last_index >= self.last_index or last_epoch >= self.last_epoch
@@ -88,7 +88,7 @@ def takes_one_good_coordinate_for_enough(patches: Patches) -> None:
 
 @GROUP.mutant("Raft §5.4.1; known bug of hashicorp/raft", faults=("ambush:last-two",))
 def refuses_logs_that_are_shorter_or_older(patches: Patches) -> None:
-    """A shorter log with a later last term deserves the vote (else nobody may get enough)."""
+    """A shorter log with a later last term gets the vote; otherwise no candidate may win."""
 
     def is_up_to_date(self: Log, last_index: int, last_epoch: int) -> bool:
         return last_index >= self.last_index and last_epoch >= self.last_epoch
@@ -129,7 +129,7 @@ def answers_before_the_vote_is_durable(patches: Patches) -> None:
 
 @GROUP.mutant("Raft Fig. 2; dissertation §3.8", faults=("ambush:rivals",))
 def leads_before_its_own_vote_is_durable(patches: Patches) -> None:
-    """A candidate's own vote is on disk before it counts and before anybody is asked for theirs."""
+    """A candidate persists its own vote before counting it or requesting other votes."""
 
     def campaign_at_once(state: RaftState, *, forced: bool) -> None:
         held = len(state.out.messages_after_persist)
@@ -144,7 +144,7 @@ def leads_before_its_own_vote_is_durable(patches: Patches) -> None:
 
 @GROUP.mutant("dissertation §9.6")
 def counts_answers_to_other_votes(patches: Patches) -> None:
-    """An answer counts for the vote and term that it was asked for, a pre-vote for no vote."""
+    """A reply counts only for the term it was requested in, and a pre-vote is not a vote."""
 
     def on_vote_reply(state: RaftState, sender: int, message: VoteReply) -> None:
         if message.term > state.term:
@@ -158,7 +158,7 @@ def counts_answers_to_other_votes(patches: Patches) -> None:
 
 @GROUP.mutant("Raft §5.1")
 def obeys_leaders_of_older_terms(patches: Patches) -> None:
-    """What a leader of an older term says is refused."""
+    """Messages from a leader of an older term are rejected."""
 
     def obey(state: RaftState, sender: int, message: Any) -> None:
         if isinstance(message, Append | Heartbeat) and state.role is Role.FOLLOWER:

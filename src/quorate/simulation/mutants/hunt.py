@@ -1,8 +1,7 @@
-"""Hunting a mutant: seeds, one after the other, until a property is broken.
+"""Runs seeds against one mutant until a property is violated.
 
-It measures the strength of everything at once: of the plan (does the fault that matters get drawn,
-in time?), of the workload (does anybody ask what would give the mistake away?) and of the judges.
-The same hunt over the code as it is must end empty-handed.
+This tests the fault plan, the workload and the judges together. The same seeds must pass on the
+unmutated code.
 
 A mutant may also break the run in a way that no judge expects (an assertion of the code under
 test, an exception): the run reports that as a property too.
@@ -21,7 +20,7 @@ from quorate.simulation.trial import Failure, attempt
 from quorate.simulation.workloads.catalogue import workload_named
 
 UNMUTATED = "none"
-"""Name of the code as it is, in reports."""
+"""Name of the unmutated code in reports."""
 
 
 class Caught(NamedTuple):
@@ -45,7 +44,7 @@ class Caught(NamedTuple):
 
 
 class Survived(NamedTuple):
-    """All properties held in every run: right for the code as it is, and for nothing else."""
+    """All properties held in every run; expected only for the unmutated code."""
 
     mutant: str
     seeds: int
@@ -58,7 +57,7 @@ def hunt(mutant: Mutant | None, wishes: Wishes, first_seed: int, seeds_max: int)
     """Run seeds with a rule removed until one shows it, in this process.
 
     Args:
-        mutant: None: the code as it is.
+        mutant: None: the unmutated code.
         wishes: what runs are like; ``Mutant.wishes`` gives those that suit it.
         first_seed: where to begin.
         seeds_max: how many to try at most.

@@ -24,13 +24,13 @@ def founds_with_a_majority(patches: Patches) -> None:
 
 @GROUP.mutant("dissertation §3.8")
 def links_to_old_copies(patches: Patches) -> None:
-    """Who says that it is an earlier start of its directory than was seen is not linked."""
+    """A peer that presents an older incarnation than one already seen is refused."""
     patches.put(PeerChecks, "_judge_start", lambda _self, _hello, _linked: None)
 
 
 @GROUP.mutant("a network that does not say that a machine is gone")
 def stops_whoever_comes_back_early(patches: Patches) -> None:
-    """A node whose former link still seems to stand is told to wait, and not to stop."""
+    """A node whose previous link still seems to be up is told to wait, not to stop."""
 
     def judge_start(self: PeerChecks, hello: Hello, linked: Hello | None) -> Refusal | None:
         refusal: Refusal | None = original(self, hello, linked)
@@ -48,7 +48,7 @@ def gives_a_used_id_away(patches: Patches) -> None:
 
 @GROUP.mutant("etcd #7570")
 def believes_no_hello(patches: Patches) -> None:
-    """A node is looked for where it says that it is, whatever settings and log say."""
+    """A node is also dialled at the address in its hello, whatever settings and log say."""
 
     def know(self: AddressBook, source: Source, addresses: Iterable[str]) -> None:
         if source in (Source.SETTINGS, Source.LOG):

@@ -1,4 +1,4 @@
-"""Mutants of leases: what a leader and its voters must keep so that a read needs no round.
+"""Mutants of leases: the rules that let a leader serve reads without a quorum round.
 
 Their runs answer reads by leases, with clocks that drift within the bound.
 """
@@ -17,13 +17,13 @@ GROUP = Group("leases", leases=True)
 
 
 def _released(raft: RaftState) -> Promise:
-    """A promise that is over."""
+    """An expired promise."""
     return Promise(raft.promise.length_ms, raft.now_ms)
 
 
 @GROUP.mutant("dissertation §6.4.1", faults=("ambush:clocks-apart",))
 def leases_without_a_drift_bound(patches: Patches) -> None:
-    """A lease is shorter than the promise, by as much as clocks may run apart."""
+    """A lease is shorter than the voters' promise by the clock drift bound."""
     patches.put(state, "lease_ms", lambda election_timeout_ms, _: election_timeout_ms)
 
 
@@ -49,7 +49,7 @@ def keeps_leases_across_a_hand_over(patches: Patches) -> None:
 
 
 @GROUP.mutant(
-    "DESIGN section 2: the exception",
+    "dissertation §6.4.1: voters keep their promises",
     faults=("pause", "partition", "unrest", "clocks", "transfer"),
 )
 def hints_end_promises(patches: Patches) -> None:
@@ -62,9 +62,11 @@ def hints_end_promises(patches: Patches) -> None:
     original = patches.put(election, "on_leader_closed", on_leader_closed)
 
 
-@GROUP.mutant("checklist item 33: restarts respect leases", faults=("crash", "unrest", "partition"))
+@GROUP.mutant(
+    "dissertation §6.4.1: restarts respect leases", faults=("crash", "unrest", "partition")
+)
 def voters_start_without_a_promise(patches: Patches) -> None:
-    """A voter that restarts votes for nobody until what its earlier life promised is over."""
+    """A restarted voter does not vote until any promise from before the restart has expired."""
 
     def recover(self: RaftState, recovered: Recovered) -> None:
         original(self, recovered)
@@ -74,7 +76,7 @@ def voters_start_without_a_promise(patches: Patches) -> None:
 
 
 class _Silent(Promise):
-    """Takes no notice of the first thing it is told, which is that the process starts."""
+    """A promise that ignores the first ``give``, the one at start-up."""
 
     __slots__ = ("_has_started",)
 
@@ -91,11 +93,11 @@ class _Silent(Promise):
 
 @GROUP.mutant("dissertation §6.4.1: restarts respect leases", faults=("ambush:left-alone",))
 def the_only_voter_starts_without_a_promise(patches: Patches) -> None:
-    """The only voter, too, keeps a promise when it starts: it may be that since a moment only."""
+    """A sole voter also keeps a promise at start-up: the others may have just been removed."""
     patches.put(state, "may_have_promised", lambda *_: False)
 
 
-@GROUP.mutant("known bug of etcd: a leader that stood still", faults=("pause", "unrest"))
+@GROUP.mutant("known bug of etcd: a paused leader", faults=("pause", "unrest"))
 def judges_leases_by_the_last_tick(patches: Patches) -> None:
     """A lease is judged by a clock that is read after the read came in."""
 
@@ -108,7 +110,7 @@ def judges_leases_by_the_last_tick(patches: Patches) -> None:
     patches.put(reads, "answer_by_lease", answer)
 
 
-@GROUP.mutant("a process that stood still echoes with an old time", faults=("ambush:stood-still",))
+@GROUP.mutant("a resumed process replies with a stale clock", faults=("ambush:stood-still",))
 def promises_from_the_last_tick(patches: Patches) -> None:
     """A promise counts from a time that is surely after it was given."""
 
@@ -121,7 +123,7 @@ def promises_from_the_last_tick(patches: Patches) -> None:
 
 @GROUP.mutant("dissertation §6.4.1: all voters, the candidate too", faults=("ambush:stood-still",))
 def candidates_are_not_bound(patches: Patches) -> None:
-    """A node's own vote is promised like any other: it does not campaign before."""
+    """A promise also binds a node's vote for itself: it does not campaign until it expires."""
 
     def unbound(act: Callable[[RaftState], None]) -> Callable[[RaftState], None]:
         def act_unbound(raft: RaftState) -> None:

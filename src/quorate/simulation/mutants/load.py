@@ -1,4 +1,4 @@
-"""Mutants that add load where there is too much already."""
+"""Mutants that amplify overload."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def repeats_all_that_is_outstanding(patches: Patches) -> None:
 
 @GROUP.mutant("metastable failures, HotOS '21")
 def probes_with_entries_again_and_again(patches: Patches) -> None:
-    """A follower whose disk stands still is sent the entries of a probe once."""
+    """A follower with a stalled disk is sent the entries of a probe only once."""
 
     def repair_losses(state: RaftState) -> None:
         for peer in state.peers:

@@ -1,4 +1,4 @@
-"""Mutants of log replication: what a follower takes over, removes and acknowledges."""
+"""Mutants of log replication: what a follower appends, truncates and acknowledges."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def truncates_without_a_conflict(patches: Patches) -> None:
 
 @GROUP.mutant("Raft §5.3")
 def keeps_conflicting_entries(patches: Patches) -> None:
-    """An entry that conflicts with the leader's goes, and all that follow it."""
+    """An entry that conflicts with the leader's is deleted, with all that follow it."""
 
     def store(state: RaftState, entries: list[Entry]) -> None:
         for entry in entries:
@@ -69,7 +69,7 @@ def acknowledges_before_the_disk(patches: Patches) -> None:
 
 @GROUP.mutant("Raft §5.3")
 def acknowledges_what_no_leader_verified(patches: Patches) -> None:
-    """An acknowledgement covers only what is known to be this leader's, not all that is here."""
+    """An acknowledgement covers only entries known to match the leader's log."""
 
     def flush(state: RaftState) -> None:
         state.is_ack_due = False
@@ -86,7 +86,7 @@ def acknowledges_what_no_leader_verified(patches: Patches) -> None:
 
 @GROUP.mutant("dissertation §10.2.1")
 def leader_counts_itself_before_its_disk(patches: Patches) -> None:
-    """A leader counts itself by what is on its disk, like anybody else."""
+    """A leader counts only its durable entries toward the quorum."""
 
     def advance_early(state: RaftState) -> None:
         state.matches[state.node_id] = state.log.last_index

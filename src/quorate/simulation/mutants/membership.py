@@ -1,4 +1,4 @@
-"""Mutants of changing members: who decides while two configurations meet, and when to go on."""
+"""Mutants of membership changes: joint quorums and the order of steps."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from quorate.consensus.raft.state import RaftState
 from quorate.simulation.mutants.mutant import Group, Patches
 
 GROUP = Group("membership", faults=("membership",))
-"""The operator's plan brings blows and hand-overs of its own; with others, few runs have both."""
+"""The membership plan has its own faults; with other kinds enabled, few runs change members."""
 
 
 def _count(patches: Patches, voters: str) -> None:
@@ -37,13 +37,13 @@ def decides_with_the_old_majority_alone(patches: Patches) -> None:
 
 @GROUP.mutant("dissertation §4.2.1")
 def counts_learners(patches: Patches) -> None:
-    """Who only receives the log counts nowhere."""
+    """Learners count toward no quorum."""
     _count(patches, "members")
 
 
 @GROUP.mutant("dissertation §4.2.2")
 def counts_a_removed_leader(patches: Patches) -> None:
-    """A leader that is no voter any more does not count itself."""
+    """A leader that is no longer a voter does not count itself."""
 
     def with_leader(self: RaftState) -> None:
         adopt(self)
@@ -69,7 +69,7 @@ def counts_by_the_committed_configuration(patches: Patches) -> None:
 
 @GROUP.mutant("dissertation §4.1; known bugs 39 and 40")
 def keeps_a_truncated_configuration(patches: Patches) -> None:
-    """With its entry goes the configuration."""
+    """Truncating a configuration entry rolls the configuration back."""
 
     def keep(self: RaftState, index: int) -> None:
         known, quorum = list(self.configurations), self.quorum

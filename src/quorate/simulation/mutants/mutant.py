@@ -1,10 +1,8 @@
-"""Mutants: the real code with one rule taken out, to see whether the judges miss it.
+"""Mutation testing: remove one rule from the real code and check that a property fails.
 
-A judge that never objects proves nothing. So every rule that keeps the cluster safe is removed
-once, and an ordinary run, with the faults that its seed draws, must notice (acceptance TH-8;
-Paxos Made Live §5.1 seeded known bugs for the same purpose, PL-11). A mutant is a name, the rule
-that it removes in a sentence, where the rule comes from, and a patch; the modules beside this one
-hold them by subject.
+A check that never fails proves nothing. So each safety rule is removed once, and ordinary seeded
+runs must detect it (Paxos Made Live §5.1 inserted known bugs for the same purpose). A mutant has a
+name, the rule it removes, the rule's source and a patch; the sibling modules group them by subject.
 
 A patch changes modules and classes of this process, so one process hunts one mutant at a time and
 gets the original back at the end.
@@ -46,9 +44,9 @@ class Patches:
             self._undo.pop()()
 
     def put(self, owner: Any, name: str, value: Any) -> Any:
-        """Replace an attribute of a module or class; returns what stood there."""
+        """Replace an attribute of a module or class; return the original."""
         original = getattr(owner, name)
-        # As it stands in the owner itself: a property or static method must come back as one.
+        # Read it statically, so that a property or static method is restored as one.
         own = getattr_static(owner, name) if name in vars(owner) else _ABSENT
 
         def undo() -> None:
@@ -62,7 +60,7 @@ class Patches:
         return original
 
     def put_item(self, table: dict[Any, Any], key: Any, value: Any) -> Any:
-        """Replace an entry of a table; returns what stood there."""
+        """Replace an entry of a table; return the original."""
         original = table[key]
         self._undo.append(lambda: table.__setitem__(key, original))
         table[key] = value
@@ -80,9 +78,9 @@ class Mutant(NamedTuple):
         removes: the rule.
         source: where it comes from.
         patch: takes it out.
-        workload: what its runs run; nothing else can show it, or shows it sooner.
-        faults: kinds that its runs draw from; None: all but those that are drawn apart. Given
-            where the events that must meet are rare, and the mutant's entry says which.
+        workload: the workload that exposes it best.
+        faults: fault kinds for its runs, given when it needs a rare coincidence; None: all except
+            ``DRAWN_APART``.
         clients: how many act at the same time.
         leases: whether its runs answer reads by leases; None: some do.
         once: whether clients in its runs ask for writes exactly once; None: some do.
@@ -99,7 +97,7 @@ class Mutant(NamedTuple):
     once: bool | None = None
 
     def wishes(self, duration_us: int) -> Wishes:
-        """What its runs are like."""
+        """The scenario constraints for its runs."""
         faults = self.faults or tuple(kind for kind in KINDS if kind not in DRAWN_APART)
         return Wishes(
             workload=self.workload,
@@ -112,7 +110,7 @@ class Mutant(NamedTuple):
 
     @contextmanager
     def applied(self) -> Iterator[None]:
-        """This process runs the mutant meanwhile."""
+        """Patch this process for the duration of the context."""
         with Patches() as patches:
             self.patch(patches)
             yield
@@ -123,7 +121,7 @@ class Group:
 
     Attributes:
         title: the subject, for reports.
-        workload: what their runs run.
+        workload: the workload of their runs.
         faults: what their runs draw from, unless a mutant says otherwise.
         leases: whether these answer reads by leases; None: some do.
         once: whether their clients ask for writes exactly once; None: some do.

@@ -66,7 +66,7 @@ def answers_with_a_later_result(patches: Patches) -> None:
 
 @GROUP.mutant("RIFL: what is not acknowledged is kept")
 def drops_answers_above_the_watermark(patches: Patches) -> None:
-    """Only what the client says that it has answers to is forgotten."""
+    """Only replies that the client has acknowledged are dropped."""
 
     def settle(self: Results, first_unanswered: int) -> None:
         original(self, first_unanswered)

@@ -64,7 +64,7 @@ def reads_before_its_term_is_committed(patches: Patches) -> None:
 
     def begin_round(state: RaftState) -> None:
         known = state.is_term_committed, state.term_start_index
-        state.is_term_committed, state.term_start_index = True, 0  # nor does an assertion help
+        state.is_term_committed, state.term_start_index = True, 0  # disarms an assertion too
         try:
             begin(state)
         finally:
@@ -99,7 +99,7 @@ def _number(waiting: tuple[int, int, Any]) -> int:
 
 @GROUP.mutant("dissertation §6.4", faults=("ambush:earlier-lives", "distance"), clients=12)
 def numbers_read_requests_from_zero(patches: Patches) -> None:
-    """An answer to a read of an earlier life of the process matches no read of this one."""
+    """A reply to a read from before a restart matches no later read."""
 
     def build(self: RaftState, **arguments: Any) -> None:
         original(self, **arguments)
@@ -110,7 +110,7 @@ def numbers_read_requests_from_zero(patches: Patches) -> None:
 
 @GROUP.mutant("every request ends (liveness)")
 def forgets_reads_that_failed(patches: Patches) -> None:
-    """A read that lost its leader is asked again of the next one."""
+    """A read that lost its leader is retried with the next one."""
 
     def retry(self: Replica) -> None:
         self._barriers.unanswered.clear()

@@ -1,4 +1,4 @@
-"""Mutants of replication: each batch once, in order, alike everywhere, and answered."""
+"""Mutants of replication: each batch is applied once, in order, identically, and answered."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def applies_batches_with_gaps(patches: Patches) -> None:
 
 @GROUP.mutant("dissertation §6.3", faults=("ambush:earlier-lives", "distance"), clients=12)
 def applies_batches_of_an_earlier_life(patches: Patches) -> None:
-    """Once a node speaks for its new life, its batches of earlier ones are refused."""
+    """After a batch of a node's new incarnation, those of earlier incarnations are refused."""
 
     def is_next(self: AppliedBatches, node: int, incarnation: int, number: int) -> bool:
         known, last = self._last.get(node, (0, 0))
@@ -59,7 +59,7 @@ def applies_batches_of_an_earlier_life(patches: Patches) -> None:
 
 @GROUP.mutant("dissertation §6.3")
 def takes_batches_of_an_earlier_life_for_its_own(patches: Patches) -> None:
-    """A result goes to the life of the process that asked for it."""
+    """A result goes only to the incarnation that submitted the batch."""
 
     def apply(self: Replica, entry: Entry) -> None:
         incarnation, self.incarnation = self.incarnation, _AnyLife(self.incarnation)
@@ -88,7 +88,7 @@ def never_sends_a_batch_again(patches: Patches) -> None:
 
 @GROUP.mutant("dissertation §6.3")
 def proposes_twice(patches: Patches) -> None:
-    """A new leader does not propose again what its log already holds, and nobody applies it."""
+    """A new leader does not propose a batch that its log holds, and no replica applies it twice."""
     real_open = Proposer.open
     patches.put(Proposer, "open", lambda self, _applied: real_open(self, AppliedBatches()))
     patches.put(AppliedBatches, "is_next", lambda *_: True)

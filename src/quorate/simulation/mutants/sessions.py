@@ -1,10 +1,10 @@
 """Mutants of sessions, watches and order: what ZooKeeper promises one client.
 
-Only coordination servers have clients with sessions, so these are hunted in runs of that workload.
+They run with the ``tree`` workload, the only one with sessions.
 
-Not among them: a node that serves clients which have seen more than it has. Here that is no rule
-of its own: a client is attached by an entry of the log, so the node that applied the attachment
-has applied all that the client saw before. Refusing it at the door only spares it the wait.
+There is no mutant for serving a client that has seen a newer zxid than the node. A log entry
+attaches the client, so the node has by then applied all that the client saw; refusing the handshake
+only spares the client the wait.
 """
 
 from __future__ import annotations
@@ -52,13 +52,13 @@ def expires_by_the_local_clock(patches: Patches) -> None:
 
 @GROUP.mutant("ZooKeeper §2.2")
 def hears_only_its_own_clients(patches: Patches) -> None:
-    """A leader takes a session for silent only if no node heard of it."""
+    """A leader treats a session as silent only if no node heard from it."""
     patches.put(SessionTracker, "receive_notice", lambda *_: None)
 
 
 @GROUP.mutant("ZooKeeper §2.2; a lease starts anew under a new leader")
 def keeps_old_deadlines_when_it_leads(patches: Patches) -> None:
-    """A new leader knows of no silence yet: every session gets a full timeout."""
+    """A new leader gives every session a full timeout."""
 
     def lead(self: SessionTracker, where: Tree, now_ms: int, epoch: int) -> None:
         original(self, where, now_ms, epoch)
@@ -83,7 +83,7 @@ def leaves_ephemerals_behind(patches: Patches) -> None:
 
 @GROUP.mutant("ZooKeeper §2.2")
 def serves_clients_of_ended_sessions(patches: Patches) -> None:
-    """Whoever speaks for a session that is over, or elsewhere, is let go."""
+    """A connection is closed when its session ends or moves."""
     patches.put(ClientService, "_close_attachment", lambda *_: None)
 
 
@@ -169,7 +169,7 @@ def stamps_znodes_with_its_own_clock(patches: Patches) -> None:
 
 @GROUP.mutant("ZooKeeper: a watch fires before the change is seen")
 def tells_events_behind_replies(patches: Patches) -> None:
-    """A client hears of a change before it is shown it."""
+    """A client gets the watch event before any reply that shows the change."""
 
     def take_writes(self: ClientService) -> list[tuple[int, bytes]]:
         for client in self._dirty:
@@ -186,7 +186,7 @@ def _is_event(frame: bytes) -> bool:
 
 @GROUP.mutant("ZooKeeper: watches")
 def loses_events(patches: Patches) -> None:
-    """Every change of a watched znode is told, once."""
+    """A change of a watched znode fires the watch, once."""
 
     def fire(self: ClientWatches, table: Any, event: int, path: bytes, zxid: int, acl: Any) -> None:
         if zxid % 3:

@@ -1,4 +1,4 @@
-"""Mutants of snapshots: what they stand for, when they count, and what they replace."""
+"""Mutants of snapshots: their contents, their index and the log they replace."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ GROUP = Group("snapshots")
     clients=12,
 )
 def keeps_a_log_that_disagrees_with_the_snapshot(patches: Patches) -> None:
-    """A snapshot from the leader replaces a log that does not lead to it."""
+    """A snapshot from the leader replaces a log that conflicts with it."""
 
     def store_chunk(state: RaftState, incoming: IncomingSnapshot, message: InstallChunk) -> None:
         store(state, incoming, message)
@@ -91,5 +91,5 @@ def lets_later_writes_into_a_snapshot(patches: Patches) -> None:
 
 @GROUP.mutant("every request ends (liveness)")
 def waits_for_batches_that_a_snapshot_covers(patches: Patches) -> None:
-    """What a snapshot from the leader covers is settled: nobody waits for it any more."""
+    """A node stops waiting for batches that an installed snapshot covers."""
     patches.put(Outbox, "settle", lambda _self, _number: None)

@@ -1,6 +1,5 @@
-"""The theory that the product stands on, made visible: FLP, CAP, elections, valence.
+"""Executable demonstrations of consensus theory: FLP, partial synchrony and valence.
 
-What is here shows and measures; nothing of the product uses it. Engines are the real ones, got by
-name from the registry; where a toy protocol stands for an argument, it says so. ``docs/theory.md``
-tells the story, ``tests/theory`` asserts it.
+The service does not use this package. The engines are the real ones, except where a module says
+that it is a toy. ``docs/theory.md`` explains the results and ``tests/theory`` asserts them.
 """

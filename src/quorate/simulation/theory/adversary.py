@@ -1,10 +1,9 @@
-"""The scheduler of the FLP theorem against real engines: it only delays, and nobody ever leads.
+"""The FLP adversary: a scheduler that prevents any election only by delaying messages.
 
-It sees everything and may choose, at every step, which message arrives next or whose clock moves
-on. It loses nothing and kills nobody. Before a message arrives it tries it on a copy of the engine
-(engines are pure machines, so a copy is a crystal ball); if its receiver would then lead, the
-message is withheld, and another node's clock moves on until its campaign has made that message
-harmless. Then it arrives: late, once, as an asynchronous network may do.
+At each step it chooses which message arrives or which clock advances. It drops no message and kills
+no node. It tries each message on a copy of the receiving engine; if the receiver would become
+leader, it withholds the message and advances another node's clock until a new campaign makes the
+message harmless. Then it delivers it.
 
 Turned fair, the same scheduler moves all clocks together and delivers everything within one step
 of the clocks: then a leader and a decision follow.
@@ -13,7 +12,7 @@ Source: Fischer, Lynch and Paterson 1985 (the scheduler); Dwork, Lynch and Stock
 fairness in time is enough).
 
 Invariants:
-    * every message arrives exactly once, or is still under way
+    * every message arrives exactly once, or is still in flight
     * safety is judged at every effect
 """
 
@@ -32,7 +31,7 @@ PAYLOAD = b"decided"
 
 @dataclass(slots=True)
 class Withheld:
-    """A message under way, and what is known about its arrival."""
+    """A message in flight, and what is known about its arrival."""
 
     letter: Letter
     sent_step: int
@@ -45,7 +44,7 @@ class AdversaryReport:
     """What the scheduler did.
 
     Attributes:
-        steps: arrivals and clock steps under its hostile rule.
+        steps: deliveries and ticks in adversarial mode.
         delivered: messages that arrived.
         epochs: epochs that were begun.
         depositions: elections that were one message from being won.
@@ -74,7 +73,7 @@ class Adversary:
     def __init__(self, seed: int, *, nodes: int = 3, engine: str = "raft") -> None:
         self.settings = EngineSettings(election_timeout_ms=150, heartbeat_ms=30)
         self.report = AdversaryReport()
-        self.under_way: list[Withheld] = []
+        self.in_flight: list[Withheld] = []
         self._seed = seed
         self.cluster = BareCluster(
             nodes, self.settings, draw_for=self._draw_for, post=self._post, engine=engine
@@ -85,15 +84,15 @@ class Adversary:
         return Rng(self._seed, f"node {node}").draw
 
     def _post(self, letter: Letter) -> None:
-        self.under_way.append(Withheld(letter, self.report.steps))
+        self.in_flight.append(Withheld(letter, self.report.steps))
 
     # ---- hostile -------------------------------------------------------------------------------
 
     def keep_undecided(self, steps: int) -> AdversaryReport:
-        """Go on for so many steps; nobody leads in any of them.
+        """Run this many steps without letting any node lead.
 
         Raises:
-            InvariantBroken: somebody led all the same, or safety does not hold.
+            InvariantBroken: a node became leader, or safety does not hold.
         """
         report = self.report
         for _ in range(steps):
@@ -102,17 +101,17 @@ class Adversary:
             if place is not None:
                 self._deliver(place)
             else:
-                self._tick_somebody_else()
+                self._tick_other_node()
             if any(self.cluster.leads(node) for node in self.cluster.engines):
                 raise InvariantBroken(f"a leader in spite of the scheduler (seed {self._seed})")
         report.epochs = self.cluster.epoch()
         return report
 
     def _harmless(self) -> int | None:
-        """Place of the oldest message whose arrival makes nobody lead."""
+        """Index of the oldest message whose delivery elects no leader."""
         decisive = 0
         found = None
-        for place, one in enumerate(self.under_way):
+        for place, one in enumerate(self.in_flight):
             if not self._is_decisive(one):
                 found = place
                 break
@@ -130,15 +129,15 @@ class Adversary:
         return one.is_decisive
 
     def _deliver(self, place: int) -> None:
-        one = self.under_way.pop(place)
+        one = self.in_flight.pop(place)
         self.report.delivered += 1
         self.report.delay_most = max(self.report.delay_most, self.report.steps - one.sent_step)
         self._changes[one.letter.receiver] += 1
         self.cluster.deliver(one.letter)
 
-    def _tick_somebody_else(self) -> None:
+    def _tick_other_node(self) -> None:
         """Move the clock that is furthest behind, but not that of a node about to win."""
-        winners = {one.letter.receiver for one in self.under_way}
+        winners = {one.letter.receiver for one in self.in_flight}
         others = [node for node in self.cluster.engines if node not in winners]
         clocks = self.cluster.clocks
         node = min(others or self.cluster.engines, key=lambda one: (clocks[one], one))
@@ -161,7 +160,7 @@ class Adversary:
             self.report.fair_ticks_ms += step_ms
             for node in cluster.engines:
                 cluster.tick(node, cluster.clocks[node] + step_ms)
-            arriving, self.under_way = self.under_way, []
+            arriving, self.in_flight = self.in_flight, []
             for one in arriving:
                 cluster.deliver(one.letter)
             leader = cluster.established()

@@ -1,13 +1,8 @@
-"""Engines alone: no replica, no disk, no network, so that a scheduler can own every step.
+"""A cluster of engines without replicas, disks or network, for a scheduler to drive.
 
-The theorems are about a scheduler that decides which message arrives next and whose clock moves.
-Here it can: a cluster of real engines whose messages go to whoever holds ``post``, whose clocks
-move only by ``tick``, and whose disk is instant and never fails. It refuses to know which engine
-it runs, what a message says, and when it will arrive.
+Messages go to ``post``, clocks move only by ``tick``, and persistence is instant and never fails.
 
-Invariants:
-    * safety is judged at every effect (``judges/engine.py``)
-    * a message that waits for persistence is posted after it, as the Engine interface demands
+It works with any engine and treats messages as opaque.
 """
 
 from __future__ import annotations
@@ -43,14 +38,13 @@ class Letter(NamedTuple):
 
 
 class BareCluster:
-    """Engines 1 .. ``nodes`` in the hands of a scheduler.
+    """Engines 1 .. ``nodes``, driven by a scheduler.
 
     Args:
         nodes: how many voters.
         settings: of every engine.
         draw_for: makes each node's source of randomness.
-        post: takes every message that an engine sends; it may be called while a step runs, so it
-            must only keep the letter.
+        post: receives every message sent; called during a step, so it must only queue it.
     """
 
     def __init__(
@@ -104,8 +98,8 @@ class BareCluster:
     def tick(self, node: int, now_ms: int) -> None:
         """Set a node's clock, as if it had ticked all the way.
 
-        An engine distrusts a tick after a long gap (its own process may have stood still), so a
-        long way is gone in two: to just before ``now_ms``, then to it. Nothing may be due between.
+        An engine treats a long gap between ticks as a pause, so this ticks twice: just before
+        ``now_ms``, then at it. No timer may be due in between.
         """
         gap_ms = now_ms - self.clocks[node]
         assert gap_ms >= 0, "clocks do not go back"
@@ -142,7 +136,7 @@ class BareCluster:
             self.read_points[token] = index
         self.reads_failed += effects.barriers_failed
 
-    # ---- looking -------------------------------------------------------------------------------
+    # ---- queries ---------------------------------------------------------------------------------
 
     def leads(self, node: int) -> bool:
         """Whether this node believes that it leads."""
@@ -160,10 +154,7 @@ class BareCluster:
         return max(engine.statistics().epoch for engine in self.engines.values())
 
     def would_lead(self, letter: Letter) -> bool:
-        """Whether its receiver would lead after this message: tried on a copy.
-
-        Engines are pure machines, so a copy is a crystal ball.
-        """
+        """Whether this message would make its receiver leader; tried on a copy of the engine."""
         node = letter.receiver
         if node not in self.engines:
             return False

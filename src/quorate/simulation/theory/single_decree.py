@@ -3,11 +3,11 @@
 An illustration of the theorems, not an engine: nothing of the product is built on it. Proposer 0
 wants value 0, proposer 1 wants value 1. A step is one *visit*: a proposer's question travels to one
 acceptor, is answered, and the answer travels back, all at once; asynchrony is that visits happen
-in any order and as late as anybody likes. Each proposer runs rounds:
+in any order and arbitrarily late. Each proposer runs rounds:
 
     prepare   ask acceptors to promise a ballot; two promises are enough to go on
     accept    ask them to accept a value: that of the highest ballot heard of, else one's own
-    retry     refused by anybody: begin anew with a ballot above all others
+    retry     after any refusal: start again with a ballot above all others
 
 Two acceptances of one ballot decide. Only the *order* of ballots means anything, so they are
 renamed to 1, 2, 3 ... after every step: thereby configurations repeat, the graph is finite, and a
@@ -51,7 +51,7 @@ class Proposer(NamedTuple):
 
 
 class Configuration(NamedTuple):
-    """Everything there is: states of all processes, and no message under way."""
+    """The global state: all processes, with no message in flight."""
 
     proposers: tuple[Proposer, ...]
     acceptors: tuple[Acceptor, ...]
@@ -61,7 +61,7 @@ class Configuration(NamedTuple):
         return {one.value for one in self.proposers if one.phase == DECIDED}
 
     def chosen(self) -> set[int]:
-        """Values that a majority holds at one ballot, whether or not anybody knows it yet."""
+        """Values that a majority accepted at one ballot, even if no proposer knows it yet."""
         ballots = [one.accepted for one in self.acceptors if one.accepted]
         return {
             one.value for one in self.acceptors if one.accepted and ballots.count(one.accepted) > 1
@@ -82,7 +82,7 @@ class Move(NamedTuple):
 
 
 def initial(wishes: tuple[int, int] = (0, 1)) -> Configuration:
-    """Nobody has said anything; proposer 1 happens to hold the higher ballot."""
+    """The state before any message; proposer 1 holds the higher ballot."""
     proposers = tuple(
         Proposer(wish, ballot, value=wish) for ballot, wish in enumerate(wishes, start=1)
     )
@@ -197,7 +197,7 @@ def canonical(configuration: Configuration) -> Configuration:
 
 
 def duel() -> tuple[list[Move], list[Move]]:
-    """A run without end in which every visit is made and nobody fails: (opening, cycle).
+    """A livelock without failures or lost messages, as (opening, cycle).
 
     Each proposer's requests to accept come just after the other's requests to prepare.
     """
@@ -233,7 +233,7 @@ def fair_run(configuration: Configuration, steps_max: int) -> list[Configuration
     """Let one proposer at a time finish, the lowest-numbered first: a decision follows."""
     path = [configuration]
     while not path[-1].decided():
-        assert len(path) <= steps_max, "no decision although nobody interferes"
+        assert len(path) <= steps_max, "no decision although no proposer interferes"
         choice = min(moves(path[-1]), key=_fair_order)
         path.append(apply(path[-1], choice))
     return path

@@ -1,10 +1,9 @@
-"""Partial synchrony: anything goes until a time unknown to all, then delays are bounded.
+"""Partial synchrony: arbitrary faults until an unknown time, then bounded delays.
 
-Dwork, Lynch and Stockmeyer's way around FLP, which is Raft's: safety never rests on time, and
-liveness only on this, that from some moment on (GST, the global stabilisation time) messages and
-clocks keep a bound. Before it, messages are lost or take seconds, nodes stand still, and the seed
-draws how bad it is. What is measured is the time from GST until something that was proposed after
-it is delivered everywhere.
+This is Dwork, Lynch and Stockmeyer's way around FLP, and Raft's: safety never depends on timing,
+and liveness needs bounds on messages and clocks only after the global stabilisation time (GST).
+Before GST, messages are lost or take seconds and nodes pause. A run measures the time from GST
+until a proposal made after it is delivered on all nodes.
 
 Invariants:
     * safety is judged at every effect, before and after
@@ -28,7 +27,7 @@ BOUND_US = 15_000
 """No message takes longer after GST."""
 TICK_US = 10_000
 DECIDED_WITHIN = 10
-"""The stated bound, in longest election timeouts; nobody can promise one for every draw."""
+"""The asserted bound, in longest election timeouts; no bound holds for every seed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +85,7 @@ class _Run:
         return self.world.now_us >= self.gst_us
 
     def _later(self, action: partial[None], delay_us: int) -> None:
-        """Do this later; what turmoil puts off beyond GST happens within the bound after it."""
+        """Schedule an action; one scheduled before GST runs at most the bound after GST."""
         if not self.is_stable:
             latest_us = self.gst_us - self.world.now_us + self.world.between(0, BOUND_US)
             delay_us = min(delay_us, latest_us)
@@ -113,7 +112,7 @@ class _Run:
         self._later(partial(self.cluster.deliver, letter), delay_us)
 
     def run(self) -> Stabilised:
-        """Turmoil, then the clock that counts."""
+        """Run until GST, then measure the time to a decision."""
         world, cluster = self.world, self.cluster
         while not self.is_stable:
             world.run(min(TICK_US, self.gst_us - world.now_us))

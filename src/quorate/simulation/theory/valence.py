@@ -1,4 +1,4 @@
-"""Valence made visible: every configuration of the toy protocol, and what it can still become.
+"""Computes the valence of every reachable configuration of the toy protocol.
 
 Fischer, Lynch and Paterson call a configuration *bivalent* when both values can still be decided
 from it, and 0- or 1-valent when only one can. Their theorem: a bivalent configuration exists at
@@ -68,7 +68,7 @@ def _successors(graph: ValenceGraph, configuration: Configuration) -> list[tuple
     for move in moves(configuration):
         place = move.acceptor
         if place > 0 and acceptors[place] == acceptors[place - 1]:
-            continue  # the same step as with its twin
+            continue  # symmetric to the previous acceptor's step
         following = canonical(apply(configuration, move))
         known = graph.places.setdefault(following, len(graph.configurations))
         if known == len(graph.configurations):

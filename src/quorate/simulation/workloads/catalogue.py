@@ -1,4 +1,4 @@
-"""Workloads by name: the only place that knows which exist."""
+"""Registry of workloads by name."""
 
 from __future__ import annotations
 
@@ -27,5 +27,5 @@ def workload_named(name: str) -> Workload:
 
 
 def workload_names() -> dict[str, str]:
-    """All workloads, with a word on each."""
+    """All workloads, with a description of each."""
     return {name: words for name, (_, words) in _WORKLOADS.items()}

@@ -1,4 +1,4 @@
-"""Cells: registers under faults, judged by the linearizability checker.
+"""The ``cells`` workload: replicated registers, checked for linearizability.
 
 The machine makes every mistake visible: it remembers the identity of each command that ever took
 effect, so that a lost, doubled or reordered one shows (FoundationDB's advice: choose an invariant
@@ -109,7 +109,7 @@ class CellsWorkload(ReplicaWorkload):
         return bursts(rng, scenario, words)
 
     def check_step(self, step: Step) -> str | None:
-        """Known words, and as many as it takes."""
+        """Return an error message if the step is invalid."""
         name, *rest = step.words
         if _SHAPES.get(name) != len(step.words):
             return (
@@ -126,7 +126,7 @@ class CellsWorkload(ReplicaWorkload):
         return Cells()
 
     def begin(self, step: Step, done: Callable[[], None]) -> None:
-        """Ask for something; a flood is asked for without waiting."""
+        """Start a request; a flood does not wait for replies."""
         if step.words[0] != "flood":
             super().begin(step, done)
             return
@@ -162,7 +162,7 @@ class CellsWorkload(ReplicaWorkload):
     # ---- the history ---------------------------------------------------------------------------
 
     def operation(self, call: Any, result: Any, returned: int) -> Operation | None:
-        """Local reads and floods belong into no history of registers."""
+        """The history entry of a call; None for local reads and floods."""
         function, *rest = call.words
         if function in ("local", "flood"):
             return None
@@ -189,7 +189,7 @@ class CellsWorkload(ReplicaWorkload):
 
     @safety("Herlihy & Wing 1990")
     def answers_are_linearizable(self, history: History) -> str | None:
-        """One order of all operations explains every answer and keeps real time."""
+        """One order of all operations explains every reply and respects real time."""
         return self._find_no_order(history, model_named("cas-map"))
 
 

@@ -1,8 +1,7 @@
-"""A user's own state machine under faults: his class, his commands, his invariant.
+"""Workload that runs a user's state machine, commands and invariant under faults.
 
-``MachineTest`` says what is tested; ``MachineWorkload`` runs it on simulated replicas. The user's
-class is the one that he replicates in earnest (``replication/state_machine.py``), unchanged. It
-knows nothing of pytest and of the command line.
+``MachineTest`` describes the test; ``MachineWorkload`` runs the user's production class
+(``replication/state_machine.py``) unchanged on simulated replicas.
 
 What clients can do, as scenario files write it:
 
@@ -13,7 +12,7 @@ A command is written as text when it is plain text of single words, otherwise in
 Besides what the user asks for, what every state machine must do is judged: a snapshot holds the
 whole state as of its beginning, a command has the same result everywhere, nothing raises.
 
-Invariant: the user's ``apply`` sees exactly the bytes that his ``commands`` drew; the number that
+Invariant: the user's ``apply`` sees exactly the bytes that ``commands`` drew; the number that
 goes in front of them on the wire is taken off before.
 """
 
@@ -53,15 +52,14 @@ _T = TypeVar("_T")
 
 @dataclass(frozen=True)
 class MachineTest:
-    """What a user wants to see tested.
+    """A test of a user's state machine.
 
     Attributes:
-        machine: makes an empty state machine: his class, or a function.
+        machine: the class, or a function that returns an empty state machine.
         commands: draws a command.
-        invariant: asked after every command and every restored snapshot, on every node. False, a
-            text that says what is wrong, or a failing ``assert`` is a violation; True and None
-            are not.
-        questions: draws a question, for ``read``; about a third of all requests are questions.
+        invariant: called on every node after every command and restored snapshot. False, a message
+            or a failing ``assert`` is a violation; True and None are not.
+        questions: draws a query for ``read``; about a third of all requests are queries.
         read: answers a question from a machine. Reads are linearizable: they wait for a quorum.
         operation: ``operation(request, result)`` gives the line of the history for a command or
             question: ``(function, key, argument, result)``, or None to leave it out. The result
@@ -88,7 +86,7 @@ class MachineTest:
         missing = [name for name in _METHODS if not callable(getattr(fresh, name, None))]
         if missing:
             raise UsageError(
-                f"{type(fresh).__name__} is no state machine: it has no {', '.join(missing)}; "
+                f"{type(fresh).__name__} is not a state machine: it has no {', '.join(missing)}; "
                 "see quorate.replication.state_machine.StateMachine"
             )
 
@@ -138,7 +136,7 @@ def _import(name: str) -> Any:
 
 
 def words_of(verb: str, request: bytes) -> tuple[str, ...]:
-    """How a request stands in a scenario file."""
+    """Encode a request as the words of a scenario step."""
     text = request.decode("ascii", "replace")
     if _PLAIN.fullmatch(text):
         return (verb, *text.split(" "))
@@ -146,10 +144,10 @@ def words_of(verb: str, request: bytes) -> tuple[str, ...]:
 
 
 def request_of(words: tuple[str, ...]) -> bytes:
-    """The bytes that stand in a scenario file.
+    """Decode the words of a scenario step into a request.
 
     Raises:
-        ValueError: odd hexadecimal.
+        ValueError: invalid hexadecimal.
     """
     if words[0].endswith("-hex"):
         return bytes.fromhex("".join(words[1:]))
@@ -173,10 +171,10 @@ def _where(error: Exception) -> str:
 
 
 class NumberedMachine:
-    """The user's machine in a wrapper that knows each command by its number, and judges.
+    """Wraps the user's machine, to track commands by number and check properties.
 
     Attributes:
-        inner: the user's.
+        inner: the user's machine.
         identities: numbers of all commands that took effect, in order.
     """
 
@@ -187,7 +185,7 @@ class NumberedMachine:
         self._judge = judge
 
     def apply(self, payload: bytes, context: ApplyContext) -> Any:
-        """Take the number off and pass the rest on."""
+        """Strip the command number and apply the rest."""
         (identity,) = _NUMBER.unpack_from(payload)
         command = payload[_NUMBER.size :]
         self.identities.append(identity)
@@ -197,7 +195,7 @@ class NumberedMachine:
         return result
 
     def snapshot(self) -> Iterator[bytes]:
-        """The numbers, then the user's snapshot, which is tried out at its end."""
+        """Yield the command numbers, then the user's snapshot; verify it by a restore."""
         digest = self.digest()
         numbers = b"".join(_NUMBER.pack(identity) for identity in self.identities)
         head = _COUNT.pack(len(self.identities)) + numbers
@@ -262,12 +260,12 @@ class MachineWorkload(ReplicaWorkload):
             raise UsageError(f"{what} must return bytes, not {type(request).__name__}")
         if len(request) > COMMAND_BYTES_MAX:
             raise UsageError(
-                f"{what} returned {len(request)} bytes; at most {COMMAND_BYTES_MAX} are meant"
+                f"{what} returned {len(request)} bytes; at most {COMMAND_BYTES_MAX} are allowed"
             )
         return request
 
     def check_step(self, step: Step) -> str | None:
-        """A request that can be read."""
+        """Return an error message if the step is invalid."""
         verb = step.words[0].removesuffix("-hex")
         if verb not in ("do", "ask"):
             return "a client can: do COMMAND, do-hex 0123.., ask QUESTION, ask-hex 0123.."
@@ -276,7 +274,7 @@ class MachineWorkload(ReplicaWorkload):
         try:
             request_of(step.words)
         except ValueError:
-            return "after -hex stand pairs of hexadecimal digits"
+            return "-hex takes pairs of hexadecimal digits"
         return None
 
     # ---- the state machine ---------------------------------------------------------------------
@@ -286,7 +284,7 @@ class MachineWorkload(ReplicaWorkload):
         return NumberedMachine(self._test, self)
 
     def encode(self, identity: int, words: tuple[str, ...]) -> bytes | None:
-        """The number, then what the user drew."""
+        """Prefix the user's command with its number; None for a query."""
         if words[0].startswith("ask"):
             return None
         return _NUMBER.pack(identity) + request_of(words)
@@ -310,7 +308,7 @@ class MachineWorkload(ReplicaWorkload):
         return machine.identities
 
     def guarded(self, what: str, action: Callable[[], _T]) -> _T:
-        """Let the user's code do something; whatever it raises is a violation."""
+        """Call the user's code; any exception is a violation."""
         try:
             return action()
         except Violation:
@@ -322,7 +320,7 @@ class MachineWorkload(ReplicaWorkload):
     # ---- the history ---------------------------------------------------------------------------
 
     def operation(self, call: Any, result: Any, returned: int) -> Operation | None:
-        """As the user's function says."""
+        """Build the history entry with the user's ``operation``."""
         translate = self._test.operation
         if translate is None:
             return None
@@ -333,7 +331,7 @@ class MachineWorkload(ReplicaWorkload):
         return Operation(call.client.process, function, key, argument, told, call.invoked, returned)
 
     def judge_history(self, history: History) -> None:
-        """Check it if there is a model."""
+        """Check the history against the user's model, if any."""
         model = self._test.model
         if model is not None:
             self.answers_fit_your_model(
@@ -344,7 +342,7 @@ class MachineWorkload(ReplicaWorkload):
 
     @safety("the user's test")
     def your_invariant_holds(self, machine: Any, command: bytes | None) -> str | None:
-        """What the test calls its invariant holds on every node after every change of the state."""
+        """The test's invariant holds on every node after every state change."""
         invariant = self._test.invariant
         if invariant is None:
             return None
@@ -364,12 +362,12 @@ class MachineWorkload(ReplicaWorkload):
 
     @safety("the state machine contract")
     def your_machine_raises_nothing(self, what: str, error: Exception) -> str | None:
-        """Errors of commands are results: an exception would stop the node that meets it."""
+        """The machine returns errors as results; an exception would stop the node."""
         return f"{what} raised {type(error).__name__}: {error}{_where(error)}"
 
     @safety("the state machine contract")
     def snapshots_hold_the_whole_state(self, taken_from: int, restored: int) -> str | None:
-        """A snapshot restored into an empty machine gives the state as it was when it began."""
+        """Restoring a snapshot gives the state as of the moment the snapshot began."""
         if taken_from == restored:
             return None
         return (
@@ -390,5 +388,5 @@ class MachineWorkload(ReplicaWorkload):
 
     @safety("Herlihy & Wing 1990")
     def answers_fit_your_model(self, history: History, model: Model) -> str | None:
-        """One order of all operations explains every answer and keeps real time."""
+        """One order of all operations explains every reply and respects real time."""
         return self._find_no_order(history, model)

@@ -1,4 +1,4 @@
-"""Settings of simulated nodes, out of those of a scenario.
+"""Engine and replica settings derived from a scenario.
 
 All bounds are small, so that entries, messages, logs and files are cut in many places.
 """
@@ -13,7 +13,7 @@ from quorate.simulation.scenario import RunSettings
 def engine_settings(
     settings: RunSettings, *, chunk_bytes: int, send_bytes_per_second: int
 ) -> EngineSettings:
-    """Those of an engine; snapshots travel in pieces of this size, and this fast."""
+    """Engine settings, with this snapshot chunk size and transfer rate."""
     return EngineSettings(
         election_timeout_ms=settings.election_timeout_ms,
         election_retries=settings.election_retries,
@@ -32,7 +32,7 @@ def engine_settings(
 
 
 def replica_settings(settings: RunSettings) -> ReplicaSettings:
-    """Those of a replica."""
+    """Replica settings."""
     return ReplicaSettings(
         entry_bytes_max=1_000,
         intake_bytes_max=100_000,

@@ -1,10 +1,9 @@
-"""Clients of bare replicas: commands go in at any node, answers come out there.
+"""Base class for workloads on bare replicas.
 
-What a workload over ``Replica`` shares, whatever its state machine: clients that ask one thing
-after the other, move to another node when theirs is down or silent, and never learn what became of
-some requests. It keeps the history that a linearizability checker wants.
+Clients send one request at a time and change node when theirs is down or silent. The workload
+records the history for the linearizability checker.
 
-Invariants of a client, which are those of a user who does nothing clever:
+Invariants of a client:
     * a request is sent once; when no answer comes in time its outcome is *unknown*, and the client
       goes on under a new process id
     * an answer that comes too late changes nothing
@@ -74,7 +73,7 @@ class Call:
 
 
 class Client:
-    """One client: where it is, and as which process it is known."""
+    """One client: its node and its process id in the history."""
 
     __slots__ = ("node", "number", "process", "seen")
 
@@ -114,7 +113,7 @@ class ReplicaWorkload(ABC):
 
     @abstractmethod
     def is_local(self, words: tuple[str, ...]) -> bool:
-        """Whether the read is answered without asking anybody: perhaps old."""
+        """Whether the read is served locally and may be stale."""
 
     @abstractmethod
     def position(self, machine: Any) -> int:
@@ -122,12 +121,12 @@ class ReplicaWorkload(ABC):
 
     @abstractmethod
     def operation(self, call: Call, result: Any, returned: int) -> Operation | None:
-        """The line of the history for a call; None when it belongs into none."""
+        """The history entry of a call, or None to leave it out."""
 
     # ---- the run -------------------------------------------------------------------------------
 
     def enter(self, stage: Stage) -> None:
-        """Get ready."""
+        """Set up clients and node settings."""
         self._world, self._cluster, self._checkers = stage.world, stage.cluster, stage.checkers
         scenario, settings = stage.scenario, stage.scenario.settings
         self._rng = stage.world.rng("clients")
@@ -186,10 +185,10 @@ class ReplicaWorkload(ABC):
         if self._cluster.living():
             self.begin(step, done)
         else:
-            done()  # nobody to ask: the client leaves it
+            done()  # all nodes are down: skip the step
 
     def _ask(self, call: Call, core: Any) -> None:
-        if call.is_over:  # given up while its node stood still
+        if call.is_over:  # timed out while its node was paused
             return
         command = self.encode(call.identity, call.words)
         if command is not None:
@@ -220,7 +219,7 @@ class ReplicaWorkload(ABC):
         self._lose(call)
 
     def _lose(self, call: Call) -> None:
-        """Nobody will ever say what became of it."""
+        """Record the call's outcome as unknown."""
         if call.is_over:
             return
         call.is_over = True
@@ -247,7 +246,7 @@ class ReplicaWorkload(ABC):
     # ---- answers -------------------------------------------------------------------------------
 
     def on_turn(self, host: Host, turn: Turn) -> None:
-        """Results come out of a node."""
+        """Deliver a turn's results and released reads to the clients."""
         if turn.install is not None:
             self._installs += 1
             self._forget_results(host)
@@ -292,7 +291,7 @@ class ReplicaWorkload(ABC):
         return [host.core for host in self._cluster.members()]
 
     def is_settled(self) -> bool:
-        """Whether somebody leads, all replicas are equal, and nothing is unanswered."""
+        """Whether there is a leader, all replicas are equal and no request is pending."""
         cores = self._cores()
         ids = {core.node_id for core in cores}
         leading = [core for core in cores if core.leadership.established]
@@ -324,7 +323,7 @@ class ReplicaWorkload(ABC):
         """Judge what clients saw."""
 
     def _find_no_order(self, history: History, model: Model) -> str | None:
-        """What shows that no order explains the answers; None: one does, or it took too long."""
+        """Explain a linearizability violation; None if none is found within the budget."""
         verdict = check(history, model, budget=Budget(CONFIGURATIONS_MAX))
         self._undecided = len(verdict.undecided)
         if verdict.counterexample is None:
@@ -332,7 +331,7 @@ class ReplicaWorkload(ABC):
         return f"no order explains them\n{explain(verdict.counterexample, model)}"
 
     def describe(self) -> str:
-        """Who leads, and how far everybody is."""
+        """Pending requests and each node's progress, for failure messages."""
         lines = [f"{len(self._waiting)} commands and {len(self._barriers)} reads unanswered"]
         for host in self._cluster.hosts.values():
             if host.alive:
@@ -341,8 +340,8 @@ class ReplicaWorkload(ABC):
                 lines.append(f"node {host.node_id} is down: {host.retired or host.stopped}")
         return "\n".join(lines)
 
-    def figures(self) -> dict[str, int]:
-        """What was done."""
+    def counters(self) -> dict[str, int]:
+        """Counters of the run."""
         return {
             "requests": self._requests,
             "acknowledged": len(self.acknowledged),
@@ -362,7 +361,7 @@ class ReplicaWorkload(ABC):
     @safety("Schneider 1990")
     def results_go_to_who_asked(self, node: int, number: int, is_known: bool) -> str | None:
         """Each result answers a request that is waiting for it, once."""
-        return None if is_known else f"node {node} answers batch {number}, which nobody awaits"
+        return None if is_known else f"node {node} answers batch {number}, which no client awaits"
 
     @safety("ZooKeeper §2.3; dissertation §6.4")
     def sessions_never_go_back(self, client: Client, now: tuple[int, int, int]) -> str | None:

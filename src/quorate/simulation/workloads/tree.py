@@ -1,13 +1,12 @@
-"""Tree: whole coordination servers, and clients that speak ZooKeeper's protocol byte by byte.
+"""The ``tree`` workload: complete servers, and clients that speak ZooKeeper's wire protocol.
 
-The servers are the ones that serve users, on virtual disks and clocks; so are the codecs on both
-ends of a connection. Clients conflict over few znodes, leave watches, hold ephemerals, fall
-asleep, die, and move. Every answer is judged as it comes (``judges/sessions.py``), against an
-account of the log that shares no code with the tree (``judges/tree_log.py``).
+Servers and codecs are the production code. Clients contend for a few znodes, set watches, hold
+ephemerals, sleep, die and change nodes. ``judges/sessions.py`` checks each reply against a model
+that shares no code with the tree (``judges/tree_log.py``).
 
-What clients can do, as scenario files write it, is in ``tree_words.py``.
+``tree_steps.py`` defines the syntax of steps.
 
-Invariant: between calm and the end clients do nothing new, but keep their sessions.
+Invariant: after the faults end, clients start no requests but keep their sessions.
 """
 
 from __future__ import annotations
@@ -36,7 +35,7 @@ from quorate.simulation.sessions import SimulatedSession
 from quorate.simulation.workloads.node_settings import engine_settings, replica_settings
 from quorate.simulation.workloads.tree_history import history_of
 from quorate.simulation.workloads.tree_plan import draw_steps
-from quorate.simulation.workloads.tree_words import READS, Conduct, parse_step
+from quorate.simulation.workloads.tree_steps import READS, ClientControl, parse_step
 from quorate.simulation.workloads.workload import Stage
 from quorate.simulation.world import Rng
 from quorate.storage.store import Store
@@ -44,7 +43,7 @@ from quorate.tree.tree import Tree
 from quorate.tree.znode import Znode
 
 CONFIGURATIONS_MAX: Final = 6_000
-"""Of the search over one path: most need a few hundred, and hopeless ones half a second."""
+"""Search budget per path: most need a few hundred; exhausting it takes half a second."""
 
 
 class TreeWorkload:
@@ -52,8 +51,8 @@ class TreeWorkload:
 
     Attributes:
         clients: by number.
-        log: the account of what happened.
-        witness: hears of everything that clients send and are told.
+        log: the reference model.
+        observer: checks everything that clients send and receive.
     """
 
     # ---- the plan ------------------------------------------------------------------------------
@@ -63,7 +62,7 @@ class TreeWorkload:
         return draw_steps(rng, scenario)
 
     def check_step(self, step: Step) -> str | None:
-        """What is wrong with the words of a step."""
+        """Return an error message if the step is invalid."""
         try:
             parse_step(step.words)
         except ValueError as error:
@@ -73,19 +72,19 @@ class TreeWorkload:
     # ---- the run -------------------------------------------------------------------------------
 
     def enter(self, stage: Stage) -> None:
-        """Get ready."""
+        """Set up the model, the judge and the clients."""
         self._world, self._cluster, self._checkers = stage.world, stage.cluster, stage.checkers
         scenario = stage.scenario
         self._settings = _settings(scenario)
         self.log = TreeLog()
         self._is_fresh = bool(scenario.settings.fresh_reads)
-        self.witness = SessionJudge(self.log, is_fresh=self._is_fresh)
+        self.observer = SessionJudge(self.log, is_fresh=self._is_fresh)
         self._undecided = 0
         self._checkers.application.on_first = self.log.take
         self._connections = ClientConnections(stage.world, stage.cluster)
         self.clients = {
             number: SimulatedSession(
-                number, stage.world, stage.cluster, self._connections, self.witness
+                number, stage.world, stage.cluster, self._connections, self.observer
             )
             for number in range(1, scenario.clients + 1)
         }
@@ -93,7 +92,7 @@ class TreeWorkload:
     def build(
         self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
     ) -> CoordinationServer:
-        """Make a node's server, with an eye on what it hears."""
+        """Build a node's server, wrapped to record session activity."""
         return build_server(
             host,
             store,
@@ -108,7 +107,7 @@ class TreeWorkload:
     def begin(self, step: Step, done: Callable[[], None]) -> None:
         """A client does something."""
         client, does = self.clients[step.client], parse_step(step.words)
-        if not isinstance(does, Conduct):
+        if not isinstance(does, ClientControl):
             client.ask(does, done)
         elif does.verb == "sleep":
             client.sleep(does.number, done)
@@ -141,7 +140,7 @@ class TreeWorkload:
         return sorted(client.session_id for client in self.clients.values() if client.wants)
 
     def is_settled(self) -> bool:
-        """Whether clients and replicas have come to rest, and dead clients' sessions are over."""
+        """Whether clients are idle, replicas are equal and dead clients' sessions have ended."""
         servers = self._servers()
         return (
             all(client.is_at_rest for client in self.clients.values())
@@ -156,7 +155,7 @@ class TreeWorkload:
     def _lost_watches(self) -> list[str]:
         lost = []
         for client in self.clients.values():
-            watch = self.witness.overdue(client, self.log.model.zxid)
+            watch = self.observer.overdue(client, self.log.model.zxid)
             if watch is not None:
                 lost.append(f"{client.describe()}: {watch.kind} of {watch.path.decode()}")
         return lost
@@ -167,7 +166,7 @@ class TreeWorkload:
         for node, tree in self._trees():
             self.ephemerals_live_as_long_as_their_session(node, tree)
             self.replicas_hold_what_the_log_says(node, tree)
-        requests = self.witness.requests
+        requests = self.observer.requests
         paths = sorted({ask.path for each in requests for ask in (each.ask, *each.ask.parts)})
         last = [
             self._last_read(node, path, tree.znodes.get(path))
@@ -182,12 +181,12 @@ class TreeWorkload:
         result: Any = "no-node"
         if znode is not None:
             result = (znode.data.decode() if znode.data is not None else None, znode.version)
-        invoked, returned = self.witness.next_position(), self.witness.next_position()
+        invoked, returned = self.observer.next_position(), self.observer.next_position()
         process = f"last read on node {node}"
         return Operation(process, "get", path.decode(), None, result, invoked, returned)
 
     def describe(self) -> str:
-        """Clients, sessions, and how far everybody is."""
+        """Clients, sessions and each node's progress, for failure messages."""
         lines = [client.describe() for client in self.clients.values()]
         lines.append(f"sessions {[f'{each:#x}' for each in self.log.sessions]}")
         for host in self._cluster.hosts.values():
@@ -201,20 +200,20 @@ class TreeWorkload:
                 lines.append(f"node {host.node_id} is down: {host.retired or host.stopped}")
         return "\n".join(lines)
 
-    def figures(self) -> dict[str, int]:
-        """What was done."""
-        requests = self.witness.requests
+    def counters(self) -> dict[str, int]:
+        """Counters of the run."""
+        requests = self.observer.requests
         return {
             "requests": len(requests),
             "acknowledged": sum(1 for each in requests if each.reply and not each.reply.error),
             "reads": sum(1 for each in requests if each.reply and each.ask.verb in READS),
-            "unknown": self.witness.unknown,
-            "events": self.witness.events,
+            "unknown": self.observer.unknown,
+            "events": self.observer.events,
             "transactions": self.log.model.zxid,
             "sessions": len(self.log.ended) + len(self.log.sessions),
             "expired": self.log.expired,
-            "refused": self.witness.refused,
-            "again": self.witness.again,
+            "refused": self.observer.refused,
+            "again": self.observer.again,
             "undecided": self._undecided,
         }
 
@@ -225,20 +224,20 @@ class TreeWorkload:
 
     # ---- properties ----------------------------------------------------------------------------
 
-    @liveness("Paxos Made Live §5.1; acceptance ZK-7")
+    @liveness("Paxos Made Live §5.1")
     def clients_come_to_rest(self) -> str | None:
         """Once faults stop, clients have sessions, answers and events, and replicas are equal.
 
-        And sessions that nobody keeps are over.
+        Abandoned sessions have expired.
         """
         if self.is_settled():
             return None
         lost = "\n".join(["", *self._lost_watches()])
         return f"not within the bound after the faults stopped\n{self.describe()}{lost}"
 
-    @safety("ZooKeeper §2.2; acceptance ZK-6")
+    @safety("ZooKeeper §2.2")
     def ephemerals_live_as_long_as_their_session(self, node: int, tree: Tree) -> str | None:
-        """An ephemeral znode is there while its session is, and not after it."""
+        """An ephemeral znode exists while its session does, and no longer."""
         sessions = self._wanted_sessions()
         for path, znode in tree.znodes.items():
             if znode.ephemeral_owner > 0 and znode.ephemeral_owner not in sessions:
@@ -250,9 +249,9 @@ class TreeWorkload:
                     return f"node {node} lost {path.decode()}; session {session_id:#x} lives"
         return None
 
-    @safety("Schneider 1990; acceptance ZK-10")
+    @safety("Schneider 1990")
     def replicas_hold_what_the_log_says(self, node: int, tree: Tree) -> str | None:
-        """Every replica's tree is what all requests of the log make of an empty one."""
+        """Every replica's tree equals the reference model after the whole log."""
         model = self.log.model
         if tree.zxid != model.zxid or sorted(tree.sessions) != sorted(self.log.sessions):
             return f"node {node} is at zxid {tree.zxid} with other sessions than at {model.zxid}"
@@ -267,14 +266,14 @@ class TreeWorkload:
                 return f"node {node} has {found} at {path.decode()}; it is {expected}"
         return None
 
-    @safety("Herlihy & Wing 1990; acceptance ZK-2")
+    @safety("Herlihy & Wing 1990")
     def tree_answers_are_linearizable(self, history: History) -> str | None:
         """One order of all writes, and of reads that must be fresh, explains every answer."""
         budget, model = Budget(configurations_max=CONFIGURATIONS_MAX), model_named("znode")
         paths: dict[str, list[Operation]] = {}
         for operation in history.operations:
             paths.setdefault(operation.key, []).append(operation)
-        for operations in paths.values():  # apart, so that a hard one takes nothing from others
+        for operations in paths.values():  # each path has its own budget
             verdict = check(History(operations), model, budget=budget)
             if verdict.counterexample is not None:
                 return f"no order explains them\n{explain(verdict.counterexample, model)}"

@@ -1,12 +1,9 @@
-"""The history of a tree's clients, for the linearizability checker: what they asked and were told.
+"""Builds the tree workload's history for the linearizability checker, from calls and returns.
 
-Only what must be linearizable is in it: writes, and reads behind a sync, or all reads where they
-are asked to be. A multi becomes one
-operation for each of its parts, all at the same time; that is weaker than the truth and lets each
-path be searched alone. Paths where a znode was ever ephemeral are left out, because sessions end
-without a call; ``judges/sessions.py`` judges those by their zxids.
-
-Knows nothing of logs and zxids: only calls and returns.
+It holds only what must be linearizable: writes and reads after a sync, or all reads with
+``fresh_reads``. A multi becomes one concurrent operation per part, which is a weaker check but lets
+each path be searched separately. Paths that were ever ephemeral are left out, because sessions end
+without a call; ``judges/sessions.py`` checks those by zxid.
 """
 
 from __future__ import annotations
@@ -17,7 +14,7 @@ from typing import Any, Final
 from quorate.checking.history import UNKNOWN_RETURN, History, Operation
 from quorate.protocol.zookeeper import ANY_VERSION, ErrorCode, Stat
 from quorate.simulation.sessions import Request
-from quorate.simulation.workloads.tree_words import EPHEMERAL, SEQUENTIAL, WRITES, Ask
+from quorate.simulation.workloads.tree_steps import EPHEMERAL, SEQUENTIAL, WRITES, Ask
 
 _REFUSALS: Final = {
     ErrorCode.NO_NODE: "no-node",
@@ -57,10 +54,7 @@ def history_of(
 
 
 def _is_below(path: bytes, volatile: set[bytes]) -> bool:
-    """Whether the path was asked for with flags, or is a sequential znode of such a one.
-
-    Or whether it is there from the beginning, which the checker's znodes are not.
-    """
+    """Whether to exclude a path: ephemeral, sequential, or built in and unknown to the model."""
     if path == b"/" or path.startswith(b"/zookeeper"):
         return True
     return any(path.startswith(each) for each in sorted(volatile))
@@ -69,7 +63,7 @@ def _is_below(path: bytes, volatile: set[bytes]) -> bool:
 def _operations(request: Request, *, is_fresh: bool) -> Iterator[Operation]:
     ask, reply = request.ask, request.reply
     if request.serial and reply is not None and reply.error in _TOO_LATE:
-        reply = None  # of a copy; what became of the command is not said
+        reply = None  # refers to one copy; the command's outcome is unknown
     if ask.verb in WRITES:
         if ask.flags & (EPHEMERAL | SEQUENTIAL) or ask.verb == "close":
             return
@@ -78,7 +72,7 @@ def _operations(request: Request, *, is_fresh: bool) -> Iterator[Operation]:
                 if part.verb != "check":
                     yield _operation(request, part, None, is_unknown=True)
         elif reply.error == ErrorCode.THROTTLED_OP:
-            return  # refused before the log: the judges of the log see that it did not happen
+            return  # refused before the log; other properties check that it had no effect
         elif ask.verb == "multi":
             yield from _parts(request)
         elif reply.error == 0 or reply.error in _REFUSALS:
@@ -97,7 +91,7 @@ def _operations(request: Request, *, is_fresh: bool) -> Iterator[Operation]:
 
 
 def _parts(request: Request) -> Iterator[Operation]:
-    """A multi that happened, as its parts; one that was refused says nothing."""
+    """The parts of a successful multi; nothing for a failed one."""
     assert request.reply is not None
     for part, (opcode, _, value) in zip(request.ask.parts, request.reply.results(), strict=True):
         if opcode == -1:

@@ -1,4 +1,4 @@
-"""Workload: what runs on the nodes of a simulated cluster, what clients do, and who judges them.
+"""The Workload interface: the nodes' state machine, the clients' requests and their checks.
 
 The run (``run.py``) knows time, faults and the judges of consensus; a workload knows everything
 about commands and answers. The same run drives replicas of a small state machine, whole
@@ -40,7 +40,7 @@ class Workload(Protocol):
         """What is wrong with a step read from a file, or None."""
 
     def enter(self, stage: Stage) -> None:
-        """Get ready; the nodes have not started yet."""
+        """Set up the workload before the nodes start."""
 
     def build(self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine) -> Any:
         """Make a node's core."""
@@ -55,16 +55,16 @@ class Workload(Protocol):
         """A node is down."""
 
     def is_settled(self) -> bool:
-        """Whether everything that must come to an end has: the liveness half."""
+        """Whether the liveness condition holds: all pending work has finished."""
 
     def judge(self) -> None:
         """Judge the whole run; raises Violation."""
 
     def describe(self) -> str:
-        """A picture of the state in a few lines, for failure messages."""
+        """The state in a few lines, for failure messages."""
 
-    def figures(self) -> dict[str, int]:
-        """What was done, by name: for reports, and for tests that a run was not idle."""
+    def counters(self) -> dict[str, int]:
+        """Counters by name, for reports and for tests that a run was not idle."""
 
     def digest(self) -> int:
         """Digest of the final state."""

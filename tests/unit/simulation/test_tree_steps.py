@@ -5,12 +5,12 @@ import pytest
 from quorate.protocol.zookeeper import ANY_VERSION
 from quorate.simulation.scenario import Scenario
 from quorate.simulation.workloads.tree_plan import draw_steps
-from quorate.simulation.workloads.tree_words import (
+from quorate.simulation.workloads.tree_steps import (
     EPHEMERAL,
     SEEN,
     SEQUENTIAL,
     Ask,
-    Conduct,
+    ClientControl,
     encode,
     parse_step,
     resolve,
@@ -44,11 +44,11 @@ def test_requests_are_read():
 
 def test_conduct_is_read():
     """What a client does besides asking."""
-    assert parse("open 1.5s") == Conduct("open", 1_500_000)
-    assert parse("sleep 20ms") == Conduct("sleep", 20_000)
-    assert parse("die") == Conduct("die")
-    assert parse("move") == Conduct("move")
-    assert parse("move 3") == Conduct("move", 3)
+    assert parse("open 1.5s") == ClientControl("open", 1_500_000)
+    assert parse("sleep 20ms") == ClientControl("sleep", 20_000)
+    assert parse("die") == ClientControl("die")
+    assert parse("move") == ClientControl("move")
+    assert parse("move 3") == ClientControl("move", 3)
 
 
 @pytest.mark.parametrize(
@@ -109,7 +109,7 @@ def test_all_that_is_drawn_can_be_read_and_sent():
         assert steps == sorted(steps)
         for step in steps:
             does = parse_step(step.words)
-            if isinstance(does, Conduct):
+            if isinstance(does, ClientControl):
                 seen.add(does.verb)
                 continue
             for ask in does:

@@ -1,10 +1,9 @@
-"""What clients of a tree ask: as words in scenario files, and as requests on the wire.
+"""Steps of the tree workload: scenario file syntax and wire encoding.
 
-A step is one word on the client itself, or requests that are sent at once, without waiting for the
-answers between them:
+A step either controls the client or is a pipeline of requests:
 
     open TIMEOUT            want sessions with this timeout from now on
-    sleep DURATION          stand still: neither read nor ping
+    sleep DURATION          neither read nor ping
     die                     lose power; whatever follows is a new process with a new session
     move [NODE]             go to another node with the session
 
@@ -21,8 +20,6 @@ answers between them:
                                         again after a broken connection until it is answered
 
     set /a 5 seen ; get /a watch ; sync /a ; get /a
-
-Knows nothing of connections, answers or judges.
 
 Invariant: what ``parse_step`` accepts can be sent; what the plan draws, it accepts.
 """
@@ -61,7 +58,7 @@ class Ask(NamedTuple):
 
     Attributes:
         verb: "create", "set", "delete", "check", "get", "exists", "children", "sync", "multi",
-            "close"; "watches" is what a reconnecting client says by itself.
+            "close"; "watches" is the ``setWatches`` of a reconnecting clientself.
         path: of the znode.
         value: new data.
         version: expected version; ANY_VERSION, or SEEN.
@@ -81,37 +78,37 @@ class Ask(NamedTuple):
     is_once: bool = False
 
 
-class Conduct(NamedTuple):
-    """What a client does besides asking: "open", "sleep", "die" or "move"."""
+class ClientControl(NamedTuple):
+    """A step that controls the client: "open", "sleep", "die" or "move"."""
 
     verb: str
     number: int = 0  # microseconds, or a node; 0: none given
 
 
-TreeStep: TypeAlias = Conduct | tuple[Ask, ...]
+TreeStep: TypeAlias = ClientControl | tuple[Ask, ...]
 
 WRITES: Final = frozenset({"create", "set", "delete", "multi", "close"})
 READS: Final = frozenset({"get", "exists", "children"})
-_CONDUCT: Final = frozenset({"open", "sleep", "die", "move"})
+_CONTROLS: Final = frozenset({"open", "sleep", "die", "move"})
 _PARTS: Final = frozenset({"create", "set", "delete", "check"})
 _SEPARATOR: Final = ";"
 _PLUS: Final = "+"
 
 
 def parse_step(words: tuple[str, ...]) -> TreeStep:
-    """Read a step.
+    """Parse a step.
 
     Raises:
-        ValueError: it says nothing that a client can do; the message says what it could be.
+        ValueError: the step is invalid; the message gives the syntax.
     """
-    if words[0] in _CONDUCT:
-        return _parse_conduct(words[0], words[1:])
+    if words[0] in _CONTROLS:
+        return _parse_control(words[0], words[1:])
     groups = _split(words, _SEPARATOR)
     if len(groups) > PIPELINE_MAX:
         raise ValueError(f"{len(groups)} requests at once; at most {PIPELINE_MAX}")
     asks = tuple(_parse_ask(group) for group in groups)
     if any(ask.verb == "close" for ask in asks[:-1]):
-        raise ValueError("nothing can be asked behind close")
+        raise ValueError("no request can follow close")
     return asks
 
 
@@ -120,17 +117,17 @@ def _split(words: tuple[str, ...], separator: str) -> list[tuple[str, ...]]:
     return [tuple(group) for is_separator, group in groups if not is_separator]
 
 
-def _parse_conduct(verb: str, rest: tuple[str, ...]) -> Conduct:
+def _parse_control(verb: str, rest: tuple[str, ...]) -> ClientControl:
     if verb == "die" and not rest:
-        return Conduct(verb)
+        return ClientControl(verb)
     if verb == "move" and not rest:
-        return Conduct(verb)
+        return ClientControl(verb)
     if verb == "move" and len(rest) == 1 and rest[0].isdecimal() and int(rest[0]) > 0:
-        return Conduct(verb, int(rest[0]))
+        return ClientControl(verb, int(rest[0]))
     if verb in ("open", "sleep") and len(rest) == 1:
         duration_us = parse_duration_us(rest[0])
         if 0 < duration_us <= TIMEOUT_US_MAX:
-            return Conduct(verb, duration_us)
+            return ClientControl(verb, duration_us)
     raise ValueError(
         "a client can: open TIMEOUT, sleep DURATION (both up to 40s), die, move [NODE]"
     )
@@ -144,7 +141,7 @@ def _parse_ask(words: tuple[str, ...]) -> Ask:
         if ask is not None:
             return ask
     raise ValueError(
-        f"`{' '.join(words)}` is no request: create PATH VALUE [ephemeral] [sequential], "
+        f"`{' '.join(words)}` is not a request: create PATH VALUE [ephemeral] [sequential], "
         "set PATH VALUE [VERSION], delete PATH [VERSION], get|exists|children PATH [watch], "
         "sync PATH, multi PART + PART ..., close, once REQUEST; VERSION is a number or `seen`"
     )
@@ -152,12 +149,12 @@ def _parse_ask(words: tuple[str, ...]) -> Ask:
 
 def _path(word: str) -> bytes:
     if not word.startswith("/") or (word.endswith("/") and word != "/") or "//" in word:
-        raise ValueError(f"{word!r} is no path: write /a/b")
+        raise ValueError(f"{word!r} is not a path: write /a/b")
     return word.encode()
 
 
 def _version(words: tuple[str, ...]) -> int | None:
-    """The version at the end of a request; None when these words are none."""
+    """Parse the optional version at the end of a request; None if it is invalid."""
     if not words:
         return ANY_VERSION
     if words == ("seen",):
@@ -251,7 +248,7 @@ _OPCODES: Final = {
 
 
 def encode(ask: Ask) -> Part:
-    """The request as the wire has it."""
+    """Encode a request for the wire."""
     verb = ask.verb
     if verb in READS:
         return get(_OPCODES[verb], ask.path, watch=ask.watch)
