@@ -1,8 +1,8 @@
-"""Updates docs/performance.md from what is in ``bench/results``: plots, tables, circumstances.
+"""Updates docs/performance.md from ``bench/results``: plots, tables and test conditions.
 
     python bench page
 
-Only what stands between the marks is replaced.
+Only the text between ``<!-- measured: SUBJECT -->`` and ``<!-- end -->`` is replaced.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ PAGE = ROOT / "docs" / "performance.md"
 IMAGES = ROOT / "docs" / "images"
 NOT_YET = "Not measured yet."
 COLUMNS = 3
-"""Of charts in a plot."""
+"""Charts per row of a plot."""
 LOADS_TITLE = "connections x outstanding requests on each"
 AMOUNTS_TITLE = "amount of what the title names; 16x1: 16 connections, 1 outstanding request each"
 
 
 class Plot(NamedTuple):
-    """A file: a chart for each combination of ``charts``, with a line for each system."""
+    """One SVG file: a chart for each combination of ``charts``, with a line for each system."""
 
     name: str
     unit: str
@@ -51,7 +51,7 @@ PLOTS = {
 
 
 def charts(plot: Plot, results: Results) -> list[tuple[str, Results]]:
-    """Title and rows of each chart; there is none of what has only one step."""
+    """Return the title and rows of each chart that has more than one point."""
     found = []
     for key in dict.fromkeys(tuple(r.get(c) for c in plot.charts) for r in results.rows):
         rows = Results({}, results.where(**dict(zip(plot.charts, key, strict=True))))
@@ -83,7 +83,7 @@ def draw(plot: Plot, drawn: list[tuple[str, Results]], path: Path) -> None:
 
 
 def short(step: object) -> str:
-    """1000000 as 1M, 65536 as 64Ki."""
+    """Format 1000000 as 1M, 65536 as 64Ki."""
     for unit, letters in ((1 << 10, "Ki"), (10**6, "M"), (10**3, "k")):
         if isinstance(step, int) and step >= unit and step % unit == 0:
             return f"{step // unit}{letters}"
@@ -91,7 +91,7 @@ def short(step: object) -> str:
 
 
 def section(subject: str) -> str:
-    """Plots, tables and circumstances of one subject, and the plots as files."""
+    """Write the plots of one subject, and return its section as Markdown."""
     path = DIRECTORY / f"{subject}.jsonl"
     if not path.exists():
         return NOT_YET
@@ -103,11 +103,11 @@ def section(subject: str) -> str:
             draw(plot, drawn, image)
             parts.append(f"![{plot.unit}](images/{image.name})")
     parts += [f"{table.title}:\n\n{table.markdown()}" for table in report.tables(results)]
-    return "\n\n".join([*parts, f"Measured {'; '.join(report.circumstances(results))}."])
+    return "\n\n".join([*parts, f"Conditions: {'; '.join(report.circumstances(results))}."])
 
 
 def filled(text: str) -> str:
-    """The page with every marked part made anew."""
+    """Return the page with every marked section regenerated."""
 
     def fill(mark: re.Match[str]) -> str:
         return f"{mark[1]}\n{section(mark[2])}\n{mark[3]}"
@@ -117,7 +117,7 @@ def filled(text: str) -> str:
 
 
 def write(path: Path = PAGE) -> None:
-    """Write the page again."""
+    """Regenerate the page in place."""
     path.write_text(filled(path.read_text(encoding="utf-8")), encoding="utf-8")
     print(f"wrote {path}", file=sys.stderr)
 

@@ -1,7 +1,7 @@
-"""How plots look: SVG by matplotlib, told apart by shape as well as by colour.
+"""Plot style and SVG output with matplotlib. Lines differ in shape as well as in colour.
 
-The colours have a contrast of three to one at least on white and on black; text follows what the
-browser prefers.
+The colours have a contrast of at least 3:1 on white and on black. Text follows the
+browser's colour scheme.
 """
 
 from __future__ import annotations
@@ -44,19 +44,19 @@ DARK = "<style>@media (prefers-color-scheme: dark) {text {fill: #d7dde3 !importa
 
 
 def require() -> None:
-    """End the program where nothing can be drawn: before it measures, not after."""
+    """Exit if matplotlib is missing. Call this before a long measurement."""
     if find_spec("matplotlib") is None:
         raise SystemExit("plots need matplotlib: pip install -e '.[bench]'")
 
 
 def picture(text: str) -> Path:
-    """A type of arguments: the file that a plot is written to."""
+    """Parse the path of a plot, as an argparse type; exit if matplotlib is missing."""
     require()
     return Path(text)
 
 
 def axes(rows: int, columns: int, width: float, height: float) -> tuple[Any, list[Any]]:
-    """Make a figure of so many plots, each of this size in inches; return it and them."""
+    """Return a figure and its grid of axes, each ``width`` by ``height`` inches."""
     require()
     import matplotlib as mpl  # noqa: PLC0415 - only plots need it
     from matplotlib.figure import Figure  # noqa: PLC0415
@@ -68,7 +68,7 @@ def axes(rows: int, columns: int, width: float, height: float) -> tuple[Any, lis
 
 
 def scale_by_factors(place: Any) -> None:
-    """Make the vertical scale logarithmic, over a factor of ten at least: noise is not steep."""
+    """Make the y axis logarithmic, spanning at least a decade so that noise looks flat."""
     values = [y for line in place.lines for y in line.get_ydata() if y > 0]
     high, low = max(values) * 1.3, min(*values, max(values) / 10) / 1.3
     digits = (1, 2, 5) if high / low < FEW_TICKS else (1,)

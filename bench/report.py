@@ -1,4 +1,4 @@
-"""What results look like as tables, in a terminal and on a page: one layout for each subject."""
+"""Formats benchmark results as text and Markdown tables, with one layout per subject."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from results import Results, Row, median, ratios
 from systems import SYSTEMS
 
 NOISE_MAX = 0.10
-BUSY = "THE MACHINE WAS BUSY: these are no figures to quote or compare"
+BUSY = "THE MACHINE WAS BUSY: do not quote or compare these results"
 
 
 @dataclass
 class Table:
-    """Rows of cells. The first ``names`` columns are words, the others numbers."""
+    """Rows of cells. The first ``names`` columns are labels, the others numbers."""
 
     title: str
     head: list[str]
@@ -25,7 +25,7 @@ class Table:
     names: int = 1
 
     def sparse(self) -> list[list[str]]:
-        """Rows without the names that they share with the row above."""
+        """Return the rows, omitting leading labels that repeat the row above."""
         found, above = [], [""] * self.names
         for row in self.rows:
             same = 0
@@ -36,7 +36,7 @@ class Table:
         return found
 
     def text(self) -> str:
-        """For a terminal."""
+        """Format the table for a terminal."""
         rows = [self.head, *self.sparse()]
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         lines: list[str] = []
@@ -52,14 +52,14 @@ class Table:
         return "\n".join([self.title, *lines])
 
     def markdown(self) -> str:
-        """For a page."""
+        """Format the table as Markdown."""
         ruler = ["---"] * self.names + ["---:"] * (len(self.head) - self.names)
         rows = [self.head, ruler, *self.sparse()]
         return "\n".join(f"| {' | '.join(row)} |" for row in rows)
 
 
 class Column(NamedTuple):
-    """A figure of each row: the median, unless ``how`` says what else, of all measurements."""
+    """A numeric column; ``how`` aggregates the measurements of each row."""
 
     head: str
     name: str
@@ -70,7 +70,7 @@ class Column(NamedTuple):
 class Layout(NamedTuple):
     """A table with a row for each combination of ``names`` that was measured.
 
-    The throughput of the rows where ``base`` names a column and its value is compared with that of
+    ``base`` is a column and a value. The throughput of the rows that match it is divided by that of
     the others, within each rotation.
     """
 
@@ -93,7 +93,7 @@ WAYS = {
     "kill": "kill -9",
     "stop": "SIGSTOP",
     "term": "SIGTERM, a planned stop",
-    "transfer": "a request to hand over",
+    "transfer": "a transfer request",
 }
 LAYOUTS = {
     "compare": Layout(
@@ -103,12 +103,12 @@ LAYOUTS = {
         ("system", "quorate"),
     ),
     "failover": Layout(
-        "The longest time without a write anywhere",
+        "The longest time in which no client's write was acknowledged",
         {"way": "the leader gets", "system": ""},
         (
             Column("median ms", "gap_ms", ",.0f"),
-            Column("most ms", "gap_ms", ",.0f", max),
-            Column("times", "gap_ms", "d", len),
+            Column("max ms", "gap_ms", ",.0f", max),
+            Column("trials", "gap_ms", "d", len),
         ),
     ),
     "footprint": Layout(
@@ -124,14 +124,14 @@ LAYOUTS = {
         ),
     ),
     "growth": Layout(
-        "setData with more and more of",
+        "setData as one parameter grows",
         {"what": "", "amount": "", "load": "", "system": ""},
         LOAD_COLUMNS,
     ),
     "snapshot": Layout(
         "Writes to a tree of {znodes:,} znodes",
-        {"when": "snapshot under way"},
-        (*LOAD_COLUMNS[:4], Column("longest silence ms", "silence_ms", ".0f", max)),
+        {"when": "snapshot running"},
+        (*LOAD_COLUMNS[:4], Column("longest gap ms", "silence_ms", ".0f", max)),
     ),
     "reads": Layout(
         "getData with --reads", {"load": "", "mode": ""}, LOAD_COLUMNS, ("mode", "local")
@@ -139,15 +139,15 @@ LAYOUTS = {
 }
 
 
-def word(column: str, value: Any) -> str:
-    """What a table shows for a name."""
+def label(column: str, value: Any) -> str:
+    """Format the value of a label column."""
     if column == "system":
         return SYSTEMS[value].title
     return f"{value:,}" if isinstance(value, int) else WAYS.get(value, value)
 
 
 def combinations(results: Results, names: Iterable[str]) -> list[dict[str, Any]]:
-    """The values that these columns have together, those of each column as they came first."""
+    """Return the measured combinations of these columns, in order of first appearance."""
     found: list[dict[str, Any]] = [{}]
     for name in names:
         found = [
@@ -164,38 +164,38 @@ def tables(results: Results) -> list[Table]:
     rows = []
     for wanted in combinations(results, names):
         mine = results.where(**wanted)
-        cells = [word(*pair) for pair in wanted.items()]
+        cells = [label(*pair) for pair in wanted.items()]
         cells += [f"{c.how([row[c.name] for row in mine]):{c.format}}" for c in columns]
         if base:
-            cells.append(times(results.where(**wanted | {base[0]: base[1]}), mine))
+            cells.append(paired_ratio(results.where(**wanted | {base[0]: base[1]}), mine))
         rows.append(cells)
     head = [*names.values(), *(column.head for column in columns)]
     if base and any(row[-1] for row in rows):
-        head.append(f"{base[1]} has (least-most)")
+        head.append(f"{base[1]} / this (min-max)")
     rows = [row[: len(head)] for row in rows]
     return [Table(title.format(**results.head), head, rows, len(names))]
 
 
-def times(ours: list[Row], theirs: list[Row]) -> str:
-    """How many times the throughput of ``theirs`` is ours: median, least and most rotation."""
+def paired_ratio(ours: list[Row], theirs: list[Row]) -> str:
+    """Format the throughput ratios ``ours / theirs`` per rotation: median, minimum, maximum."""
     found = ratios(ours, theirs)
-    if not found or ours == theirs or theirs[0].get("work") == "half":  # whose rate was given
+    if not found or ours == theirs or theirs[0].get("work") == "half":  # a fixed rate
         return ""
     return f"{statistics.median(found):.2f} x ({found[0]:.2f}-{found[-1]:.2f})"
 
 
 def circumstances(results: Results) -> list[str]:
-    """When and where it was measured, with what, and what else the machine did."""
+    """Describe the test conditions: hardware, versions and background load."""
     head = results.head
     before, others = head.get("busy_before", 0.0), median(results.rows, "noise")
     busy = [before] if math.isnan(others) else [before, others]
-    said = [
-        f"{head['date']}, {head['hardware']}",
+    parts = [
+        head["hardware"],
         ", ".join(f"{name} {text}" for name, text in head["versions"].items()),
-        f"busy with other things before: {before:.0%}",
+        f"background load {before:.0%} before the run",
     ]
     if len(busy) > 1:
-        said[-1] += f", meanwhile: {others:.0%}"
+        parts[-1] += f", {others:.0%} during it"
     if syncs := results.values("syncs_s"):
-        said.append(f"{min(syncs):,.0f} to {max(syncs):,.0f} syncs of the disk per second")
-    return [*said, BUSY] if max(busy) > NOISE_MAX else said
+        parts.append(f"{min(syncs):,.0f} to {max(syncs):,.0f} disk syncs per second")
+    return [*parts, BUSY] if max(busy) > NOISE_MAX else parts

@@ -1,6 +1,6 @@
 """A local cluster started as README.md says (``quorate up``), but on free ports.
 
-Waiting is done by asking: kazoo's ``start`` returns when a node serves, or says that none does.
+kazoo's ``start`` is the readiness check: it returns when a node serves, or times out.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ def test_every_block_of_the_page_does_what_it_says(tmp_path: Path) -> None:
 
 
 def test_the_page_names_everything() -> None:
-    """Whoever adds a method, a class or an error describes it."""
+    """The page mentions every public method, class and error."""
     text = PAGE.read_text(encoding="utf-8")
     methods = [name for name in vars(client.Client) if not name.startswith("_")]
     assert len(methods) > 20

@@ -46,7 +46,7 @@ def mistakes(shown_command: str) -> list[str]:
 
 @pytest.mark.parametrize("page", PAGES)
 def test_commands_on_pages_exist(page: str) -> None:
-    """Whoever types what a page shows is not told that there is no such command or option."""
+    """Every command and option that a page shows exists."""
     text = (ROOT / page).read_text(encoding="utf-8")
     assert [wrong for command in shown(text) for wrong in mistakes(command)] == []
 

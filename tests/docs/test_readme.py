@@ -1,13 +1,14 @@
-"""README.md is executed: its commands, its Python, and its links.
+"""Runs the examples of README.md and docs/tutorial.md, and checks the links of all pages.
 
-The page is read block by block. ``make up`` becomes the same cluster on free ports, ``make test``
-is only looked at (this test is part of it), everything else runs as it stands there.
+``make up`` is replaced by the same cluster on free ports. ``make test`` is only dry-run, because it
+includes this test. Every other block runs as written.
 """
 
 from __future__ import annotations
 
 import re
 import shlex
+import statistics
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -16,9 +17,10 @@ from pathlib import Path
 import pytest
 from harness import environment, quorate_command
 from local_cluster import ROOT, local_cluster, on_ports
+from results import DIRECTORY, Results, median, ratios
 
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-LINK = re.compile(r"\]\(([^)#:]+)(?:#[^)]*)?\)")
+LINK = re.compile(r"\]\(([^)#:]*)(?:#([^)]*))?\)")
 PAGES = sorted(
     str(page.relative_to(ROOT))
     for folder in (".", "docs", "bench", "examples", "deploy")
@@ -36,6 +38,13 @@ def blocks(text: str, language: str) -> list[str]:
 def promised_output(python: str) -> list[str]:
     """What the page says a ``print`` gives: the comment behind it."""
     return re.findall(r"^\s*print\(.*\)  +# (.*)$", python, re.MULTILINE)
+
+
+def anchors(page: Path) -> set[str]:
+    """The link targets that a page's headings define."""
+    text = BLOCK.sub("", page.read_text(encoding="utf-8"))
+    headings = re.findall(r"^#+ (.*)$", text, re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
 def run(command: list[str], **options: str) -> str:
@@ -59,6 +68,11 @@ def readme() -> str:
 
 
 @pytest.fixture(scope="module")
+def tutorial() -> str:
+    return (ROOT / "docs" / "tutorial.md").read_text(encoding="utf-8")
+
+
+@pytest.fixture(scope="module")
 def base_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
     with local_cluster(tmp_path_factory.mktemp("readme")) as port:
         yield port
@@ -66,21 +80,20 @@ def base_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
 
 @pytest.mark.process
 def test_python_blocks_run_in_order_and_print_what_they_promise(
-    readme: str, base_port: int
+    readme: str, tutorial: str, base_port: int
 ) -> None:
-    """The first session works as shown, and prints what the page says it prints (ZK-12, RF-1)."""
+    """The first write and the kazoo lock work as shown (ZK-12, RF-1)."""
     program = "\n".join(blocks(readme, "python"))
-    out = run(WITH_AWAIT, input=on_ports(program, base_port))
-    promised = promised_output(program)
-    assert len(promised) >= 3
-    assert [line for line in out.splitlines() if line in promised] == promised
-    assert "only I am here" in out
+    out = run([sys.executable, "-"], input=on_ports(program, base_port))
+    assert out.splitlines() == promised_output(program) != []
+    program = "\n".join(blocks(tutorial, "python"))
+    assert "lock held" in run([sys.executable, "-"], input=on_ports(program, base_port))
 
 
 @pytest.mark.process
-def test_shell_blocks_run(readme: str, base_port: int, tmp_path: Path) -> None:
-    """Every shell block but the two make commands runs as it stands and exits 0 (PL-12)."""
-    commands = [b for b in blocks(readme, "sh") if not b.startswith("make ")]
+def test_shell_blocks_run(tutorial: str, base_port: int, tmp_path: Path) -> None:
+    """Every shell block of the tutorial runs as written and exits 0 (PL-12)."""
+    commands = blocks(tutorial, "sh")
     assert len(commands) >= 2
     admin = ",".join(f"127.0.0.1:{base_port + 200 + k}" for k in range(3))
     for command in commands:
@@ -92,25 +105,42 @@ def test_shell_blocks_run(readme: str, base_port: int, tmp_path: Path) -> None:
 
 def test_the_two_commands_of_the_page_are_what_make_does(readme: str) -> None:
     """``make up`` is ``quorate up``, and ``make test`` runs every check that the page names."""
-    commands = [b.strip() for b in blocks(readme, "sh") if b.startswith("make ")]
-    assert commands == ["make up", "make test"]
+    lines = "".join(blocks(readme, "sh")).splitlines()
+    commands = [line.partition("#")[0].strip() for line in lines]
+    assert commands == ["git clone ADDRESS quorate && cd quorate", "make up", "make test"]
     assert "quorate up" in run(["make", "--dry-run", "up"])
     recipe = run(["make", "--dry-run", "test"])
     steps = ("ruff check", "ruff format --check", "mypy", "lint-imports", "pytest", "conformance")
     assert [step for step in steps if step not in recipe] == []
 
 
+def test_headline_figures_match_the_stored_results(readme: str) -> None:
+    """The README quotes medians and paired ratios from bench/results."""
+    compared = Results.read(DIRECTORY / "compare.jsonl")
+    failover = Results.read(DIRECTORY / "failover.jsonl")
+    writes = Results({}, compared.where(title="setData 128 B"))
+    systems = ("quorate", "zookeeper")
+    figures = [f"{median(writes.where(system='quorate', load='256x1'), 'ops_s'):,.0f} durable"]
+    for load in ("256x1", "1x1"):
+        ours, theirs = (writes.where(system=system, load=load) for system in systems)
+        figures.append(f"{statistics.median(ratios(ours, theirs)):.2f} times")
+    figures += [f"{median(failover.where(system=s, way='kill'), 'gap_ms'):.0f} ms" for s in systems]
+    text = " ".join(readme.split())
+    assert [figure for figure in figures if f" {figure}" not in text] == []
+
+
 @pytest.mark.parametrize("page", PAGES)
 def test_links_lead_somewhere(page: str) -> None:
-    """Relative links of the pages name files that exist."""
+    """Relative links of the pages name files and headings that exist."""
     text = (ROOT / page).read_text(encoding="utf-8")
-    targets = LINK.findall(text)
-    missing = [target for target in targets if not ((ROOT / page).parent / target).exists()]
-    assert missing == []
+    for name, anchor in LINK.findall(text):
+        target = (ROOT / page).parent / name if name else ROOT / page
+        assert target.exists(), name
+        assert not anchor or anchor in anchors(target), f"{name}#{anchor}"
 
 
 def test_files_named_in_architecture_exist() -> None:
-    """ARCHITECTURE.md leads through files that are there; a renamed one is renamed there too."""
+    """ARCHITECTURE.md names only files that exist."""
     text = (ROOT / "ARCHITECTURE.md").read_text(encoding="utf-8")
     named = sorted(set(re.findall(r"`((?:[a-z]+/)+(?:[a-z_-]+\.\w+)?)`", text)))
     assert len(named) > 20
