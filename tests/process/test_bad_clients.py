@@ -127,5 +127,5 @@ def test_a_node_with_few_descriptors_serves_those_it_has(tmp_path: Path) -> None
             with client(poor.server) as kazoo:
                 assert kazoo.exists("/big-39")
         assert writer.errors == []
-        assert "200 open files are allowed, so 72 clients at most" in poor.log
+        assert "the open-file limit of 200 allows only 72 clients" in poor.log
         assert poor.terminate() == 0

@@ -63,7 +63,7 @@ def test_pl_4_a_flipped_byte_in_the_log_is_repaired_from_peers_under_load(
                 victim.kill()
                 victim.start()
             wait_until(lambda: f"{name} is damaged at byte" in victim.log, 30, "it is found")
-            wait_until(lambda: "the log is whole again" in victim.log, 30, "it is repaired")
+            wait_until(lambda: "the log is repaired" in victim.log, 30, "it is repaired")
             wait_until(lambda: is_repaired(victim), 20, "it serves")
             seen = ledger.acknowledged
             wait_until(lambda: ledger.acknowledged > seen + 100, 20, "writes with it")
@@ -112,8 +112,8 @@ def test_ra_4_all_logs_damaged_at_different_places_come_back_without_a_person(
             assert log_of(node) != before[node]
         cluster.start(60)
         for node in cluster.nodes.values():
-            assert "the log is whole again" in node.log
-            assert "until then it does not vote" not in node.log
+            assert "the log is repaired" in node.log
+            assert "does not vote until its peers" not in node.log
             assert not (node.data / "repair.q").exists()
             assert ledger.check(node.server) == []
         oldest = min(before[cluster.nodes[1]])

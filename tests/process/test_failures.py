@@ -93,7 +93,7 @@ def test_a_clean_stop_of_the_leader_hands_over(tmp_path: Path) -> None:
             wait_until(lambda: writer.writes > seen + 50, 20, "writes after the hand-over")
             assert writer.longest_gap_ms < GAP_MS_MAX
         assert writer.errors == []
-        assert "handed leadership over to node" in leader.log
+        assert "transferred leadership to node" in leader.log
 
 
 RUBBISH = [

@@ -80,7 +80,7 @@ def test_a_joined_member_whose_volume_is_missing_founds_nothing(tmp_path: Path) 
         joined.data.rename(tmp_path / "unmounted")
         joined.start()
         assert joined.wait() == 2
-        assert "node id 4 is that of a member with another data directory" in joined.log
+        assert "node id 4 belongs to a member with another data directory" in joined.log
         joined.join = ""
         joined.start()
         assert joined.wait() == 2

@@ -65,7 +65,7 @@ def test_a_name_that_resolves_late_is_waited_for(tmp_path: Path) -> None:
         node = cluster.nodes[1]
         node.options = ["--listen", "quorate.invalid:2181"]
         node.start()
-        wait_until(lambda: "waits for --listen quorate.invalid:2181" in node.log, 20, "it waits")
+        wait_until(lambda: "waiting for --listen quorate.invalid:2181" in node.log, 20, "it waits")
         assert node.is_running
         assert node.terminate() == 0
 

@@ -191,12 +191,12 @@ def test_who_may_not_join_is_told_why(tmp_path: Path) -> None:
         new = ("--data", str(tmp_path / "new"))
         code, words = join("--id", "2", *new, "--join", peer)
         assert code == 2
-        assert "node id 2 is that of a member" in words
+        assert "node id 2 belongs to a member" in words
         assert "choose another --id" in words
         taken = f"{HOST}:{cluster.nodes[3].peer_port}"  # nobody may be reached there as another
         code, words = join("--id", "9", *new, "--peer-address", taken, "--join", peer)
         assert code == 2
-        assert f"address {taken} is that of node 3" in words
+        assert f"address {taken} belongs to node 3" in words
         code, words = join(
             "--id", "9", *new, "--peer-listen", f"0.0.0.0:{ports[1]}", "--join", peer
         )
@@ -263,11 +263,14 @@ def test_admin_api_takes_changes_at_any_node_and_refuses_nonsense(tmp_path: Path
         change = "/cluster/change"
         for body, words in (
             ({}, "a change is an object"),
-            ({"remov": [1]}, "'remov' is nothing that a change can do"),
-            ({"remove": ["1"]}, "'remove': '1' is no node id"),
-            ({"add": [{"node_id": 4, "address": "0.0.0.0:1"}]}, "no address that others can dial"),
-            ("[1]", "no JSON object"),
-            ("{", "no JSON"),
+            ({"remov": [1]}, "'remov' is not a valid key of a change"),
+            ({"remove": ["1"]}, "'remove': '1' is not a node id"),
+            (
+                {"add": [{"node_id": 4, "address": "0.0.0.0:1"}]},
+                "not an address that others can dial",
+            ),
+            ("[1]", "not a JSON object"),
+            ("{", "not JSON"),
         ):
             code, answer = ask(follower, "POST", change, body)
             assert (code, words in answer["words"]) == (400, True), answer

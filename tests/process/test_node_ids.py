@@ -66,7 +66,7 @@ def test_an_id_is_refused_when_nobody_is_left_who_met_its_node(tmp_path: Path) -
         again.directory = tmp_path / "another-machine"
         again.start()
         assert again.wait() == 2
-        assert "node id 1 is that of a member that was removed" in again.log
+        assert "node id 1 belongs to a member that was removed" in again.log
         assert "choose another --id" in again.log
         assert not (again.data / "identity.q").exists()
         assert cluster.nodes[3].is_serving()

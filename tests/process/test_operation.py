@@ -80,7 +80,7 @@ def test_a_node_that_is_not_ready_says_why(tmp_path: Path) -> None:
         cluster.start()
         second.kill()
         third.kill()
-        wait_until(lambda: "linked to nobody of 2, 3" in first.page("/ready")[1], 20, "who misses")
+        wait_until(lambda: "linked to none of 2, 3" in first.page("/ready")[1], 20, "who misses")
         second.start()
         wait_until(lambda: first.page("/ready") == (200, "ok\n"), 20, "ready with a quorum")
 

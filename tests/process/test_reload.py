@@ -38,7 +38,7 @@ def test_ten_signals_in_a_row_cost_no_write(with_tls: bool, tmp_path: Path) -> N
         cluster.start()
         with FailoverWriter(node.server) as writer:
             wait_until(lambda: writer.writes > 10, 20, "writes")
-            send_and_see(node, "settings read again")
+            send_and_see(node, "settings reloaded")
             for _ in range(SIGNALS):
                 node.send(signal.SIGHUP)
                 time.sleep(0.02)

@@ -130,7 +130,7 @@ def test_certificates_are_renewed_under_connected_clients(
         assert serial_number(ports[0], authority) != before
         authority.pair("node-1").cert.write_text("broken")
         cluster.nodes[1].send(signal.SIGHUP)
-        words = "new certificates are not used, the old ones still are"
+        words = "cannot reload certificates, keeping the old ones"
         wait_until(lambda: words in cluster.nodes[1].log, 10, "the broken file is named")
         with client(ports[:1], authority) as another:
             assert another.get("/counter")[0] == b"19"
@@ -174,7 +174,7 @@ def test_a_running_cluster_moves_to_tls_without_stopping(
         assert kazoo.retry(kazoo.get, "/moving")[0] == b"9"
         kazoo.stop()
         kazoo.close()
-        assert "links without TLS are taken too" in cluster.nodes[1].log
+        assert "plaintext links are still accepted" in cluster.nodes[1].log
 
 
 def links(node: Node) -> list[int]:

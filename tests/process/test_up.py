@@ -114,7 +114,7 @@ def test_closing_the_terminal_ends_up_unless_nohup_started_it(tmp_path: Path) ->
         os.kill(up.node_pids()[0], signal.SIGHUP)
         logs = [tmp_path / f"node-{number}" / "log" for number in (1, 2, 3)]
         wait_until(
-            lambda: any("settings read again" in log.read_text() for log in logs), 10, "it reads"
+            lambda: any("settings reloaded" in log.read_text() for log in logs), 10, "it reads"
         )
         up.process.send_signal(signal.SIGHUP)
         os.kill(up.node_pids()[1], signal.SIGKILL)

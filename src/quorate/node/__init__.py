@@ -1,7 +1,6 @@
-"""The process: everything that touches sockets, threads, clocks and signals, and nothing else.
+"""The node process: all code that touches sockets, threads, clocks and signals.
 
-What decides is pure and lives elsewhere; the modules here carry out what it decided. One write
-takes this way: ``client_listener`` (bytes arrive) -> ``driver`` (one turn) -> ``peers.link`` and
-``disk.log_thread`` (shipped and made durable) -> ``driver`` -> ``client_listener`` (one write per
-connection).
+The pure packages decide; these modules carry out their effects. The path of a write:
+``client_listener`` (bytes arrive) -> ``driver`` (one turn) -> ``peers.link`` and
+``disk.log_thread`` (sent and made durable) -> ``driver`` -> ``client_listener`` (the reply).
 """

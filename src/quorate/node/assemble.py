@@ -1,7 +1,4 @@
-"""Where settings meet the parts: the one module that knows which server and which store.
-
-Everything else in ``node/`` is written against ``ports.py``.
-"""
+"""Builds a node's store, server and peer hello from its settings."""
 
 from __future__ import annotations
 
@@ -38,7 +35,7 @@ _BOOT_NONCE_BITS = 63
 
 
 def make_hello(settings: NodeSettings, store: Store, bootstrap: Bootstrap) -> Hello:
-    """What this process says about itself on every link."""
+    """Build the hello that identifies this process on every peer link."""
     identity = store.identity
     version_min, version = spoken_versions(os.environ)
     level = highest_level(os.environ)
@@ -65,23 +62,23 @@ def open_store(
     disk: RealDisk,
     bootstrap: Bootstrap,
     directory_id: bytes,
-    mend: Callable[[Identity, CorruptData], None],
+    repair: Callable[[Identity, CorruptData], None],
 ) -> tuple[Store, Recovered]:
-    """Open (or make) the data directory.
+    """Open or create the data directory.
 
     Args:
-        settings: sizes.
+        settings: the node id and storage sizes.
         disk: the directory.
-        bootstrap: whose it is, or is to be.
-        directory_id: its name, if it is new.
-        mend: brings back what others have of a damaged log, if it can.
+        bootstrap: the cluster that it belongs to.
+        directory_id: its id, if it is new.
+        repair: tries to fetch the damaged part of the log from peers.
 
     Raises:
-        StorageError: it cannot be trusted or used; the message says what to do.
+        StorageError: the directory cannot be trusted or used; the message says what to do.
     """
     identity = load_identity(disk)
     known = bootstrap.last_known
-    has_company = (
+    has_peers = (
         len(bootstrap.founders) != 1
         or bool(identity and identity.peers)
         or (known is not None and len(known.members) > 1)
@@ -102,14 +99,14 @@ def open_store(
     except UnknownFormat:
         raise
     except CorruptData as error:
-        if identity is None or not has_company:
+        if identity is None or not has_peers:
             raise
-        mend(identity, error)
+        repair(identity, error)
         store, recovered = open_it(may_repair=True)
     damage = recovered.damage
     if damage is not None and not damage.is_hard_state_known:
-        # consensus/raft/repair.py could ask all voters; but which ones, after changes of members
-        # that are among what was lost, is not settled. So a person decides.
+        # consensus/raft/repair.py could ask all voters, but the lost entries may include membership
+        # changes, so the voters are unknown. The operator must decide.
         raise CorruptData(
             "hard state",
             0,
@@ -130,7 +127,7 @@ def make_server(
     """Build the pure server from settings and what the disk held."""
     first = bootstrap.first_configuration()
     if recovered.damage is not None and bootstrap.last_known is not None:
-        first = bootstrap.last_known  # it may have been alone at first, and the log cannot say more
+        first = bootstrap.last_known  # the founders may be just this node, and the log is damaged
     server = CoordinationServer(
         node_id=settings.node_id,
         incarnation=store.identity.incarnation,

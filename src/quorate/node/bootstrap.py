@@ -1,16 +1,15 @@
-"""What a node starts from: its cluster, its founders, and where it listens for other nodes.
+"""Bootstrap: a node's cluster, founders and peer addresses, from settings and data directory.
 
-Settings say what an operator wrote, the data directory what is so. An empty directory believes the
-settings (``founding.py`` asks the other founders, ``joining.py`` the cluster); after that the
-directory counts, because members change and settings are edited by hand: a node that took today's
-``--cluster`` for the first configuration could found a second cluster in the middle of the first.
-Nothing here touches files or sockets.
+With an empty directory the settings decide (``founding.py``, ``membership/joining.py``). After that
+the directory decides, because membership changes and settings are edited by hand: a node that took
+the current ``--cluster`` for the initial configuration could found a second cluster inside the
+first. This module does no I/O.
 
 Invariants:
-    * a directory that has begun belongs to one cluster for ever, whatever the settings say
+    * an initialised directory belongs to one cluster forever, whatever the settings say
     * an empty directory founds a cluster only if the settings say so
-    * a node that joined founds nothing: its first configuration has no members
-    * who belongs is in the log alone; what settings say besides is where members may be found
+    * a node that joined founds nothing: its initial configuration has no members
+    * only the log defines membership; the settings only add addresses to try
 """
 
 from __future__ import annotations
@@ -33,16 +32,16 @@ class Bootstrap:
     """What a node starts from.
 
     Attributes:
-        cluster_id: 16 bytes, the same on all nodes for ever.
-        founding: what the data directory remembers of this.
-        founders: the first configuration's members and addresses; empty for one that joined.
-        peer_listen: where to listen for other nodes; None: nowhere (a lone node that was not told).
-        peer_address: what other nodes dial; None likewise.
-        last_known: who belonged at the end, as noted beside the log. Whom to ask when the log is
-            damaged; never who may decide.
-        more_addresses: where else this node may be reached.
-        listed: where other nodes are, as the settings say.
-        logged: where this node is, as its log said when it began; None: it did not say.
+        cluster_id: 16 bytes, the same on all nodes; never changes.
+        founding: the founders as stored in the data directory, or ``JOINED``.
+        founders: members and addresses of the initial configuration; empty for a node that joined.
+        peer_listen: where to listen for peers; None for a single node without that setting.
+        peer_address: the address that peers dial; None likewise.
+        last_known: the last membership noted beside the log. Names the peers to ask when the log is
+            damaged; never defines a quorum.
+        more_addresses: alternative addresses of this node.
+        listed: peer addresses from the settings.
+        logged: this node's address in its log at start-up, if any.
     """
 
     cluster_id: bytes
@@ -56,16 +55,16 @@ class Bootstrap:
     logged: Address | None = None
 
     def first_configuration(self) -> Configuration:
-        """The configuration in force until the log or a snapshot says more."""
+        """The configuration in force until the log or a snapshot replaces it."""
         addresses = {node: str(address) for node, address in self.founders.items()}
         return Configuration.of(self.founders, addresses=addresses)
 
 
 def check_may_begin(settings: NodeSettings, identity: Identity | None) -> None:
-    """See whether a directory that has not begun may begin at all.
+    """Check that the settings allow initialising this directory.
 
     Raises:
-        WrongDirectory: it is empty, and the settings are for a node that has begun before.
+        WrongDirectory: it is empty, and ``--empty-data`` is ``refuse``.
     """
     is_empty = identity is None or not identity.is_made
     if is_empty and settings.empty_data == "refuse":
@@ -76,15 +75,10 @@ def check_may_begin(settings: NodeSettings, identity: Identity | None) -> None:
 
 
 def founders_of(settings: NodeSettings, identity: Identity | None) -> dict[int, Address]:
-    """The founders of the cluster that a directory which has not begun is to found.
-
-    Args:
-        settings: what the operator wrote.
-        identity: of the directory; None: it is empty.
+    """Return the founders of a new cluster; ``identity`` is None for an empty directory.
 
     Raises:
-        SettingsError: nothing says that a cluster is to be founded, or the directory was made for
-            other members.
+        SettingsError: the settings ask for no new cluster, or the directory has other founders.
     """
     if identity is not None and identity.is_made:
         made_for = parse_cluster(identity.founding)
@@ -99,8 +93,8 @@ def founders_of(settings: NodeSettings, identity: Identity | None) -> dict[int, 
     if settings.is_peer_listen_given and not settings.is_cluster_given:
         own = f"{settings.node_id}={settings.dialled_address or 'HOST:PORT'}"
         raise SettingsError(
-            f"{settings.data} is empty, and nothing says what this node is to be. If it belonged "
-            "to a cluster, its volume is not mounted or its disk was lost. To enter a running "
+            f"{settings.data} is empty, and neither --cluster nor --join is given. If it belonged "
+            "to a cluster, its volume is not mounted or its disk was lost. To join a running "
             "cluster give --join HOST:PORT; to found a new one give --cluster with all founders, "
             f"--cluster {own} for this node alone"
         )
@@ -108,10 +102,10 @@ def founders_of(settings: NodeSettings, identity: Identity | None) -> dict[int, 
 
 
 def check_joiner(settings: NodeSettings) -> Address:
-    """Where other nodes will reach a node that is to join.
+    """Return the address at which peers will reach a joining node.
 
     Raises:
-        SettingsError: nowhere.
+        SettingsError: the settings give no such address.
     """
     if not settings.is_peer_listen_given:
         raise SettingsError("--join needs --peer-listen HOST:PORT: where others reach this node")
@@ -125,15 +119,12 @@ def check_joiner(settings: NodeSettings) -> Address:
 
 
 def begin_again(settings: NodeSettings, identity: Identity, last_known: bytes = b"") -> Bootstrap:
-    """Begin with what the directory remembers.
+    """Build the bootstrap of an existing data directory.
 
-    Args:
-        settings: what the operator wrote.
-        identity: whose directory it is.
-        last_known: the configuration noted beside the log, encoded; empty: there is none.
+    ``last_known`` is the encoded configuration noted beside the log; empty if there is none.
 
     Raises:
-        WrongDirectory: it is another node's.
+        WrongDirectory: the directory belongs to another node.
     """
     identity.check_owner(identity.cluster_id, settings.node_id)
     founders = {} if identity.founding == JOINED else parse_cluster(identity.founding)
@@ -145,10 +136,9 @@ def begin_again(settings: NodeSettings, identity: Identity, last_known: bytes = 
 
 
 def located_by(bootstrap: Bootstrap, node_id: int, now: Configuration) -> Bootstrap:
-    """Take over what the log says of this node: where it is, and where it listens.
+    """Add this node's address from the log, and listen there if no other address is known.
 
-    The latter only if neither settings nor founding say it. A node that was alone has no need to
-    listen; once it has company, it must after every start.
+    A single node need not listen for peers; once it has peers, it must after every start.
     """
     own = addresses_of(now).get(node_id)
     bootstrap = replace(bootstrap, logged=own or bootstrap.founders.get(node_id))
@@ -158,7 +148,7 @@ def located_by(bootstrap: Bootstrap, node_id: int, now: Configuration) -> Bootst
 
 
 def addresses_of(configuration: Configuration) -> dict[int, Address]:
-    """The addresses that a configuration names; those nobody can read are left out."""
+    """Parse a configuration's addresses, skipping malformed ones."""
     found: dict[int, Address] = {}
     for node, text in configuration.addresses:
         try:
@@ -174,10 +164,7 @@ def _located(
     founders: Mapping[int, Address],
     own: Address | None,
 ) -> Bootstrap:
-    """Add where this node listens and is dialled, and where settings say that others are.
-
-    ``own`` is for settings that do not say it: where this node was at last.
-    """
+    """Add listen, advertised and peer addresses; ``own``, the last known one, is the fallback."""
     listen = settings.peer_listen if settings.is_peer_listen_given else own
     listed = dict(settings.cluster) if settings.is_cluster_given else {}
     named = [settings.peer_address, *_sorted(listen, listed.pop(settings.node_id, None))]
@@ -198,10 +185,10 @@ def _located(
 
 
 def _sorted(*addresses: Address | None) -> list[Address]:
-    """The address first that others reach most likely.
+    """Sort addresses, the most likely to be reachable first.
 
-    A host name follows its machine. An IP address in ``--cluster`` does not: the one that this node
-    listens on is newer. Loopback is for nodes on the same machine.
+    A host name follows its machine. An IP address in ``--cluster`` does not, so the listen address
+    is more recent. Loopback only serves nodes on the same machine.
     """
     found = [address for address in addresses if address is not None]
     return sorted(found, key=lambda each: (each.is_loopback, each.is_ip))

@@ -1,15 +1,15 @@
-"""Clients' connections: bytes in, bytes out, and bounds on everything.
+"""The client listener: moves bytes between client sockets and the server.
 
-A chunk is the unit of work: what one ``recv`` brought goes to the server as it is, and the answers
-of a whole turn leave in one write per connection. No future, task or stream per request.
+Each chunk from ``recv`` goes to the server unchanged, and a turn's replies leave in one write per
+connection. There is no future, task or stream per request.
 
-Bounds, because clients are strangers:
-    * connections in all and per address; one too many is closed before it costs anything
-    * unread output: above the high-water mark the server hears that the client is congested and
-      stops reading from it; above the hard cap the connection is aborted
-    * a connection that was told to close and does not read is aborted after a few seconds
-The bound on connections stays below the limit on open files, so that neither the write-ahead log
-nor the links to other nodes ever lack a descriptor.
+Clients are untrusted, so:
+    * connections are limited in total and per address; an excess one is closed at once
+    * when unread output passes the high-water mark the server stops reading from the client; above
+      the hard limit the connection is aborted
+    * a closing connection that does not read its output is aborted after a few seconds
+
+The connection limit stays below the open-file limit, to leave descriptors for the WAL and peers.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ _PING = encode_request(Xid.PING, OpCode.PING)
 
 @dataclass(frozen=True, slots=True)
 class ClientBounds:
-    """How much clients may take.
+    """Limits on client connections.
 
     Attributes:
-        connections_max: connections at once.
-        connections_per_address_max: the same from one address; 0 for no bound.
+        connections_max: concurrent connections.
+        connections_per_address_max: the same from one address; 0 for no limit.
         buffer_bytes_max: unread output of one connection before it is aborted.
     """
 
@@ -50,13 +50,7 @@ class ClientBounds:
 
 
 class ClientListener:
-    """All connections of clients. ``connect()`` makes the protocol object of a new one.
-
-    Args:
-        server: hears what happens on connections.
-        wake: asks for a turn.
-        bounds: how much clients may take.
-    """
+    """Owns all client connections, reports their events to ``server`` and calls ``wake``."""
 
     def __init__(
         self, server: CoordinationServer, wake: Callable[[], None], bounds: ClientBounds
@@ -65,7 +59,7 @@ class ClientListener:
         self.wake = wake
         self.bounds = bounds
         self.refused = 0
-        self.complaints = RefusalLog("--listen")
+        self.refusals = RefusalLog("--listen")
         self._connections: dict[int, ClientConnection] = {}
         self._by_address: Counter[str] = Counter()
         self._ending: list[ClientConnection] = []
@@ -80,13 +74,13 @@ class ClientListener:
         return len(self._connections)
 
     def write(self, conn: int, data: bytes) -> None:
-        """Write a turn's answers; a connection that is gone already needs none."""
+        """Write a turn's replies, unless the connection is gone."""
         connection = self._connections.get(conn)
         if connection is not None:
             connection.write(data)
 
     def close(self, conn: int) -> None:
-        """Close once what was written has left, but do not wait for that for ever."""
+        """Close the connection once its output is sent, or after a timeout."""
         connection = self._connections.get(conn)
         if connection is not None:
             connection.close()
@@ -104,7 +98,7 @@ class ClientListener:
             connection.transport.resume_reading()
 
     def pause_all(self) -> None:
-        """Take no more requests from anybody: the node is stopping."""
+        """Stop reading from all clients: the node is stopping."""
         self._is_reading = False
         for conn in list(self._connections):
             self.pause(conn)
@@ -120,7 +114,7 @@ class ClientListener:
             connection.transport.abort()
 
     def end_turn(self) -> None:
-        """Close those that said they would send no more; their answers were written by now."""
+        """Close half-closed connections, whose replies have been written by now."""
         if self._ending:
             ending, self._ending = self._ending, []
             for connection in ending:
@@ -129,7 +123,7 @@ class ClientListener:
     # ---- called by connections -----------------------------------------------------------------
 
     def admit(self, connection: ClientConnection, host: str) -> bool:
-        """Take a new connection in, or say no."""
+        """Register a new connection; False if it exceeds a limit."""
         bounds = self.bounds
         per_address = bounds.connections_per_address_max
         if len(self._connections) >= bounds.connections_max:
@@ -148,7 +142,7 @@ class ClientListener:
         return False
 
     def forget(self, connection: ClientConnection, host: str) -> None:
-        """A connection that was admitted is gone."""
+        """Unregister a closed connection."""
         removed = self._connections.pop(connection.conn)
         assert removed is connection
         self._by_address[host] -= 1
@@ -177,7 +171,7 @@ class ClientConnection(asyncio.Protocol):
 
     def __init__(self, listener: ClientListener) -> None:
         self._listener = listener
-        # Looks at the first chunk, then gets out of the way.
+        # Inspects the first chunk, then replaces itself with the server's method.
         self._received: Callable[[int, bytes], None] = self._first_received
         self._wake = listener.wake
         self._congested = False
@@ -204,26 +198,26 @@ class ClientConnection(asyncio.Protocol):
         """A chunk arrived: the hot path."""
         if self.conn:
             self._received(self.conn, data)
-            if data != _PING:  # its answer may wait for the next tick; most turns would be for it
+            if data != _PING:  # a ping can wait for the next tick; else pings cause most turns
                 self._wake()
 
     def _first_received(self, conn: int, data: bytes) -> None:
         self._received = self._listener.server.client_received
         if data[0] == TLS_RECORD:
-            self._listener.complaints.say(self._host, NO_TLS_HERE)
+            self._listener.refusals.say(self._host, NO_TLS_HERE)
         elif subject := _certified_subject(self.transport):
             self._listener.server.client_certified(conn, subject)
         self._received(conn, data)
 
     def eof_received(self) -> bool:
-        """The client sends no more, but may wait for answers (``echo ruok | nc``)."""
+        """Handle a half-close: the client may still expect replies (``echo ruok | nc``)."""
         if self.conn:
             self._listener.end_after_turn(self)
         return bool(self.conn)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's signature
         """The connection is gone, for whatever reason."""
-        self._received = self._listener.server.client_received  # no cycle is left behind
+        self._received = self._listener.server.client_received  # breaks the reference cycle
         if self.conn:
             self._listener.forget(self, self._host)
             self._listener.server.client_closed(self.conn)
@@ -236,13 +230,13 @@ class ClientConnection(asyncio.Protocol):
         self._wake()
 
     def resume_writing(self) -> None:
-        """The client has read most of it."""
+        """Unread output fell to the low-water mark."""
         self._congested = False
         self._listener.server.client_congested(self.conn, False)
         self._wake()
 
     def write(self, data: bytes) -> None:
-        """Send; abort a client that lets too much lie unread."""
+        """Send data; abort the connection if too much is unread."""
         transport = self.transport
         if transport.is_closing():
             return
@@ -263,12 +257,12 @@ class ClientConnection(asyncio.Protocol):
 
 
 def _certified_subject(transport: asyncio.Transport) -> str:
-    """Whom the certificate names that a client showed; empty: no certificate, or no TLS."""
+    """The subject of the client's certificate; empty without a certificate or TLS."""
     secured = transport.get_extra_info("ssl_object")
     certificate = secured.getpeercert(binary_form=True) if secured is not None else None
     if not certificate:
         return ""
     try:
         return subject_of(certificate)
-    except RemoteProtocolError:  # TLS has checked it, so it is odd at most
+    except RemoteProtocolError:  # TLS has verified it, so it is merely unusual
         return ""

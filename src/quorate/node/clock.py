@@ -1,12 +1,10 @@
-"""The two clocks of a node.
+"""A node's monotonic clock and wall clock.
 
-Decisions about time (elections, leases) use a clock that is never set; its origin means nothing. It
-goes on while the machine is suspended (``CLOCK_BOOTTIME``): a lease must not last longer because
-its leader slept. The wall clock only has a vote on the date (``replication/log_clock.py``).
+Elections and leases use ``CLOCK_BOOTTIME``, which cannot be set and advances during suspend: a
+lease must not last longer because its leader slept. The wall clock only contributes to the
+cluster's date (``replication/log_clock.py``).
 
-Tests set a node's wall clock, and never the machine's: ``QUORATE_TEST_CLOCK`` names a file that
-says by how many milliseconds it is ahead. It is no setting: a node that is told a wrong time on
-purpose is good for tests alone.
+For tests only, ``QUORATE_TEST_CLOCK`` names a file that holds a wall clock offset in milliseconds.
 """
 
 from __future__ import annotations
@@ -33,17 +31,13 @@ class Clock:
 
 
 class WrongClock(Clock):
-    """A clock that tests set.
-
-    Args:
-        offset: a file; missing or empty: the clock is right.
-    """
+    """A wall clock skewed by the offset in a file; a missing or empty file means no skew."""
 
     def __init__(self, offset: Path) -> None:
         self._offset = offset
 
     def wall_ms(self) -> int:
-        """Milliseconds since 1970, and those in the file."""
+        """Milliseconds since 1970, plus the offset."""
         try:
             ahead_ms = int(self._offset.read_text(encoding="ascii") or 0)
         except FileNotFoundError:

@@ -1,7 +1,6 @@
-"""Whether this process may use a data directory, said with the names that people need to mend it.
+"""Permission checks for the data directory.
 
-The operating system only says "Permission denied". Here the answer names the owner, the user that
-quorate runs as, and the command that helps.
+Unlike "Permission denied", the errors name the owner, the current user and the command to run.
 """
 
 from __future__ import annotations
@@ -22,12 +21,12 @@ def check_access(path: Path) -> str:
     """Refuse a data directory that this process cannot use.
 
     Returns:
-        a warning if it can be used and somebody else will have trouble later; else nothing.
+        a warning if the directory's owner will be unable to use new files; else an empty string.
 
     Raises:
         DiskFailed: the message names owner and user, and says what to do.
     """
-    if not os.path.exists(path):  # noqa: PTH110 - pathlib raises where it may not look
+    if not os.path.exists(path):  # noqa: PTH110 - pathlib raises on permission errors
         _check_can_be_made(path)
         return ""
     if not path.is_dir():
@@ -49,7 +48,7 @@ def check_access(path: Path) -> str:
 
 
 def _is_needed(name: str) -> bool:
-    """Whether a start opens the file; people may leave others there, and damaged ones stay."""
+    """Whether the node opens this file at start-up; unrelated and damaged files are ignored."""
     return name == LOCK_NAME or (name.endswith(".q") and not name.startswith("damaged-"))
 
 
@@ -59,8 +58,8 @@ def _check_can_be_made(path: Path) -> None:
     if not os.access(above, os.W_OK | os.X_OK):
         user = _name(os.geteuid())
         raise DiskFailed(
-            f"the data directory {path} is not there, and quorate cannot make it: "
-            f"{_whose(above, str(above))}. Make it before: install -d -o {user} -m 700 {path}"
+            f"the data directory {path} does not exist, and quorate cannot create it: "
+            f"{_whose(above, str(above))}. Create it first: install -d -o {user} -m 700 {path}"
         )
 
 

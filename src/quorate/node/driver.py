@@ -1,21 +1,22 @@
-"""The turn: whatever arrived since the last one is decided together and carried out together.
+"""The driver: runs the pure server in turns on the event loop and carries out its effects.
 
-    clients' bytes, ticks       ->  server  ->  wake()         (any number of times in a round)
-    call_soon                   ->  take()  ->  carry out      (once)
-    peers' bytes, "durable"     ->  server  ->  wake_if_due()  (a turn at once, if one is due)
+A turn handles everything that arrived since the previous one:
 
-The order inside a turn is the order that costs least time and keeps every promise (the table in
-``consensus/engine.py``). With something to store: other nodes first, because their disks work while
-ours does; then our disk; then clients, who go before the disk where the loop may wait for it.
-With nothing to store: clients, then other nodes. Nothing here decides anything.
+    client bytes, ticks      ->  server  ->  wake()         (any number of times per iteration)
+    call_soon                ->  take()  ->  carry out      (once)
+    peer bytes, "durable"    ->  server  ->  wake_if_due()  (a turn at once, if one is due)
+
+Effects run in the fastest order that ``consensus/engine.py`` allows. With something to persist:
+peers first, so that their disks work in parallel with ours; then our disk; then clients, or clients
+before the disk if the loop may block on it. With nothing to persist: clients, then peers.
 
 Invariants:
     * at most one turn is scheduled
     * one transport write per peer and per connection in a turn
-    * the loop waits for the disk only for a few bytes that everything else waits for, on a disk
-      that was quick (``DiskThread.try_persist_now``); a leader's among others only if no answer of
-      that turn would wait, too
-    * once ``fatal`` was seen nothing more is carried out: no wrong byte leaves this process
+    * the loop blocks only for a small write that everything else waits for, on a disk that has been
+      fast (``DiskThread.try_persist_now``); on a leader with peers, only if that delays no reply of
+      the turn
+    * no effect is carried out after ``fatal``, so no wrong data leaves the process
 """
 
 from __future__ import annotations
@@ -55,28 +56,28 @@ class Peers(Protocol):
 
 
 class Membership(Protocol):
-    """Who must know of changes of membership."""
+    """Receives a turn's membership effects."""
 
     def configured(self, now: ConfigurationInForce) -> None:
-        """These are the members from now on."""
+        """Adopt a new configuration."""
 
     def answered(self, answer: MembershipAnswer) -> None:
-        """A change that was asked for got so far."""
+        """Report the progress of a requested change."""
 
     def begin_reconfig(self, request: ReconfigRequest) -> None:
-        """A client asks for other members."""
+        """Start a client's ``reconfig`` request."""
 
 
 class Driver:
-    """Asks the server for turns and carries them out.
+    """Takes turns from the server and carries out their effects.
 
     Args:
-        server: decides.
+        server: the pure server.
         clock: monotonic and wall time.
-        stop: called with the reason when the server must not go on.
-        looks: tell the server the time of each turn, for leases.
-        measures: where turns, batches and late ticks are counted.
-        tell: called with turns that have something for the log.
+        stop: called with the reason after a fatal error.
+        observes_clock: give the server the time before each turn, for leases.
+        measures: records turns, batches and late ticks.
+        log_turn: called with turns that have events to log.
     """
 
     def __init__(
@@ -85,20 +86,20 @@ class Driver:
         clock: Clock,
         stop: Callable[[str], None],
         *,
-        looks: bool = False,
+        observes_clock: bool = False,
         measures: Measures | None = None,
-        tell: Callable[[ServerTurn], None] = lambda _: None,
+        log_turn: Callable[[ServerTurn], None] = lambda _: None,
     ) -> None:
         self._server = server
         self._clock = clock
         self._stop = stop
         self._measures = measures or Measures()
         self._batches = BatchTimer(self._measures.commit)
-        self._woken_seconds = 0.0  # when the first event came that the next turn decides
-        self._tell = tell
+        self._woken_seconds = 0.0  # arrival of the next turn's first event
+        self._log_turn = log_turn
         self._due_seconds = self._begun_seconds = 0.0
         self._idle_ticks = 0  # in a row, without a turn
-        self._looks = looks
+        self._observes_clock = observes_clock
         self._loop = asyncio.get_running_loop()
         self._scheduled = False
         self._stopped = False
@@ -122,7 +123,7 @@ class Driver:
         store: Store,
         membership: Membership,
     ) -> None:
-        """Say where effects go; once, before ``start``. They know ``wake``, so they come later."""
+        """Set the receivers of effects, which need ``wake`` first. Call once, before ``start``."""
         self._clients = clients
         self._peers = peers
         self._disk = disk
@@ -136,23 +137,22 @@ class Driver:
         self._tick()
 
     def stop(self) -> None:
-        """No further turns."""
+        """Stop taking turns."""
         self._stopped = True
         if self._ticker is not None:
             self._ticker.cancel()
 
     def wake(self) -> None:
-        """Something happened: take a turn after everything else that is ready now."""
+        """Schedule a turn after all callbacks that are ready now."""
         if not self._scheduled:
             self._scheduled = True
             self._woken_seconds = monotonic()
             self._loop.call_soon(self._turn)
 
     def wake_if_due(self) -> None:
-        """Something happened that often decides nothing: take a turn if it did, and at once.
+        """Take a turn at once if the server has work.
 
-        Messages of peers and news of the disk come in batches already; waiting for the end of the
-        loop's round would only make every client wait longer.
+        Peer messages and disk completions are already batched; deferring them only adds latency.
         """
         if not self._scheduled and not self._server.is_quiet():
             self._turn()
@@ -162,7 +162,7 @@ class Driver:
         self._measures.loop_delay.observe(max(0.0, now - self._due_seconds))
         self._server.tick(self._clock.now_ms(), self._clock.wall_ms())
         if self._idle_ticks < IDLE_TICKS_MAX and self._server.is_idle():
-            self._idle_ticks += 1  # no turn; it would cost more than all else an idle node does
+            self._idle_ticks += 1  # skip the turn: it would dominate an idle node's CPU time
             seconds = IDLE_TICK_SECONDS
         else:
             self._idle_ticks = 0
@@ -179,12 +179,12 @@ class Driver:
         self._begun_seconds = monotonic()
         try:
             while self._carry_out(self._take()):
-                """Small steps became durable on the spot: what waited for them goes out now."""
-        except OSError as error:  # it would pass for trouble of a socket, with half a turn lost
+                pass  # persisted inline: the next turn sends what waited for it
+        except OSError as error:  # must not be taken for a socket error: half a turn is lost
             raise InvariantBroken("a turn was not carried out to its end") from error
 
     def _take(self) -> ServerTurn:
-        if self._looks:  # after everything that came in, or a lease could be judged by an old time
+        if self._observes_clock:  # after all input, or a lease could be checked at a stale time
             self._server.observe_clock(self._clock.now_ms())
         return self._server.take()
 
@@ -216,7 +216,7 @@ class Driver:
             else:
                 self._submit(turn)
                 self._answer(turn)
-        self._carry_out_the_rare(turn)
+        self._carry_out_rare_effects(turn)
         self._clients.end_turn()
         if turn.announce_soon:
             self._announce_soon()
@@ -230,7 +230,7 @@ class Driver:
         return is_durable
 
     def _time(self, turn: ServerTurn) -> None:
-        """Note how far batches of this node's clients have come."""
+        """Record stage latencies for the batches of this node's clients."""
         stages, begun, now = self._measures.stages, self._begun_seconds, monotonic()
         if turn.submitted:
             self._batches.begin(turn.submitted, now)
@@ -246,7 +246,7 @@ class Driver:
             self._disk.submit(step)
 
     def _persist_now(self, turn: ServerTurn) -> bool:
-        """Make it durable on the spot where that is quick; else the thread does it."""
+        """Persist inline if that is fast, else in the thread; True if another turn is due."""
         if self._disk.try_persist_now(turn.persists):
             self._server.persisted(turn.persists[-1].sequence)
             return not self._server.is_quiet()
@@ -279,8 +279,8 @@ class Driver:
                 write(conn, data)
             self._measures.stages.reply.observe(monotonic() - begin)
 
-    def _carry_out_the_rare(self, turn: ServerTurn) -> None:
-        """What most turns have nothing of."""
+    def _carry_out_rare_effects(self, turn: ServerTurn) -> None:
+        """Carry out the effects that few turns have."""
         clients = self._clients
         for answer in turn.membership:
             self._membership.answered(answer)
@@ -308,7 +308,7 @@ class Driver:
             or turn.closed_connections
             or turn.excesses
         ):
-            self._tell(turn)
+            self._log_turn(turn)
 
     def _install(self, meta: SnapshotMeta) -> None:
         assert not self._snapshots.is_saving  # of a state that is about to be replaced

@@ -1,7 +1,7 @@
-"""The peer port of a node that does not run yet: it answers requests, and refuses links.
+"""A temporary peer listener for start-up: it answers requests and refuses links.
 
-Used while the node waits for something before its data directory can be opened: for the other
-founders of its cluster (``founding.py``), or for entries that a damaged log lacks.
+Used before the store is open, while the node waits for other founders (``founding.py``) or for
+entries missing from a damaged log (``peers/log_backfill.py``).
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from quorate.service.server import CoordinationServer
 
 
 def _nothing(*_: object) -> None:
-    """Nothing is done."""
+    """Do nothing."""
 
 
 class _NoLinks(PeerChecks):
@@ -39,7 +39,7 @@ class _NoLinks(PeerChecks):
 
 
 class _NoServer:
-    """What stands for the server that does not run yet; no link ever reaches it."""
+    """Placeholder for the server; never called, because no link is accepted."""
 
     peer_received = None
 
@@ -56,12 +56,12 @@ async def answering(
     """Answer other nodes' requests for as long as the block runs.
 
     Args:
-        own: what this node says about itself.
+        own: this node's hello.
         listen: the peer address; None: nothing is answered.
         security: TLS between nodes.
-        answer: works on requests.
-        words: what this node does meanwhile, for nodes that want a link.
-        dialled: told what such a node says about itself.
+        answer: handles requests.
+        words: the reason for refusing links.
+        dialled: called with the hello of each refused node.
 
     Raises:
         OSError: the address cannot be bound.

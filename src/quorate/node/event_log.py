@@ -1,21 +1,17 @@
-"""Where a node's lines go: standard error, as text for people or as JSON, at a bounded rate.
+"""Log output: rate-limited text or JSON lines on standard error.
 
-    2024-05-01 12:00:00.123 INFO     node 1: words
+    2024-05-01 12:00:00.123 INFO     node 1: message
     {"time":"2024-05-01T10:00:00.123Z","level":"info","node":1,"event":"elected","words":...}
 
-A JSON line has one object with these five keys, then the event's fields. Lines of other libraries
-(asyncio) come as event ``other``.
+A JSON line has these five keys, then the event's fields. Lines from asyncio have event ``other``.
 
-A thread of its own writes, behind a bounded queue: whoever reads standard error may stop reading, a
-pipe fills, and a node must not stop with it. What does not fit is left out, and counted.
-
-``RateBound`` is pure: of lines that repeat themselves it lets ``LINES_MAX`` through in
-``WINDOW_SECONDS`` and counts the rest; the count is told when the window is over. CRITICAL lines
-always pass: they are the last ones.
+A thread writes from a bounded queue, so a full pipe cannot block the node; lines that do not fit
+are dropped and counted. ``RateBound`` passes ``LINES_MAX`` repeated lines per ``WINDOW_SECONDS``
+and counts the rest. CRITICAL lines are never rate-limited.
 
 Invariants:
-    * nobody who says something waits for whoever reads it
-    * memory is bounded: ``KEYS_MAX`` kinds of lines are told apart, ``QUEUE_LINES_MAX`` lines wait
+    * logging never waits for the reader
+    * memory is bounded by ``KEYS_MAX`` kinds of lines and ``QUEUE_LINES_MAX`` queued lines
 """
 
 from __future__ import annotations
@@ -43,11 +39,11 @@ _PLAIN = (str, int, float, dict, type(None))
 
 
 class RateBound:
-    """Decides which repeated lines are written."""
+    """Rate limiter for repeated lines."""
 
     def __init__(self) -> None:
         self._windows: dict[tuple[str, str], list[float]] = {}  # key -> [begin, lines, left out]
-        self.left_out = 0  # in all
+        self.suppressed = 0  # total
 
     def admits(self, key: tuple[str, str], now_seconds: float) -> bool:
         """Whether a line of this kind may be written now."""
@@ -62,23 +58,23 @@ class RateBound:
             window[1] += 1
             return True
         window[2] += 1
-        self.left_out += 1
+        self.suppressed += 1
         return False
 
-    def take_left_out(self, now_seconds: float) -> list[tuple[str, int]]:
-        """Events of windows that are over, and how many lines each left out."""
+    def take_suppressed(self, now_seconds: float) -> list[tuple[str, int]]:
+        """End expired windows; return their event names and counts of suppressed lines."""
         found = []
         for key in list(self._windows):
-            begin, _, left_out = self._windows[key]
+            begin, _, suppressed = self._windows[key]
             if now_seconds - begin >= WINDOW_SECONDS:
                 del self._windows[key]
-                if left_out:
-                    found.append((key[0], int(left_out)))
+                if suppressed:
+                    found.append((key[0], int(suppressed)))
         return found
 
 
 class EventHandler(logging.Handler):
-    """Hands lines to a thread that writes them; leaves out what repeats itself too often."""
+    """Rate-limits lines and queues them for the writer thread."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -89,14 +85,14 @@ class EventHandler(logging.Handler):
         self._thread.start()
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Queue a line; without room it is left out."""
+        """Queue a line; drop it if the queue is full."""
         try:
             self._queue.put_nowait(self.format(record) + "\n")
         except Full:
-            self.bound.left_out += 1
+            self.bound.suppressed += 1
 
     def flush(self) -> None:
-        """Wait until all is written, but not for ever."""
+        """Wait up to ``FLUSH_SECONDS`` for the queue to drain."""
         done = self._queue.all_tasks_done
         with done:
             done.wait_for(lambda: not self._queue.unfinished_tasks, FLUSH_SECONDS)
@@ -108,7 +104,7 @@ class EventHandler(logging.Handler):
             try:
                 self._queue.put_nowait(None)
             except Full:
-                return  # nobody reads: the thread ends with the process
+                return  # the reader is stuck: the thread ends with the process
             self._thread.join(FLUSH_SECONDS)
         super().close()
 
@@ -118,7 +114,7 @@ class EventHandler(logging.Handler):
                 self._stream.write(line)
                 self._stream.flush()
             except (OSError, ValueError):
-                self.bound.left_out += 1  # the reader is gone
+                self.bound.suppressed += 1  # the reader is gone
             finally:
                 self._queue.task_done()
         self._queue.task_done()
@@ -127,9 +123,9 @@ class EventHandler(logging.Handler):
         """Whether this line is written."""
         return record.levelno >= logging.CRITICAL or self.bound.admits(_key(record), monotonic())
 
-    def tell_what_was_left_out(self) -> None:
-        """Write a line for each window that is over and left lines out."""
-        for event, count in self.bound.take_left_out(monotonic()):
+    def report_suppressed(self) -> None:
+        """Log the number of suppressed lines for each expired window."""
+        for event, count in self.bound.take_suppressed(monotonic()):
             LINES_LEFT_OUT.say(count=count, event=event, seconds=WINDOW_SECONDS)
 
 
@@ -173,7 +169,7 @@ class JsonFormatter(logging.Formatter):
 
 
 def configure_logging(settings: NodeSettings) -> EventHandler:
-    """One line per event on standard error; gives the handler, which must be told the time."""
+    """Install and return the handler; call its ``report_suppressed`` periodically."""
     handler = EventHandler()
     formatters = {"text": TextFormatter, "json": JsonFormatter}
     handler.setFormatter(formatters[settings.log_format](settings.node_id))

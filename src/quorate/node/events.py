@@ -1,13 +1,9 @@
-"""Everything a node says in its log: each event with its level, its words and its fields.
+"""The catalogue of log events, each with its level, message and fields.
 
-One line per thing that an operator would want to know. Events are data: text and JSON lines, the
-table in docs/monitoring.md and the bound on repeated lines are all made from this list. Where and
-how lines are written is ``event_log.py``.
+Text lines, JSON lines and the table in docs/monitoring.md are generated from it; ``event_log.py``
+writes the lines. Rate limiting applies per event and value of its ``key`` field.
 
-Lines repeat "themselves" when they have the same event and the same value of its ``key`` field;
-how often that may be written is bounded, however often it happens.
-
-Invariant: an event's words use only fields that every ``say`` of it gives; a missing one raises.
+Invariant: every ``say`` passes all fields that the message uses; a missing one raises.
 """
 
 from __future__ import annotations
@@ -26,11 +22,11 @@ class Event:
     """One kind of line.
 
     Attributes:
-        name: in JSON lines, and for people who search.
+        name: the stable identifier in JSON lines.
         level: of ``logging``.
-        words: the line, with fields in braces.
+        words: the message, with fields in braces.
         meaning: for the table in docs/monitoring.md.
-        key: the field that makes two lines of this event different ones; empty for none.
+        key: the field whose values are rate-limited separately; empty for none.
     """
 
     name: str
@@ -44,7 +40,7 @@ class Event:
         EVENTS[self.name] = self
 
     def say(self, **fields: Any) -> None:
-        """Write the line, unless its level is not wanted. From any thread."""
+        """Log the event if its level is enabled. Thread-safe."""
         if _LOGGER.isEnabledFor(self.level):
             words = self.words.format(**fields)
             _LOGGER.log(self.level, "%s", words, extra={"event": self, "fields": fields})
@@ -63,78 +59,77 @@ NODE_STARTED = Event(
 LISTEN_WAITS = Event(
     "listen_waits",
     WARNING,
-    "waits for {what}: {reason}. It may come while this machine starts; if it is a typing mistake, "
-    "stop this node and correct it",
-    "a name or an address to listen on is not there yet; said once a minute",
+    "waiting for {what}: {reason}. This is normal during boot; if it is a typo, stop the node and "
+    "correct it",
+    "a listen address is not available yet; logged once a minute",
     key="what",
 )
 SETTINGS_IN_FORCE = Event(
-    "settings", INFO, "settings in force: {settings}", "every setting, whatever it came from"
+    "settings", INFO, "settings in force: {settings}", "all settings, from all sources"
 )
 SETTINGS_RELOADED = Event(
     "settings_reloaded",
     INFO,
-    "settings read again: {words}",
-    "SIGHUP came; says what is new at once, and what needs a restart",
+    "settings reloaded: {words}",
+    "after SIGHUP: what took effect, and what needs a restart",
 )
 SETTINGS_UNUSABLE = Event(
     "settings_unusable",
     ERROR,
-    "new settings are not used, the old ones still are: {error}",
-    "SIGHUP came, and the settings cannot be used as they are now",
+    "cannot reload settings, keeping the old ones: {error}",
+    "after SIGHUP: the new settings are invalid",
 )
 SERVICE_LINKS = Event(
     "service_links",
     WARNING,
-    "{variables} are no settings and are passed over: Kubernetes sets them for a service called "
-    "quorate; enableServiceLinks: false in the pod's specification keeps them away",
-    "found at a start",
+    "ignoring {variables}: Kubernetes sets them for a service named quorate; set "
+    "enableServiceLinks: false in the pod spec",
+    "these variables are not settings",
 )
 DIRECTORY_FOREIGN = Event(
     "directory_foreign",
     WARNING,
     "{warning}",
-    "root runs a node in a directory of another user",
+    "the node runs as root in another user's data directory",
 )
-NODE_STOPPING = Event("node_stopping", INFO, "{reason}; stopping", "a clean stop begins")
+NODE_STOPPING = Event("node_stopping", INFO, "{reason}; stopping", "graceful shutdown started")
 NODE_STOPPED = Event(
     "node_stopped", INFO, "stopped with exit code {exit_code}", "the last line of a node"
 )
-NODE_FAILED = Event(
-    "node_failed", CRITICAL, "{reason}", "the node cannot go on; the words say what to do"
-)
+NODE_FAILED = Event("node_failed", CRITICAL, "{reason}", "fatal error; the message says what to do")
 QUITTING = Event(
-    "quitting", WARNING, "{signal} again: quitting at once", "a second signal; safe, as a crash is"
+    "quitting", WARNING, "{signal} again: quitting at once", "a second signal; as safe as a crash"
 )
 HANDED_OVER = Event(
     "handed_over",
     INFO,
-    "handed leadership over to node {leader}",
-    "a leader that stops has a successor",
+    "transferred leadership to node {leader}",
+    "part of a leader's graceful shutdown",
 )
 PROFILED = Event(
     "profiled",
     INFO,
     "CPU profile written to {path}{table}",
-    "where the CPU time of a node went that was started with --profile",
+    "at shutdown, with --profile",
 )
 DISK_UNFINISHED = Event(
     "disk_unfinished",
     WARNING,
     "the disk did not finish within {seconds:.1f} s",
-    "the node ends anyway; nothing acknowledged depends on what was not written",
+    "the node exits anyway; no acknowledged write is lost",
 )
 FEW_DESCRIPTORS = Event(
     "few_descriptors",
     WARNING,
-    "{allowed} open files are allowed, so {clients} clients at most; raise ulimit -n for {wanted}",
-    "the limit of open files is lower than connections_max needs",
+    "the open-file limit of {allowed} allows only {clients} clients; raise ulimit -n to serve "
+    "{wanted}",
+    "the open-file limit is too low for connections_max",
 )
 SOCKET_TROUBLE = Event(
     "socket_trouble",
     WARNING,
     "{what}: {error} ({count} of this kind so far)",
-    "the operating system refused something on a socket, descriptors for instance",
+    "a socket call failed, for example for lack of descriptors",
 )
 
 # ---- leadership ----------------------------------------------------------------------------------
@@ -142,8 +137,8 @@ SOCKET_TROUBLE = Event(
 CAMPAIGNING = Event(
     "campaigning",
     INFO,
-    "asks for votes beyond epoch {epoch}: {cause}",
-    "this node would lead",
+    "campaigning for an epoch after {epoch}: {cause}",
+    "this node is a candidate",
     key="cause",
 )
 ELECTED = Event(
@@ -152,8 +147,8 @@ ELECTED = Event(
 STEPPED_DOWN = Event(
     "stepped_down",
     WARNING,
-    "leads no more, now in epoch {epoch}: {cause}",
-    "this node gave leadership up, or lost it",
+    "stepped down, now in epoch {epoch}: {cause}",
+    "this node resigned or lost leadership",
     key="cause",
 )
 LEADER_KNOWN = Event(
@@ -162,11 +157,11 @@ LEADER_KNOWN = Event(
 LEADER_LOST = Event(
     "leader_lost",
     WARNING,
-    "knows no leader in epoch {epoch}: nothing is written until one is elected",
+    "no leader in epoch {epoch}: writes wait until one is elected",
     "the node does not serve",
 )
 SERVING = Event(
-    "serving", INFO, "serves clients in epoch {epoch}", "a leader is known, on itself: established"
+    "serving", INFO, "serves clients in epoch {epoch}", "this node is the established leader"
 )
 
 # ---- members and links ---------------------------------------------------------------------------
@@ -175,134 +170,138 @@ MEMBER_LAGGING = Event(
     "member_lagging",
     WARNING,
     "node {member} lags behind: {lag_entries} entries, {state}",
-    "seen by the leader: a member does not answer, or is far behind",
+    "on the leader: a member is unresponsive or far behind",
     key="member",
 )
 MEMBER_CAUGHT_UP = Event(
     "member_caught_up",
     INFO,
     "node {member} has caught up, {seconds:.1f} s later",
-    "seen by the leader",
+    "on the leader: a member recovered",
     key="member",
 )
 TOLERANCE_LOWER = Event(
     "tolerance_lower",
     WARNING,
     "tolerates {failures} more of {whole} failures",
-    "seen by the leader: the cluster is less safe than it was",
+    "on the leader: fault tolerance fell",
 )
 TOLERANCE_HIGHER = Event(
     "tolerance_higher",
     INFO,
     "tolerates {failures} more of {whole} failures",
-    "seen by the leader",
+    "on the leader: a member recovered",
 )
 MEMBERS_CHANGED = Event(
     "members_changed",
     INFO,
     "members since index {index}: voters {voters}, others {others}",
-    "who belongs from now on, as this node acts on it",
+    "this node adopted a new configuration",
 )
 CHANGE_ANSWERED = Event(
     "change_answered",
     INFO,
-    "change of members {outcome}{words}",
-    "a change that was asked for through this node: accepted, done, refused, given up or unknown",
+    "membership change {outcome}{words}",
+    "a change requested through this node: accepted, done, refused, given up or unknown",
 )
 MEMBER_MOVED = Event(
     "member_moved",
     INFO,
-    "node {member} is at {address}, and no more at {logged}: the leader writes that into the log",
-    "a member was found elsewhere than the log says, for ten seconds",
+    "node {member} moved from {logged} to {address}; updating the configuration",
+    "a member has been reached at a new address for ten seconds",
     key="member",
 )
 FOUNDING_WAITS = Event(
     "founding_waits",
     WARNING,
-    "the cluster cannot begin yet, waiting for {words}",
-    "all founders that --cluster names must answer once before a new cluster begins",
+    "cannot found the cluster yet, waiting for {words}",
+    "every node in --cluster must answer once to found a cluster",
     key="words",
 )
 FOUNDED = Event(
     "founded",
     INFO,
-    "cluster {cluster} has begun with nodes {founders}",
-    "the first start of a founder; never said again for this data directory",
+    "founded cluster {cluster} with nodes {founders}",
+    "logged once, at a founder's first start",
 )
 ALONE_UNCHECKED = Event(
     "alone_unchecked",
     WARNING,
     "no node answers at {addresses}, which the settings name; this node serves alone: check that "
     "the right volume is mounted",
-    "a data directory of a cluster of one was started with the addresses of other nodes",
+    "a single-node data directory was started with peer addresses",
 )
 NEVER_ADDED = Event(
     "never_added",
     WARNING,
     "this node was never added to its cluster: start it with --join, or add it with `quorate "
     "cluster add`",
-    "it began to join, and nobody was asked",
+    "a join was interrupted, and --join is not set",
 )
 JOINING = Event(
-    "joining", INFO, "asking to be added to cluster {cluster}", "a node with --join asks"
+    "joining", INFO, "asking to be added to cluster {cluster}", "the node was started with --join"
 )
 JOIN_WAITS = Event(
     "join_waits",
     INFO,
-    "cannot join yet, asking on: {words}",
-    "nobody can be reached, or another change is under way",
+    "cannot join yet, retrying: {words}",
+    "no member is reachable, or another change is in progress",
     key="words",
 )
 CATCHING_UP = Event(
     "catching_up",
     INFO,
-    "catching up: {percent} % of what is committed is applied here",
-    "a node that joined is being brought up to date",
+    "catching up: {percent} % of committed entries applied",
+    "progress of a joining node",
 )
 JOINED = Event("joined", INFO, "node {node_id} is a {role} now", "joining is done")
 LINK_STANDS = Event(
-    "link_stands", INFO, "linked to node {peer} at {address}", "messages can be sent", key="peer"
+    "link_stands",
+    INFO,
+    "linked to node {peer} at {address}",
+    "a peer link is established",
+    key="peer",
 )
 LINK_TROUBLE = Event(
     "link_trouble",
     WARNING,
     "node {peer} at {address}: {words}",
-    "a node cannot be reached, refuses this one, or the link to it broke",
+    "a peer is unreachable, refused the link, or disconnected",
     key="peer",
 )
 LINK_DROPPED = Event(
     "link_dropped",
     WARNING,
     "link from {who} at {address} dropped: {error}",
-    "whoever dialled does not speak the protocol",
+    "protocol error on an incoming peer connection",
     key="who",
 )
 PEER_REFUSED = Event(
     "peer_refused",
     WARNING,
     "refused node {peer} at {address}: {reason}",
-    "a node of another cluster, a copied directory, and so on",
+    "for example another cluster's node, or a copied directory",
     key="peer",
 )
 
 VERSIONS_PRETENDED = Event(
     "versions_pretended",
     WARNING,
-    "{variable} is set: this node says that it speaks {low} to {high}",
-    "for tests only: a node that seems older or newer than it is",
+    "{variable} is set: this node advertises peer protocol versions {low} to {high}",
+    "for tests only",
 )
 
 LEVEL_PRETENDED = Event(
     "level_pretended",
     WARNING,
-    "{variable} is set: this node says that it can apply feature level {level} at most",
-    "for tests only, too",
+    "{variable} is set: this node advertises feature level {level} at most",
+    "for tests only",
 )
 CLOCK_PRETENDED = Event(
     "clock_pretended",
     WARNING,
-    "{variable} is set: this node's clock is as far ahead as {path} says",
-    "for tests only, too",
+    "{variable} is set: this node's clock is skewed by the offset in {path}",
+    "for tests only",
 )
 
 # ---- clocks and the feature level ----------------------------------------------------------------
@@ -310,8 +309,8 @@ CLOCK_PRETENDED = Event(
 CLOCK_WRONG = Event(
     "clock_wrong",
     WARNING,
-    "the clock of node {member} is {by} {side} the cluster's date: set it right (NTP)",
-    "half a second or more; the date follows the clocks of a majority (docs/monitoring.md)",
+    "the clock of node {member} is {by} {side} the cluster's date: check NTP",
+    "skew of one second or more; the date follows the clocks of a majority",
     key="member",
 )
 CLOCK_RIGHT = Event(
@@ -324,8 +323,8 @@ CLOCK_RIGHT = Event(
 DATE_CORRECTED = Event(
     "date_corrected",
     INFO,
-    "the cluster's date was set {way} by {by}: the clocks of a majority say so",
-    "all nodes had been stopped, or clocks were wrong; TTLs and sessions notice nothing",
+    "the cluster's date was set {way} by {by} to match the clocks of a majority",
+    "all nodes had been stopped, or clocks were wrong; TTLs and sessions are unaffected",
 )
 LEVEL_RAISED = Event(
     "level_raised",
@@ -335,46 +334,46 @@ LEVEL_RAISED = Event(
     "every member can apply it (docs/compatibility.md)",
 )
 
-# ---- who is let in -------------------------------------------------------------------------------
+# ---- TLS -----------------------------------------------------------------------------------------
 
 CONNECTION_REFUSED = Event(
     "connection_refused",
     WARNING,
     "refused {host} on {door}: {reason}{times}",
-    "the TLS handshake failed, or TLS met no TLS; said the 1st, 2nd, 4th, 8th ... time",
+    "TLS failed, or only one side uses it; logged the 1st, 2nd, 4th, 8th ... time",
     key="host",
 )
 ASKED_REFUSED = Event(
     "asked_refused",
     WARNING,
     "node at {address}: {reason}",
-    "a node that joins asked there, and does not believe who answered",
+    "TLS failed on a request to another node, such as a join",
     key="address",
 )
 PLAINTEXT_TAKEN = Event(
     "plaintext_taken",
     WARNING,
-    "--peer-tls is {mode}: links without TLS are taken too, from anybody; go on to require when "
-    "all nodes dial with TLS",
-    "this cluster is on its way to TLS",
+    "--peer-tls is {mode}: unauthenticated plaintext links are still accepted; switch to require "
+    "once all nodes dial with TLS",
+    "the cluster is migrating to TLS",
 )
 CERTIFICATES_LOADED = Event(
     "certificates_loaded",
     INFO,
-    "certificates loaded; new connections use them (until {until})",
-    "files changed, or SIGHUP came",
+    "certificates loaded; new connections use them (valid until {until})",
+    "after a file change or SIGHUP",
 )
 CERTIFICATES_UNUSABLE = Event(
     "certificates_unusable",
     ERROR,
-    "new certificates are not used, the old ones still are: {error}",
-    "files changed to something that this node cannot use",
+    "cannot reload certificates, keeping the old ones: {error}",
+    "the changed files are invalid",
 )
 CERTIFICATE_EXPIRES = Event(
     "certificate_expires",
     WARNING,
     "the certificate in {file} {when}: put a new one there; no restart is needed",
-    "less than two weeks are left; said once a day",
+    "less than two weeks are left; logged once a day",
     key="file",
 )
 
@@ -405,33 +404,33 @@ USERS_LOADED = Event(
     "users_loaded",
     INFO,
     "{count} SASL users loaded from {file}",
-    "the file of sasl_users changed, and somebody authenticated since",
+    "after SIGHUP, or at the first authentication after the file changed",
 )
 USERS_UNUSABLE = Event(
     "users_unusable",
     ERROR,
-    "new SASL users are not used, the old ones still are: {error}",
-    "the file of sasl_users changed to something that this node cannot use",
+    "cannot reload SASL users, keeping the old ones: {error}",
+    "the changed sasl_users file is invalid",
 )
 QUOTA_PASSED = Event(
     "quota_passed",
     WARNING,
     "{path} has {used} {what}, and its quota is {limit}",
-    "a soft limit was passed; said by the leader, each time that the limit is passed",
+    "on the leader, each time a soft limit is crossed",
     key="path",
 )
 QUOTA_REFUSED = Event(
     "quota_refused",
     WARNING,
     "refused a write: {path} would have {used} {what}, and its hard limit is {limit}",
-    "a hard limit was reached; said by the leader",
+    "on the leader: a hard limit was reached",
     key="path",
 )
 CLIENT_UNREAD = Event(
     "client_unread",
     WARNING,
     "client {address} leaves {unread} bytes unread; connection aborted",
-    "a client does not read its answers",
+    "unread replies exceed client_buffer_max",
 )
 
 # ---- disk and snapshots --------------------------------------------------------------------------
@@ -448,89 +447,90 @@ DISK_STALLED = Event(
     "the disk has been busy with one write for {milliseconds} ms",
     "a write takes longer than slow_disk and is not done yet",
 )
-DISK_RECOVERED = Event("disk_recovered", INFO, "the disk answers again", "after disk_stalled")
+DISK_RECOVERED = Event("disk_recovered", INFO, "the disk is responding again", "after disk_stalled")
 DISK_FULL = Event(
     "disk_full",
     ERROR,
-    "the disk is full: {free_bytes} bytes are free, {reserve_bytes} are kept for votes. Clients' "
-    "writes are refused here and leadership goes to a node with space; make room, and this node "
-    "goes on by itself",
+    "the disk is full: {free_bytes} bytes are free, {reserve_bytes} are reserved for votes. This "
+    "node refuses client writes and yields leadership to a node with space; free some space and "
+    "it resumes automatically",
     "less space is left than disk_reserve",
 )
 DISK_HAS_SPACE = Event(
     "disk_has_space",
     WARNING,
-    "the disk has space again, {free_bytes} bytes: writes are taken",
+    "the disk has space again, {free_bytes} bytes: accepting writes",
     "after disk_full",
 )
 DISK_DAMAGED = Event(
     "disk_damaged",
     WARNING,
-    "{damage}. What this node lost is brought back by the others; until then it does not vote",
-    "found at a start: part of the log or of the snapshot is gone",
+    "{damage}. This node does not vote until its peers have restored the lost data",
+    "at start-up: part of the log or the snapshot is lost",
 )
 MENDING_LOG = Event(
     "mending_log",
     WARNING,
-    "{damage}. Missing: {missing}. The others are asked for exactly that before this node starts",
-    "found at a start: the log is readable behind the damage",
+    "{damage}. Missing: {missing}. Fetching these entries from peers before starting",
+    "at start-up: the log has a gap, followed by readable entries",
 )
 LOG_MENDED = Event(
     "log_mended",
     WARNING,
-    "the log is whole again: {count} entries came from other nodes; this node keeps its vote",
+    "the log is repaired: {count} entries came from other nodes; this node keeps its vote",
     "after mending_log",
 )
 LOG_NOT_MENDED = Event(
     "log_not_mended",
     WARNING,
-    "the log cannot be put together ({reason}); the damage is set aside",
+    "the log cannot be backfilled ({reason}); the damage is set aside",
     "after mending_log; disk_damaged follows",
 )
 DISK_ROTS = Event(
     "disk_rots",
     ERROR,
-    "{damage}; this node starts again to be repaired by the others",
-    "found in files that nobody reads, or in a snapshot that another node wants",
+    "{damage}; restarting to repair it from peers",
+    "corruption found by the scrubber, or while sending a snapshot",
 )
 DISK_ROTS_ALONE = Event(
     "disk_rots_alone",
     ERROR,
-    "{damage}; all is still in memory: save it now (quorate snapshot save), then replace the disk",
-    "the same, and no other node is linked that could repair it",
+    "{damage}; all data is still in memory: save it now (quorate snapshot save), then replace the "
+    "disk",
+    "as disk_rots, but no peer is connected",
 )
 DISK_UNREAD = Event(
     "disk_unread",
     WARNING,
-    "the files could not be read through ({reason}); tried again after the same time",
-    "descriptors or memory ran out during a reading (scrub_every); says nothing of the disk",
+    "scrub failed ({reason}); will be retried at the next interval",
+    "descriptors or memory ran out; not a disk fault",
 )
 DISK_REPAIRED = Event(
     "disk_repaired",
     WARNING,
-    "repaired: this node has again all that its disk had lost",
-    "it votes again",
+    "repaired: all lost data is restored",
+    "the node votes again",
 )
 SNAPSHOT_BEGUN = Event(
-    "snapshot_begun", DEBUG, "snapshot at index {index} begun", "the state is being written"
+    "snapshot_begun", DEBUG, "snapshot at index {index} started", "the state is being written"
 )
 SNAPSHOT_TAKEN = Event(
     "snapshot_taken",
     INFO,
     "snapshot at index {index}: {size_bytes} bytes in {milliseconds} ms",
-    "the state is durable; the log before it may go",
+    "the snapshot is durable; the log before it can be compacted",
 )
 SNAPSHOT_GIVEN_UP = Event(
     "snapshot_given_up",
     WARNING,
-    "snapshot at index {index} was given up and is tried again later: {reason}",
-    "there is too little space for it; the log before it stays",
+    "snapshot at index {index} failed, will be retried: {reason}",
+    "not enough disk space; the log is not compacted",
 )
 SNAPSHOT_INSTALLED = Event(
     "snapshot_installed",
     WARNING,
-    "loaded the leader's snapshot at index {index} in {milliseconds} ms; clients were let go",
-    "this node was too far behind for the log",
+    "loaded the leader's snapshot at index {index} in {milliseconds} ms; clients were disconnected",
+    "this node was too far behind to catch up from the log",
 )
 
 # ---- the process itself --------------------------------------------------------------------------
@@ -538,13 +538,13 @@ SNAPSHOT_INSTALLED = Event(
 LOOP_BLOCKED = Event(
     "loop_blocked",
     WARNING,
-    "the event loop came {milliseconds} ms late: this process was stopped, starved or busy",
-    "longer than half of the election timeout; others may take this node for dead",
+    "the event loop ran {milliseconds} ms late: the process was paused, starved of CPU or busy",
+    "more than half the election timeout; peers may consider this node dead",
 )
 LINES_LEFT_OUT = Event(
     "lines_left_out",
     INFO,
-    "{count} more lines of {event} were left out within {seconds:.0f} s",
-    "the bound on repeated lines",
+    "suppressed {count} more {event} lines in {seconds:.0f} s",
+    "the rate limit on repeated lines",
     key="event",
 )

@@ -1,11 +1,11 @@
-"""Exit codes of a node, and which error ends it with which.
+"""A node's exit codes, and the mapping from errors to them.
 
 0  stopped cleanly, on SIGTERM or SIGINT
 2  a setting is wrong, or an address cannot be bound
-3  a rule that can never break was broken: a bug; nothing wrong was sent, keep the directory
+3  an invariant was violated: a bug; nothing wrong was sent, keep the directory
 4  the disk failed or its data is damaged
 5  the data directory is foreign, copied or wiped; restarting will not help
-6  nobody let this node join; nothing happened, trying later may help
+6  the cluster to join did not answer; nothing changed, trying later may help
 7  this node was removed from its cluster; restarting will not help
 """
 
@@ -28,13 +28,13 @@ EXIT_INVARIANT = 3
 EXIT_DISK = 4
 EXIT_DIRECTORY = 5
 RESTART = -1
-"""Not an exit code: the same process begins anew."""
+"""Not an exit code: the process re-executes itself."""
 EXIT_NOT_JOINED = 6
 EXIT_REMOVED = 7
 
 
 def exit_code(error: BaseException) -> int:
-    """Which exit code an error deserves."""
+    """Map an error to its exit code."""
     if isinstance(error, WasRemoved):
         return EXIT_REMOVED
     if isinstance(error, WrongDirectory):
@@ -49,6 +49,6 @@ def exit_code(error: BaseException) -> int:
 
 
 def quit_at_once() -> None:
-    """The second signal: no drain, no hand-over. Safe, because a crash is safe."""
+    """Exit on a second signal, without draining or transferring leadership; as safe as a crash."""
     logging.shutdown()
     os._exit(1)

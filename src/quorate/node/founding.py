@@ -1,14 +1,14 @@
-"""Founding a cluster: asks the other founders, and gives the data directory its cluster id.
+"""Cluster founding: agrees on a cluster id with the other founders and stores it.
 
-Before anything else of the node runs. What is asked and answered is decided in
-``identity/founding.py``; here are the disk, the network and the patience.
+Runs before the rest of the node. ``identity/founding.py`` has the protocol; this module adds disk,
+network and timeouts.
 
-    several founders    all of them must answer; their ids are in ``--cluster``
-    this node alone     it listens for a moment first: if nodes of a cluster dial this address, the
-                        node was a member there, and its empty directory is a lost one
+    several founders    all nodes in ``--cluster`` must answer
+    a single founder    listens briefly first: if a cluster dials this address, the node was a
+                        member of it and has lost its data
 
-A node that has begun and is a majority by itself asks the addresses of its settings before it
-serves: a volume that is mounted in the wrong place would answer clients of another cluster.
+An initialised node that is its own majority probes the peer addresses in its settings before
+serving: with the wrong volume mounted, it would answer another cluster's clients.
 """
 
 from __future__ import annotations
@@ -34,15 +34,15 @@ _ASK_SECONDS = 2.0
 _PAUSE_SECONDS_MIN = 0.1
 _PAUSE_SECONDS_MAX = 1.0
 _SILENT_SECONDS = 1.5
-"""Founders are seldom started in the same instant; that is no news."""
+"""Delay before logging missing founders, which rarely start at the same instant."""
 
 _TURN_SECONDS = 3.0
-"""A founder that could propose leaves so long to each one with a lower id."""
+"""Head start in proposing that a founder gives each founder with a lower id."""
 
 CALL_SECONDS = 1.1
-"""Members dial a node that is away at least once a second."""
+"""How long a single founder listens; members dial a missing peer at least once a second."""
 
-_COMPANY_SECONDS = 10.0
+_PEER_CHECK_SECONDS = 10.0
 
 
 async def found(
@@ -52,12 +52,12 @@ async def found(
     bootstrap: Bootstrap,
     security: PeerSecurity,
 ) -> Identity:
-    """Agree with the other founders that the cluster begins; gives the identity with its id.
+    """Found the cluster with the other founders; return the identity with the cluster id.
 
     Args:
-        disk: the data directory, which has not begun.
-        identity: whose it is; durable already.
-        founders: where they listen for other nodes.
+        disk: the data directory, not yet part of a cluster.
+        identity: its identity, already durable.
+        founders: their peer addresses.
         bootstrap: where this node listens.
         security: TLS between nodes.
 
@@ -78,7 +78,7 @@ async def found(
 
 
 class _Founder:
-    """One founder's questions and answers, with what must be on disk between them."""
+    """Runs the founding protocol for one node and persists its votes."""
 
     def __init__(
         self,
@@ -105,7 +105,7 @@ class _Founder:
         self._heard: Mapping[int, Message] = {}
 
     async def run(self, own: Hello) -> Identity:
-        """Ask until the cluster has begun."""
+        """Poll the other founders until the cluster is founded."""
         loop, said, pause_seconds = asyncio.get_running_loop(), "", _PAUSE_SECONDS_MIN
         begun_at, founding = loop.time(), self._founding
         while True:
@@ -135,7 +135,7 @@ class _Founder:
                 pause_seconds = min(pause_seconds * 2, _PAUSE_SECONDS_MAX)
 
     async def answer(self, request: Request) -> Request:
-        """Answer another founder; what it must not forget is durable before."""
+        """Answer another founder, after persisting any promise."""
         if request.get("ask") != "found":
             return {"code": 503, "words": "the cluster of this node has not begun yet"}
         try:
@@ -150,21 +150,21 @@ class _Founder:
         return found
 
     def _may_propose(self, waited_seconds: float) -> bool:
-        """The lowest id proposes; of those who need no others, the lowest that can be reached."""
+        """The lowest id proposes; if not all founders are needed, the lowest reachable one."""
         before = self._others_before
         if not before:
             return True
         if self._founding.quorum == len(self._addresses):
             return False  # the lowest one must take part anyway
         if not self._heard:
-            return False  # whoever is there is not known yet
+            return False  # not yet known which founders are up
         return (
             not any(node in self._heard and "state" in self._heard[node] for node in before)
             or waited_seconds > len(before) * _TURN_SECONDS
         )
 
     async def _propose(self, own: Hello) -> Message | None:
-        """One ballot; what the others are to be told if it succeeded."""
+        """Run one ballot; return the message to broadcast if it succeeded."""
         founding = self._founding
         request: Message | None = founding.prepare(secrets.token_bytes(16))
         for step in (founding.propose, founding.choose):
@@ -177,7 +177,7 @@ class _Founder:
         return request
 
     async def _ask(self, own: Hello, request: Message) -> dict[int, Message]:
-        """Every other founder's answer; who gave none is there with the reason."""
+        """Ask all other founders; return the answer or error of each."""
         others = {node: self._addresses[node] for node in self._founding.others}
         answers = await asyncio.gather(
             *(_asked(address, own, request, self._asking) for address in others.values())
@@ -185,7 +185,7 @@ class _Founder:
         return dict(zip(others, answers, strict=True))
 
     def _save(self) -> None:
-        """Make durable what was promised, and that the cluster has begun."""
+        """Persist the votes, or the cluster id once it is chosen."""
         founding = self._founding
         if founding.begun is not None and not self._identity.has_begun:
             self._identity = self._identity.begun(
@@ -233,21 +233,21 @@ async def _listen_for_cluster(own: Hello, listen: Address | None, security: Peer
         )
 
 
-async def check_company(
+async def check_peer_cluster(
     identity: Identity,
     bootstrap: Bootstrap,
     addresses: Iterable[Address],
     security: PeerSecurity,
 ) -> None:
-    """See whose nodes listen where the settings of a node that needs no others say.
+    """Check the cluster id at the configured peer addresses of a node that is the only voter.
 
     Raises:
-        WrongDirectory: those of another cluster.
+        WrongDirectory: a node of another cluster answers.
     """
     own, loop = _hello(identity, bootstrap), asyncio.get_running_loop()
     request = {"ask": "found", "step": "look", "node_id": identity.node_id}
     others = [address for address in addresses if address != bootstrap.peer_address]
-    deadline = loop.time() + _COMPANY_SECONDS
+    deadline = loop.time() + _PEER_CHECK_SECONDS
     while others:
         for address in others:
             answer = await _asked(address, own, request, security.asking)
@@ -268,7 +268,7 @@ async def check_company(
 
 
 async def _asked(address: Address, own: Hello, request: Message, secured: Secured) -> Message:
-    """The answer of whoever listens there, or why there is none."""
+    """Return the answer of the node at this address, or the error as an answer."""
     try:
         hello, answer = await ask(address, own, request, _ASK_SECONDS, secured)
     except QuorateError as error:

@@ -1,10 +1,8 @@
-"""Binding addresses, also those that are not there yet.
+"""Binds listen addresses, and waits for those that are not available yet.
 
-When a machine starts, names may be looked up in vain for a while, and an interface may get its
-address late (DHCP, a VPN, a container's network). A node that ended for that would have to be
-started again by somebody. So it waits, and says at once for what: it may be a typing mistake.
-
-Whatever else is wrong with an address ends the wait: it is in use, or the node may not use it.
+During boot, name resolution may fail and an interface may get its address late (DHCP, VPN,
+container network). The node retries instead of exiting, and logs the address at once in case it is
+a typo. Other errors, such as an address in use or a missing permission, are fatal.
 """
 
 from __future__ import annotations
@@ -31,7 +29,7 @@ async def bind(
         connect: makes the protocol of a connection.
         hosts: names or IP addresses.
         port: of all of them.
-        what: flag and address, for people.
+        what: flag and address, for messages.
 
     Raises:
         OSError: it cannot be bound, and waiting would not help; the message says what to do.
@@ -54,10 +52,10 @@ async def bind(
 
 
 async def serve(server: asyncio.Server, what: str) -> None:
-    """Take connections from now on.
+    """Start accepting connections.
 
     Raises:
-        OSError: somebody else does so already, on the same address.
+        OSError: another socket already listens on the address.
     """
     try:
         await server.start_serving()
@@ -66,16 +64,16 @@ async def serve(server: asyncio.Server, what: str) -> None:
 
 
 def cannot_listen(what: str, error: OSError) -> OSError:
-    """The same error, for people."""
+    """Add the address and a remedy to a bind error."""
     words = error.strerror or error
-    return OSError(f"cannot listen on {what}: {words}; stop whoever uses it or choose another")
+    return OSError(f"cannot listen on {what}: {words}; free this port or choose another")
 
 
 def _why_not_yet(error: OSError, hosts: Sequence[str]) -> str:
-    """What is missing that may still come; empty: nothing."""
+    """Describe an error that may be temporary; empty if it is permanent."""
     if isinstance(error, socket.gaierror):
         return f"the name cannot be looked up ({error.strerror})"
-    # Without a number: asyncio found none of several addresses.
+    # No errno: asyncio could bind none of several addresses.
     is_absent = error.errno in (errno.EADDRNOTAVAIL, None)
     if is_absent and not all(host in _EVERY_INTERFACE for host in hosts):
         return "no interface of this machine has the address"

@@ -1,21 +1,18 @@
-"""Garbage collection in a process with millions of objects that live long.
+"""Garbage collector tuning for millions of long-lived objects.
 
-CPython's collector looks for cycles. It walks all objects of a generation at once, with everything
-standing still: 0.4 s for a tree of a million znodes, and while one is being filled, again and
-again. A node's long-lived objects (znodes, sessions, log entries) have no cycles and are freed by
-their reference counts alone. So:
+CPython's cycle collector pauses the process while it walks a whole generation: 0.4 s for a million
+znodes, repeatedly while the tree grows. Znodes, sessions and log entries have no cycles and are
+freed by reference counting. So:
 
-    while loading     no collection at all: everything that is made stays
-    before serving    what there is goes to the permanent generation, unseen
-    while serving     the young are collected often, in small lots; whoever has survived a few
-                      collections goes to the permanent generation too
+    while loading     collection is off
+    before serving    all objects are frozen (moved to the permanent generation)
+    while serving     young objects are collected often; survivors of a few collections are frozen
 
-A collection then looks at no more than ``LOT * LOTS`` objects, whatever the tree's size. Cost: a
-cycle that is dropped after it was made permanent is never freed. What makes cycles at all is
-dropped young (exceptions with their frames) or takes its cycles apart itself (connections, at
-their end: ``tests/unit/node/test_memory.py``).
+A collection then visits at most ``LOT * LOTS`` objects, whatever the tree's size. The cost: a
+frozen cycle is never freed. Cycles either die young (exceptions and their frames) or are broken
+explicitly (connections: ``tests/unit/node/test_memory.py``).
 
-Rejected: thresholds alone. They make full collections rare, and each of them as long as ever.
+Higher thresholds alone would make full collections rarer, but no shorter.
 """
 
 from __future__ import annotations
@@ -26,19 +23,19 @@ from contextlib import contextmanager
 from typing import Final
 
 LOT: Final = 10_000
-"""Objects made and not freed again between two collections of the youngest: about 0.5 ms."""
+"""Net allocations between collections of the youngest generation, which take about 0.5 ms."""
 
 LOTS: Final = 5
-"""So many lots are looked at together, once, before they are let alone for ever: about 3 ms."""
+"""Young collections whose survivors are collected once more and then frozen: about 3 ms."""
 
 
 def begin_loading() -> None:
-    """Stop collecting: modules, a snapshot and a log are about to become objects that stay."""
+    """Disable collection while modules, the snapshot and the log are loaded."""
     gc.disable()
 
 
 def begin_serving() -> None:
-    """Collect the young from now on, and nothing of what is there already."""
+    """Freeze existing objects and start collecting new ones."""
     gc.freeze()
     gc.set_threshold(LOT, LOTS, 1)
     if _freeze_survivors not in gc.callbacks:
@@ -48,7 +45,7 @@ def begin_serving() -> None:
 
 @contextmanager
 def loading() -> Iterator[None]:
-    """As at a start, for a snapshot that replaces the state while the node runs."""
+    """Disable collection while a running node installs a snapshot, then freeze the result."""
     was_enabled = gc.isenabled()
     gc.disable()
     try:

@@ -1,9 +1,8 @@
-"""One running node: listeners, links and threads around the pure server; its start and its stop.
+"""A running node: wires listeners, peer links and threads to the pure server.
 
-Start: threads, then listeners (other nodes first), then links to the others, then the clock.
-Stop (SIGTERM): take no new clients, hand leadership over, read no more requests, answer those
-that were read, close, flush. Clients find their connection closed and move to another node with
-their session; nothing they were told is lost.
+Start-up: threads, listeners (peers first), peer links, ticks.
+Shutdown (SIGTERM): stop accepting, transfer leadership, stop reading, answer pending requests,
+close, flush. Clients move to another node with their sessions; nothing acknowledged is lost.
 """
 
 from __future__ import annotations
@@ -27,9 +26,9 @@ from quorate.identity.peer_checks import OLD_COPY, PeerChecks
 from quorate.node import events, exit_codes
 from quorate.node.admin.cluster import ClusterPages, why_not
 from quorate.node.admin.measures import Measures
-from quorate.node.admin.metric_catalogue import METRICS, Picture
+from quorate.node.admin.metric_catalogue import METRICS, MetricSources
 from quorate.node.admin.metrics import render
-from quorate.node.admin.process_usage import look_at_process, process_age_seconds
+from quorate.node.admin.process_usage import process_age_seconds, read_process_usage
 from quorate.node.admin.readiness import why_not_ready
 from quorate.node.admin.server import AdminPages
 from quorate.node.admin.snapshot_pages import SnapshotPages
@@ -49,7 +48,7 @@ from quorate.node.listening import BACKLOG, bind, serve
 from quorate.node.membership.address_updates import AddressUpdates
 from quorate.node.membership.api import MembershipApi
 from quorate.node.membership.joining import Joiner
-from quorate.node.membership.member_search import ASKED, MemberSearch, where_they_are
+from quorate.node.membership.member_search import ASKED, MemberSearch, peer_addresses
 from quorate.node.membership.members import Members
 from quorate.node.membership.reconfig_relay import ReconfigRelay
 from quorate.node.peers.log_gaps import LogGapServer
@@ -69,9 +68,9 @@ from quorate.replication.eras import newest_in_log
 from quorate.storage.notes import OLD_COPY_NAME, REMOVED_NAME
 from quorate.storage.store import Store
 
-_RESERVED_DESCRIPTORS = 256  # log, snapshots, links, listeners, strangers at other doors
+_RESERVED_DESCRIPTORS = 256  # WAL, snapshots, listeners, peer and admin connections
 _BURST_DESCRIPTORS = 2 * BACKLOG
-"""asyncio accepts a whole backlog before anybody can count and close what is too much."""
+"""asyncio accepts a whole backlog before the listener can close excess connections."""
 _POLL_SECONDS = 0.005
 
 
@@ -90,8 +89,8 @@ class Node:
         bootstrap: which cluster, and where this node listens for its members.
         security: TLS, its files loaded.
         stop_with_stdin: stop when standard input ends.
-        log: where lines go; told the time, and asked what it left out.
-        load_again: reads all settings anew, for SIGHUP.
+        log: the log handler, polled for suppressed lines.
+        load_again: reloads all settings, for SIGHUP.
     """
 
     def __init__(
@@ -115,7 +114,7 @@ class Node:
         self._loop = asyncio.get_running_loop()
         self._outcome: asyncio.Future[_Outcome] = self._loop.create_future()
         self._listeners: dict[str, asyncio.Server] = {}
-        self._troubles = 0  # of sockets, outside any connection: no descriptors left, and so on
+        self._socket_errors = 0  # outside any connection, such as running out of descriptors
         self._is_stopping = False
         self._log = log
         clock = clock_of(os.environ)
@@ -128,9 +127,9 @@ class Node:
             server,
             clock,
             self._broken,
-            looks=settings.reads == "lease",
+            observes_clock=settings.reads == "lease",
             measures=measures,
-            tell=TurnLogger(settings.node_id).tell,
+            log_turn=TurnLogger(settings.node_id).log,
         )
         self._clients = ClientListener(server, driver.wake, _client_bounds(settings))
         self._damage = recovered.damage
@@ -139,14 +138,14 @@ class Node:
         self._watch = self._make_watch()
         own = make_hello(settings, store, bootstrap)
         server.introduce(own.node_id, own.address, own.client_address)
-        self._desk = self._make_desk(own)
+        self._api = self._make_api(own)
         self._members = Members(
             node_id=settings.node_id,
             server=server,
             bootstrap=bootstrap,
-            desk=self._desk,
+            api=self._api,
             joiner=Joiner(settings, own, self.status, self._not_joined, security.peers.asking),
-            reconfigurations=ReconfigRelay(server, self._desk.answer, driver.wake),
+            reconfigurations=ReconfigRelay(server, self._api.answer, driver.wake),
             removed=self._was_removed,
             remember=store.note_members,
         )
@@ -157,9 +156,9 @@ class Node:
             checks=PeerChecks(
                 own,
                 store.check_peer,
-                # What is committed is known later; but whose batches are in the log was started.
+                # The commit index is not known yet, but any logged batch proves its incarnation.
                 lambda node: max(server.incarnation_of(node), logged.get(node, 0)),
-                self._desk.started,
+                self._api.started,
                 server.why_not_level,
             ),
             addresses=self._members.addresses(),
@@ -174,8 +173,8 @@ class Node:
             own=own,
             server=server,
             links=self._peers.members_linked,
-            logged=self._desk.addresses,
-            answer=self._desk.answer,
+            logged=self._api.addresses,
+            answer=self._api.answer,
             secured=security.peers.asking,
         )
         self._search = MemberSearch(own, self._peers, security.peers.asking)
@@ -189,19 +188,20 @@ class Node:
         )
 
     def _make_threads(self) -> None:
-        """Log, snapshots and scrubbing each have a thread; none is started yet."""
+        """Create the log, snapshot and scrub threads without starting them."""
         store, settings, measures = self._store, self._settings, self._measures
         post = self._loop.call_soon_threadsafe
         store.repaired = events.DISK_REPAIRED.say
-        self._disk_watch = DiskWatch(store.persist, measures, settings.slow_disk_ms)
+        self._disk_watch = DiskWatch(measures, settings.slow_disk_ms)
         self._disk = DiskThread(
-            self._disk_watch.persist,
+            store.persist,
             post,
             self._durable,
             self._disk_failed,
             store.has_capacity,
             store.is_prepared,
             self._hard_state_durable,
+            watch=self._disk_watch,
         )
         self._snapshots = SnapshotThread(
             store,
@@ -209,15 +209,15 @@ class Node:
             self._server,
             self._driver.wake,
             self._disk_failed,
-            self._rotten,
+            self._corrupted,
             self._loop.call_later,
             measures,
         )
         self._scrubber = ScrubThread(
-            store.scrub, post, self._rotten, settings.scrub_every_ms / 1000
+            store.scrub, post, self._corrupted, settings.scrub_every_ms / 1000
         )
 
-    def _make_desk(self, own: Hello) -> MembershipApi:
+    def _make_api(self, own: Hello) -> MembershipApi:
         return MembershipApi(
             server=self._server,
             wake=self._driver.wake,
@@ -251,7 +251,7 @@ class Node:
         )
 
     def unneeded_addresses(self) -> list[Address]:
-        """Where the settings say that other nodes listen, if this one serves without any."""
+        """Peer addresses from the settings, if this node is the only voter."""
         settings, own = self._settings, self._settings.node_id
         if self._server.configuration().voters != (own,):
             return []
@@ -276,7 +276,7 @@ class Node:
         self._driver.start()
         self._watch.start()
         self._security.start()
-        self._say_hello()
+        self._log_start()
         self._members.start()
         self._address_updates.start()
         self._search.start()
@@ -290,7 +290,7 @@ class Node:
             exit_codes.RESTART,
         ):
             self._is_stopping = True
-            if outcome.exit_code != exit_codes.RESTART:  # to a service manager nothing stops then
+            if outcome.exit_code != exit_codes.RESTART:  # a re-exec is not a stop to systemd
                 self._manager.stopping()
             events.NODE_STOPPING.say(reason=outcome.words)
             await self._drain()
@@ -302,7 +302,7 @@ class Node:
         return outcome.exit_code
 
     def status(self) -> dict[str, Any]:
-        """The server's picture, and what only the process knows."""
+        """The server's status, plus details of the process."""
         settings = self._settings
         server = self._server.status()
         return {
@@ -318,7 +318,7 @@ class Node:
             "peer_listen": str(self._bootstrap.peer_listen or ""),
             "cluster_id": self._bootstrap.cluster_id.hex(),
             "cluster": {
-                str(node): str(address) for node, address in sorted(self._desk.addresses().items())
+                str(node): str(address) for node, address in sorted(self._api.addresses().items())
             },
             "incarnation": start_of(self._store.identity.incarnation),
             "linked": self._peers.linked(),
@@ -326,21 +326,21 @@ class Node:
         }
 
     def metrics(self) -> str:
-        """The page for Prometheus: everything is read now."""
+        """Render the current metrics for Prometheus."""
         settings = self._settings
-        picture = Picture(
+        sources = MetricSources(
             status=self.status(),
             store=self._store.statistics(),
             measures=self._measures,
             disk=self._disk_watch,
-            process=look_at_process(settings.data),
+            process=read_process_usage(settings.data),
             peers=tuple(self._members.addresses()),
-            lines_left_out=self._log.bound.left_out if self._log is not None else 0,
+            lines_left_out=self._log.bound.suppressed if self._log is not None else 0,
         )
-        return render(METRICS, picture)
+        return render(METRICS, sources)
 
     def why_not_ready(self) -> str:
-        """Why no client should be sent here, in words; empty when they may be."""
+        """Why this node is not ready for clients; empty if it is."""
         if self._is_stopping:
             return "this node is stopping"
         disk = self._disk_watch
@@ -361,7 +361,7 @@ class Node:
         """
         try:
             await self._listen()
-        except BaseException:  # told to stop while it waited, too
+        except BaseException:  # including cancellation while waiting
             for listener in self._listeners.values():
                 listener.close()
             raise
@@ -373,7 +373,7 @@ class Node:
             await self._listen_on("--peer-listen", (peer_listen,), self._peers.connect)
         if settings.admin_listen is not None:
             refusal = why_not(settings.admin_changes, settings.admin_listen)
-            cluster = ClusterPages(self._desk.answer, refusal)
+            cluster = ClusterPages(self._api.answer, refusal)
             pages = AdminPages(self.status, self.why_not_ready, self.metrics, cluster)
             cluster_id = self._store.identity.cluster_id.hex()
             pages.more["/snapshot"] = SnapshotPages(
@@ -410,13 +410,13 @@ class Node:
     def _watch_signals(self) -> None:
         for number in (signal.SIGTERM, signal.SIGINT):
             self._loop.add_signal_handler(number, self._signalled, signal.Signals(number).name)
-        # Not the loop's handler: when the loop closes, that one gives way to one that ends us.
+        # Not the loop's handler: closing the loop would restore the default, which kills us.
         reload = self._reloader.reload
         signal.signal(signal.SIGHUP, lambda *_: self._loop.call_soon_threadsafe(reload))
         if self._stop_with_stdin:
             self._loop.add_reader(sys.stdin.fileno(), self._stdin_ended)
 
-    def _say_hello(self) -> None:
+    def _log_start(self) -> None:
         settings = self._settings
         events.NODE_STARTED.say(
             version=__version__,
@@ -454,10 +454,10 @@ class Node:
     def _stdin_ended(self) -> None:
         if not os.read(sys.stdin.fileno(), 4096):
             self._loop.remove_reader(sys.stdin.fileno())
-            self._finish(exit_codes.EXIT_CLEAN, "whoever started this node is gone")
+            self._finish(exit_codes.EXIT_CLEAN, "the parent process is gone")
 
     def _broken(self, words: str) -> None:
-        self._finish(exit_codes.EXIT_INVARIANT, f"{words}; this node stops rather than be wrong")
+        self._finish(exit_codes.EXIT_INVARIANT, f"{words}; this node stops to protect the data")
 
     def _wrong_directory(self, words: str) -> None:
         self._driver.stop()
@@ -472,21 +472,21 @@ class Node:
         self._driver.wake()
         return index
 
-    def _rotten(self, damage: CorruptData) -> None:
-        """The disk rots where nobody looked: start again, and let the others bring it back."""
+    def _corrupted(self, damage: CorruptData) -> None:
+        """Handle latent disk corruption: restart for repair if any peer is connected."""
         if self._peers.linked():
             events.DISK_ROTS.say(damage=damage)
-            self._finish(exit_codes.RESTART, "to be repaired")
+            self._finish(exit_codes.RESTART, "a repair needs a restart")
         else:
             events.DISK_ROTS_ALONE.say(damage=damage)
 
     async def _answer(self, request: Request) -> Request:
-        """Answer other nodes: founders of this cluster or of another one, and all the rest."""
+        """Dispatch a request from the peer port."""
         if request.get("ask") == "found":
             return answer_begun(self._store.identity, request)
         if request.get("ask") == ASKED:
-            return where_they_are(self._peers.members_linked())
-        return await self._desk.answer(request)
+            return peer_addresses(self._peers.members_linked())
+        return await self._api.answer(request)
 
     def _was_removed(self, words: str) -> None:
         self._store.retire(REMOVED_NAME, words)  # before the exit: a supervisor may start it again
@@ -513,12 +513,12 @@ class Node:
         self._finish(exit_codes.exit_code(error), f"the disk cannot be used any more: {details}")
 
     def _unexpected(self, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """Whatever a callback raised. Trouble of a socket is weather; the rest is a bug."""
+        """Handle an exception from a callback: log socket errors, stop on any other."""
         error = context.get("exception")
         if error is None or isinstance(error, OSError):
-            self._troubles += 1
+            self._socket_errors += 1
             what = context.get("message")
-            events.SOCKET_TROUBLE.say(what=what, error=error, count=self._troubles)
+            events.SOCKET_TROUBLE.say(what=what, error=error, count=self._socket_errors)
             return
         self._driver.stop()
         details = "".join(traceback.format_exception(error))
@@ -534,15 +534,15 @@ class Node:
         if voters - {self._settings.node_id} and self._server.progress()["role"] == "leader":
             self._server.transfer_leadership()
             self._driver.wake()
-            await self._wait_until(self._is_succeeded, deadline)
+            await self._wait_until(self._has_successor, deadline)
         self._clients.pause_all()
         await self._wait_until(self._is_answered, deadline)
         self._clients.close_all()
         await self._wait_until(lambda: not len(self._clients), deadline)
         self._clients.abort_all()
 
-    def _is_succeeded(self) -> bool:
-        """Whether another node leads and this one knows it, or nobody is left to lead."""
+    def _has_successor(self) -> bool:
+        """Whether another node is known to lead, or no quorum is left to elect one."""
         if self._server.progress()["leader"] not in (0, self._settings.node_id):
             events.HANDED_OVER.say(leader=self._server.progress()["leader"])
             return True
@@ -594,7 +594,7 @@ def _text(addresses: tuple[Address, ...]) -> str:
 
 
 def _client_bounds(settings: NodeSettings) -> ClientBounds:
-    """Clients may never take the descriptors that the log and the links need."""
+    """Raise the open-file limit; cap clients to leave descriptors for the WAL and peers."""
     limits = settings.limits
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = limits.connections_max + _RESERVED_DESCRIPTORS + _BURST_DESCRIPTORS
@@ -603,8 +603,8 @@ def _client_bounds(settings: NodeSettings) -> ClientBounds:
             soft = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
             resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    is_poor = soft < 4 * _RESERVED_DESCRIPTORS  # then more of them are for clients
-    reserved = _RESERVED_DESCRIPTORS // 2 if is_poor else _RESERVED_DESCRIPTORS
+    is_low = soft < 4 * _RESERVED_DESCRIPTORS  # then reserve only half
+    reserved = _RESERVED_DESCRIPTORS // 2 if is_low else _RESERVED_DESCRIPTORS
     possible = max(1, soft - reserved)
     if soft != resource.RLIM_INFINITY and possible < limits.connections_max:
         events.FEW_DESCRIPTORS.say(allowed=soft, clients=possible, wanted=limits.connections_max)

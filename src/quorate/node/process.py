@@ -1,6 +1,6 @@
-"""A node's life: open the store, make the server, run the loop, stop.
+"""The entry point of a node process: open the store, build the server, run the loop, stop.
 
-What goes wrong in here is said once, in one line that tells what to do, on standard error.
+A failure is logged once on standard error, with what to do about it.
 """
 
 from __future__ import annotations
@@ -61,9 +61,9 @@ def run_node(
 
     Args:
         settings: complete and checked.
-        stop_with_stdin: stop cleanly when standard input ends. Whoever starts nodes keeps the
-            other end of that pipe, so that they never outlive it, however it dies.
-        load_again: reads all settings anew, for SIGHUP.
+        stop_with_stdin: stop cleanly when standard input ends. The parent process keeps the
+            other end of that pipe, so that the node never outlives it, however it dies.
+        load_again: reloads all settings, for SIGHUP.
     """
     if not __debug__:
         sys.stderr.write(
@@ -108,19 +108,19 @@ def _run(
         bootstrap = begin_again(settings, identity, load_members(disk))
         memory.begin_loading()
 
-        def mend(identity: Identity, damage: CorruptData) -> None:
-            from quorate.node.peers.log_backfill import backfill_log  # noqa: PLC0415 - rarely needed
+        def repair(identity: Identity, damage: CorruptData) -> None:
+            from quorate.node.peers.log_backfill import backfill_log  # noqa: PLC0415 - rare
 
-            life = partial(backfill_log, disk, identity, bootstrap, security.peers, damage)
-            _run_loop(lambda: _unless_stopped(life, stop_with_stdin))
+            work = partial(backfill_log, disk, identity, bootstrap, security.peers, damage)
+            _run_loop(lambda: _unless_stopped(work, stop_with_stdin))
 
-        store, recovered = open_store(settings, disk, bootstrap, identity.directory_id, mend)
+        store, recovered = open_store(settings, disk, bootstrap, identity.directory_id, repair)
     except _Stopped:
         return EXIT_CLEAN
     try:
 
-        async def life() -> int:
-            from quorate.node.founding import check_company  # noqa: PLC0415
+        async def work() -> int:
+            from quorate.node.founding import check_peer_cluster  # noqa: PLC0415
             from quorate.node.node import Node  # noqa: PLC0415 - needs the loop
 
             node = Node(
@@ -134,14 +134,16 @@ def _run(
                 load_again=load_again,
             )
             if others := node.unneeded_addresses():
-                asking = partial(check_company, store.identity, bootstrap, others, security.peers)
+                asking = partial(
+                    check_peer_cluster, store.identity, bootstrap, others, security.peers
+                )
                 await _unless_stopped(asking, stop_with_stdin)
             await _unless_stopped(node.listen, stop_with_stdin)
             memory.begin_serving()
             return await node.run()
 
         with _profiling(settings.profile):
-            return _run_loop(life)
+            return _run_loop(work)
     except _Stopped:
         return EXIT_CLEAN
     finally:
@@ -155,12 +157,12 @@ def _begin(
     security: Security,
     stop_with_stdin: bool,
 ) -> Identity:
-    """Make an empty directory, or one that has not begun, that of a cluster's node.
+    """Initialise the data directory by founding or joining a cluster.
 
     Raises:
-        SettingsError, WrongDirectory, NoQuorum: it cannot be, or not yet; the message says why.
+        SettingsError, WrongDirectory, NoQuorum: that failed; the message says why.
     """
-    from quorate.node.founding import found  # noqa: PLC0415 - once in a node's life
+    from quorate.node.founding import found  # noqa: PLC0415 - first start only
     from quorate.node.membership.joining import ask_permission  # noqa: PLC0415
 
     peers, is_empty = security.peers, identity is None or not identity.is_made
@@ -202,36 +204,36 @@ def _begin(
     elif identity.founding != text:
         identity = replace(identity, founding=text)
         save_identity(disk, identity)
-    life = partial(found, disk, identity, founders, begin_again(settings, identity), peers)
-    return _run_loop(lambda: _waiting(life, stop_with_stdin, settings, security))
+    work = partial(found, disk, identity, founders, begin_again(settings, identity), peers)
+    return _run_loop(lambda: _waiting(work, stop_with_stdin, settings, security))
 
 
 async def _waiting(
-    life: Callable[[], Coroutine[Any, Any, _T]],
+    work: Callable[[], Coroutine[Any, Any, _T]],
     stop_with_stdin: bool,
     settings: NodeSettings,
     security: Security,
 ) -> _T:
-    """The same as ``_unless_stopped``; probes and the service manager see that the node waits."""
-    from quorate.node.admin.early_pages import early_pages  # noqa: PLC0415 - once in a node's life
+    """Like ``_unless_stopped``, while answering probes and reporting to the service manager."""
+    from quorate.node.admin.early_pages import early_pages  # noqa: PLC0415 - first start only
 
     async with early_pages(settings, security):
         manager = ServiceManager(os.environ, os.getpid())
-        return await report_while_waiting(_unless_stopped(life, stop_with_stdin), manager)
+        return await report_while_waiting(_unless_stopped(work, stop_with_stdin), manager)
 
 
 class _Stopped(Exception):
     """The node was told to stop while it waited for others."""
 
 
-async def _unless_stopped(life: Callable[[], Coroutine[Any, Any, _T]], stop_with_stdin: bool) -> _T:
-    """Do something that may wait for other nodes for long, until it is done or the node stops.
+async def _unless_stopped(work: Callable[[], Coroutine[Any, Any, _T]], stop_with_stdin: bool) -> _T:
+    """Run a start-up step that may wait for peers; cancel it if the node is told to stop.
 
     Raises:
         _Stopped: by SIGTERM, SIGINT or the end of standard input.
     """
     loop = asyncio.get_running_loop()
-    task, is_told = loop.create_task(life()), False
+    task, is_told = loop.create_task(work()), False
 
     def stop() -> None:
         nonlocal is_told
@@ -261,7 +263,7 @@ async def _unless_stopped(life: Callable[[], Coroutine[Any, Any, _T]], stop_with
 
 @contextlib.contextmanager
 def _profiling(path: Path | None) -> Iterator[None]:
-    """Write to ``path``, if there is one, where CPU time went."""
+    """Write a CPU profile to ``path``, if given."""
     if path is None:
         yield
         return
@@ -275,7 +277,7 @@ def _profiling(path: Path | None) -> Iterator[None]:
         PROFILED.say(path=path, table=f"\n{profiler.stop()}")
 
 
-def _run_loop(life: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
+def _run_loop(work: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
     """Run on uvloop where it is installed, else on asyncio."""
     factory = None
     with contextlib.suppress(ImportError):
@@ -283,4 +285,4 @@ def _run_loop(life: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
 
         factory = uvloop.new_event_loop
     with asyncio.Runner(loop_factory=factory) as runner:
-        return runner.run(life())
+        return runner.run(work())

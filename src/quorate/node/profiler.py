@@ -1,13 +1,11 @@
-"""Where a node's CPU time goes: looks at its main thread every few milliseconds of CPU time.
+"""A sampling CPU profiler for ``serve --profile FILE``.
 
-For ``serve --profile FILE``. The operating system's timer runs only while this process works, so an
-idle node is not looked at. What is found is written as *folded stacks*, which flame graph tools and
-speedscope read, and as a short table for the log. Costs about one part in a thousand.
+The timer counts CPU time, so an idle node is not sampled. The output is *folded stacks*, for flame
+graph tools and speedscope, and a short table for the log. The overhead is about 0.1 %.
 
-Counts the main thread alone, which does all the deciding; time of other threads (disk, snapshots)
-shows as ``other threads`` when the main thread was waiting meanwhile.
+Only the main thread is sampled; samples taken while it waits count as ``other threads``.
 
-Invariant: memory is bounded; rare stacks beyond ``STACKS_MAX`` different ones are counted together.
+Invariant: memory is bounded; stacks beyond ``STACKS_MAX`` distinct ones are counted together.
 """
 
 from __future__ import annotations
@@ -49,19 +47,19 @@ class Profiler:
             raise SettingsError(f"--profile {path} cannot be written: {error.strerror}") from None
 
     def start(self) -> None:
-        """Look from now on; on the main thread."""
-        signal.signal(signal.SIGPROF, self.look)
+        """Start sampling; call on the main thread."""
+        signal.signal(signal.SIGPROF, self.sample)
         signal.setitimer(signal.ITIMER_PROF, EVERY_SECONDS, EVERY_SECONDS)
 
     def stop(self) -> str:
-        """Look no more, write the file, and return the table."""
+        """Stop sampling, write the file and return the table."""
         signal.setitimer(signal.ITIMER_PROF, 0.0)
         lines = (f"{';'.join(stack)} {count}\n" for stack, count in self._stacks.most_common())
         self._path.write_text("".join(lines))
         return describe(self._stacks)
 
-    def look(self, _number: int, frame: FrameType | None) -> None:
-        """The timer fired: note where the main thread is."""
+    def sample(self, _number: int, frame: FrameType | None) -> None:
+        """Record the main thread's stack; the SIGPROF handler."""
         stack: list[str] = []
         while frame is not None and len(stack) < DEPTH_MAX:
             code = frame.f_code
@@ -77,17 +75,17 @@ class Profiler:
 
 
 def describe(stacks: Counter[tuple[str, ...]]) -> str:
-    """The functions that took most, with and without what they called."""
+    """Tabulate the top functions with their self and cumulative time."""
     total = sum(stacks.values())
     if not total:
-        return "no CPU time worth mentioning"
+        return "no CPU samples"
     own: Counter[str] = Counter()
     whole: Counter[str] = Counter()
     for stack, count in stacks.items():
         own[stack[-1]] += count
         for name in dict.fromkeys(stack):
             whole[name] += count
-    lines = [f"{'own':>6} {'whole':>6}  function ({total} looks)"]
+    lines = [f"{'own':>6} {'whole':>6}  function ({total} samples)"]
     lines += [
         f"{count / total:6.1%} {whole[name] / total:6.1%}  {name}"
         for name, count in own.most_common(TOP)

@@ -1,33 +1,27 @@
-"""Why strangers' connections were refused, in the log, without letting them fill it."""
+"""Logs refused connections with exponential back-off, so that they cannot flood the log."""
 
 from __future__ import annotations
 
 from quorate.node.events import CONNECTION_REFUSED
 
-_COMPLAINTS_MAX = 256
+_KEYS_MAX = 256
 
 
 class RefusalLog:
-    """Says why connections were refused, without letting strangers fill the log.
+    """Logs each host and reason the 1st, 2nd, 4th, 8th ... time for one named listener."""
 
-    The same words about the same host are said the 1st, 2nd, 4th, 8th ... time.
-
-    Args:
-        door: what was connected to, for people.
-    """
-
-    def __init__(self, door: str) -> None:
-        self._door = door
+    def __init__(self, listener: str) -> None:
+        self._listener = listener
         self._counts: dict[tuple[str, str], int] = {}
         self.refused = 0
 
     def say(self, host: str, reason: str) -> None:
-        """A connection from this host was refused."""
+        """Count a refused connection, and log it if due."""
         self.refused += 1
         count = self._counts.pop((host, reason), 0) + 1
-        if len(self._counts) >= _COMPLAINTS_MAX:
+        if len(self._counts) >= _KEYS_MAX:
             del self._counts[next(iter(self._counts))]
         self._counts[host, reason] = count
         if count & (count - 1) == 0:
             times = f" ({count} times so far)" if count > 1 else ""
-            CONNECTION_REFUSED.say(host=host, door=self._door, reason=reason, times=times)
+            CONNECTION_REFUSED.say(host=host, door=self._listener, reason=reason, times=times)

@@ -1,10 +1,9 @@
-"""What SIGHUP does: a node reads its settings and files again, and goes on serving.
+"""Reloads settings and files on SIGHUP.
 
-Used at once are new certificates, SASL users and the least level to log. Whatever else has changed
-in the settings is named, because it needs a restart. A file that cannot be used is named, too, and
-changes nothing.
+Certificates, SASL users and the log level take effect at once. Other changes are logged as needing
+a restart. An invalid file is logged and changes nothing.
 
-Invariant: nothing here ends a node or closes a connection.
+Invariant: a reload never stops the node or closes a connection.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from quorate.node.tls.settings import FILE_KEYS, TlsSettings
 
 
 class Reloader:
-    """Takes up what can be changed while a node serves.
+    """Applies the settings that can change while a node serves.
 
     Args:
         settings: those that the node started with.
@@ -40,18 +39,18 @@ class Reloader:
         self._security = security
 
     def reload(self) -> None:
-        """Read everything again, and say what became of it."""
+        """Reload everything and log the result."""
         old, new = self.in_force, self._read()
         if new is None:
             self._reload_certificates(old.tls)
             return
-        has_same_doors = _without_files(new.tls) == _without_files(old.tls)
-        tls = self._reload_certificates(new.tls if has_same_doors else old.tls)
+        has_same_listeners = _without_files(new.tls) == _without_files(old.tls)
+        tls = self._reload_certificates(new.tls if has_same_listeners else old.tls)
         if old.sasl_users is not None and new.sasl_users is not None:
             old.sasl_users.become(new.sasl_users)
         now = self.in_force = replace(old, tls=tls, log_level=new.log_level)
         waiting = changes(now, new)
-        if has_same_doors:  # files that cannot be used were named, and a restart would not help
+        if has_same_listeners:  # invalid files were logged, and a restart would not help
             waiting = {key: text for key, text in waiting.items() if key not in FILE_KEYS}
         set_log_level(min(old.log_level, now.log_level, key=LOG_LEVELS.index))
         events.SETTINGS_RELOADED.say(
@@ -88,7 +87,7 @@ def _without_files(tls: TlsSettings) -> tuple[TlsSettings, bool, bool]:
 
 
 def _words(changed: dict[str, str], waiting: dict[str, str]) -> str:
-    words = _listed(changed) or "nothing to change at once"
+    words = _listed(changed) or "no changes applied"
     return f"{words}; a restart is needed for {_listed(waiting)}" if waiting else words
 
 

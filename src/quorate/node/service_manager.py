@@ -1,10 +1,9 @@
-"""Talks to systemd: ready, stopping, what it is doing, and that it is alive (sd_notify(3)).
+"""systemd notifications: readiness, shutdown, status and watchdog (sd_notify(3)).
 
-A few datagrams to the socket named in ``NOTIFY_SOCKET``; without one nothing is sent. With
-``WatchdogSec`` systemd ends and restarts a process that does not report for that long: whoever
-calls ``alive`` does so only when progress was made, from the loop that makes it.
+Sends datagrams to ``NOTIFY_SOCKET``, if set. With ``WatchdogSec``, systemd restarts a process that
+stops reporting, so call ``alive`` only from the event loop and only after progress.
 
-Invariant: nothing here can stop or delay a node: a socket that is full or gone is no error.
+Invariant: a notification never stops or delays the node; a full or missing socket is ignored.
 """
 
 from __future__ import annotations
@@ -59,7 +58,7 @@ class ServiceManager:
             self._send(f"STATUS={words}")
 
     def close(self) -> None:
-        """Say nothing more."""
+        """Close the socket."""
         if self._socket is not None:
             self._socket.close()
             self._socket = None
@@ -74,16 +73,16 @@ class ServiceManager:
 
 
 async def report_while_waiting(
-    life: Coroutine[Any, Any, _T],
+    work: Coroutine[Any, Any, _T],
     manager: ServiceManager,
     patience_seconds: float = _PATIENCE_SECONDS,
 ) -> _T:
-    """Do something that needs other nodes, and call this one ready when that takes long.
+    """Run a start-up step that needs peers; report ready if it takes long.
 
-    Nodes of a new cluster wait for each other. If their units did too, whoever starts one machine
-    after the other would wait for the first one for ever.
+    The founders of a cluster wait for each other. If their units did too, an operator who starts
+    them one after another would wait forever for the first.
     """
-    task = asyncio.ensure_future(life)
+    task = asyncio.ensure_future(work)
     try:
         if not (await asyncio.wait({task}, timeout=patience_seconds))[0]:
             manager.ready()
@@ -98,7 +97,7 @@ async def report_while_waiting(
 
 
 def _watchdog_seconds(environ: Mapping[str, str], pid: int) -> float:
-    """How long the manager waits for a report; 0: it does not wait for any."""
+    """The watchdog interval; 0 if it is disabled."""
     meant_for, microseconds = environ.get("WATCHDOG_PID", ""), environ.get("WATCHDOG_USEC", "")
     if not microseconds.isdecimal() or (meant_for and meant_for != str(pid)):
         return 0.0

@@ -1,8 +1,7 @@
-"""What would happen if a node were started with these settings, without starting it.
+"""A dry run of start-up: checks SASL users, certificates, data directory and addresses.
 
-Looks at everything that can be known beforehand, in the order in which a start would meet it:
-certificates, data directory, whose it is, addresses. Nothing is written, no lock is taken, and no
-port is used, so it may run beside the node that it is about.
+The checks run in start-up order. They write nothing, take no lock and occupy none of the node's
+ports, so they are safe while the node runs.
 """
 
 from __future__ import annotations
@@ -37,12 +36,12 @@ _LOCKS = Path("/proc/locks")
 
 
 class Finding(NamedTuple):
-    """What was found out about one thing.
+    """The result of one check.
 
     Attributes:
-        subject: what was looked at.
-        words: what is so, or what is wrong and what to do.
-        exit_code: with which a start would end because of it; 0: it would not.
+        subject: what was checked.
+        words: the result, or the problem and its remedy.
+        exit_code: the code with which start-up would fail; 0 if it would not.
     """
 
     subject: str
@@ -61,24 +60,24 @@ class _UsedDirectory(ReadOnlyDisk):
 
 
 def check_start(settings: NodeSettings) -> list[Finding]:
-    """Look at everything; after the first thing that would end a start, nothing more."""
+    """Run the checks up to the first that would fail start-up."""
     found: list[Finding] = []
     steps = _Steps(settings)
-    for subject, look in (
+    for subject, check in (
         ("SASL users", steps.users),
         ("certificates", steps.certificates),
         ("data directory", steps.directory),
         ("addresses", steps.addresses),
     ):
         try:
-            found += [Finding(subject, words) for words in look()]
+            found += [Finding(subject, words) for words in check()]
         except QuorateError as error:
             return [*found, Finding(subject, str(error), exit_code(error))]
     return found
 
 
 class _Steps:
-    """The single looks; each needs what those before it found."""
+    """The individual checks; each depends on the earlier ones."""
 
     def __init__(self, settings: NodeSettings) -> None:
         self._settings = settings
@@ -105,7 +104,7 @@ class _Steps:
             yield f"a node is using {path} now (process {holder}): stop it before you start another"
 
     def _whose(self) -> str:
-        """Whose directory it is, or what an empty one would become."""
+        """Describe the node that owns the directory, or what an empty one would become."""
         settings, path, identity = self._settings, self._settings.data, None
         if path.is_dir():
             disk = _UsedDirectory(path)
@@ -136,26 +135,26 @@ class _Steps:
         ):
             for address in addresses:
                 if address is not None and (reason := _why_absent(address)):
-                    yield f"{flag} {address} is not there ({reason}): a node would wait for it"
+                    yield f"{flag} {address} is not available ({reason}): a node would wait for it"
 
 
 def _why_absent(address: Address) -> str:
-    """Why nobody can listen here, as with a file copied from another machine; empty: one can."""
+    """Why this machine cannot bind the address's host; empty if it can."""
     for host in address.hosts:
         try:
             family, kind, _, _, place = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)[0]
             with socket.socket(family, kind) as probe:
-                probe.bind(place)  # port 0: one that nobody uses
+                probe.bind(place)  # port 0: any free port
         except OSError as error:
-            if error.errno != errno.EAFNOSUPPORT:  # a machine without IPv6 has the other half
+            if error.errno != errno.EAFNOSUPPORT:  # without IPv6, IPv4 is enough
                 return error.strerror or str(error)
     return ""
 
 
 def lock_holder(lock: Path, locks: Callable[[], str] = _LOCKS.read_text) -> int:
-    """Which process holds this lock file; 0: none, or it cannot be told.
+    """The pid that holds this lock file; 0 if none or unknown.
 
-    To ask for the lock itself could keep a node from starting that wants it at that moment.
+    Trying the lock instead could make a concurrent start-up fail.
     """
     try:
         state = lock.stat()

@@ -1,8 +1,4 @@
-"""Puts what a turn tells about leadership, connections and quotas into the log.
-
-The pure server only says what happened; here it becomes lines. Called for turns that have
-something to tell, which most have not.
-"""
+"""Logs the leadership changes, closed connections and quota violations that a turn reports."""
 
 from __future__ import annotations
 
@@ -19,22 +15,18 @@ _BY_ROLE = {
 
 
 class TurnLogger:
-    """Tells what turns say.
-
-    Args:
-        node_id: this node.
-    """
+    """Converts one node's turns to log events."""
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
         self._leader = NO_LEADER
 
-    def tell(self, turn: ServerTurn) -> None:
-        """Write what this turn has to say."""
+    def log(self, turn: ServerTurn) -> None:
+        """Log this turn's events."""
         for change in turn.role_changes:
             _BY_ROLE[change.role].say(epoch=change.epoch, cause=change.cause)
         if turn.leadership is not None:
-            self._tell_leadership(turn.leadership)
+            self._log_leadership(turn.leadership)
         for closed in turn.closed_connections:
             ended = closed.reason in _BY_CLIENT
             event = events.CONNECTION_ENDED if ended else events.CONNECTION_CLOSED
@@ -49,7 +41,7 @@ class TurnLogger:
             passed = events.QUOTA_REFUSED if excess.is_refused else events.QUOTA_PASSED
             passed.say(path=excess.path, what=excess.what, used=excess.used, limit=excess.limit)
 
-    def _tell_leadership(self, leadership: Leadership) -> None:
+    def _log_leadership(self, leadership: Leadership) -> None:
         epoch, leader, established = leadership
         if leader == NO_LEADER:
             if self._leader != NO_LEADER:

@@ -1,10 +1,8 @@
-"""Which versions of the protocol between nodes this process says that it speaks.
+"""The peer protocol versions and the feature level that this process advertises.
 
-Those of the release (``protocol/peer.py``), unless ``QUORATE_TEST_PEER_VERSIONS`` says otherwise:
-with it tests put nodes that seem older or newer into one cluster. It is no setting, because a node
-must not claim what it cannot do; docs/compatibility.md tells how to write such a test.
-
-``QUORATE_TEST_LEVEL`` does the same for the highest feature level that the node can apply.
+They are the release's (``protocol/peer.py``), unless a mixed-version test overrides them with
+``QUORATE_TEST_PEER_VERSIONS`` or ``QUORATE_TEST_LEVEL`` (docs/compatibility.md). These are not
+settings, because a real node must not advertise what it cannot do.
 """
 
 from __future__ import annotations
@@ -25,7 +23,7 @@ def spoken_versions(environ: Mapping[str, str]) -> tuple[int, int]:
     """The lowest and the highest version to offer.
 
     Raises:
-        SettingsError: the variable is set and is no range.
+        SettingsError: the variable is not a valid range.
     """
     text = environ.get(VARIABLE)
     if not text:
@@ -35,7 +33,7 @@ def spoken_versions(environ: Mapping[str, str]) -> tuple[int, int]:
         raise SettingsError(f"environment {VARIABLE}: {text!r} is not like 2 or 2-3")
     low, high = int(lowest), int(highest or lowest)
     if not 1 <= low <= high <= _VERSION_MAX:
-        raise SettingsError(f"environment {VARIABLE}: {text!r} is no range of versions")
+        raise SettingsError(f"environment {VARIABLE}: {text!r} is not a range of versions")
     VERSIONS_PRETENDED.say(variable=VARIABLE, low=low, high=high)
     return low, high
 
@@ -44,7 +42,7 @@ def highest_level(environ: Mapping[str, str]) -> int:
     """The highest feature level that this node says it can apply.
 
     Raises:
-        SettingsError: the variable is set and is no level that it can apply.
+        SettingsError: the variable is not a supported level.
     """
     text = environ.get(LEVEL_VARIABLE)
     if not text:

@@ -1,12 +1,10 @@
-"""Looks at the running node from inside its loop: is it on time, is the disk, are the members?
+"""The health monitor: periodic checks of the event loop, disk, members and clocks.
 
-Ten times a second something cheap, once a second something thorough; the results are events,
-measures and the report to the service manager. It decides nothing and changes nothing.
+Cheap checks run ten times a second, the others once a second. They produce log events, measurements
+and reports to the service manager. The watchdog is notified only if the driver has taken a turn
+since the last notification.
 
-The report "alive" is given only when the driver has taken turns since the last one: a loop that
-runs but does not decide any more is as dead as one that does not run.
-
-Invariant: when the loop is blocked, nothing here runs: no report is given for a node that hangs.
+Invariant: the checks run on the loop, so a hung node never reports that it is alive.
 """
 
 from __future__ import annotations
@@ -27,21 +25,21 @@ from quorate.node.events import LOOP_BLOCKED
 from quorate.node.membership.member_watch import MemberWatch
 from quorate.node.service_manager import ServiceManager
 
-LOOK_SECONDS = 0.1
-LOOKS_PER_THOROUGH = 10
+CHECK_SECONDS = 0.1
+CHECKS_PER_HEALTH_CHECK = 10
 
 
 class Watch:
-    """Looks at a node until it is stopped.
+    """Monitors a node until stopped.
 
     Args:
-        health: the server's picture of leadership and members.
-        measures: turns are read, pauses of garbage collection are counted.
-        disk: looked at for a write that hangs.
-        space: looked at for the space that is left.
-        manager: told how the node is.
-        log: told the time, so that it can say what it left out; None in tests.
-        late_ms: a loop that comes later than this is an event.
+        health: the server's report on leadership and members.
+        measures: supplies the turn count; records garbage collection pauses.
+        disk: checked for a stalled write.
+        space: checked for free space.
+        manager: receives status and watchdog notifications.
+        log: polled for suppressed lines; None in tests.
+        late_ms: a longer event loop delay is logged.
     """
 
     def __init__(
@@ -68,38 +66,38 @@ class Watch:
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
         self._due_seconds = 0.0
-        self._looks = 0
+        self._checks = 0
         self._alive_turns = -1
         self._alive_due_seconds = 0.0
         self._collection_begun = 0.0
 
     def start(self) -> None:
-        """Begin to look."""
+        """Start the periodic checks."""
         gc.callbacks.append(self._on_collection)
         self._due_seconds = monotonic()
-        self._look()
+        self._check()
 
     def stop(self) -> None:
-        """Look no more."""
+        """Stop the periodic checks."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
         if self._on_collection in gc.callbacks:
             gc.callbacks.remove(self._on_collection)
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         now = monotonic()
         late = now - self._due_seconds
         if late > self._late_seconds:
             LOOP_BLOCKED.say(milliseconds=round(late * 1000))
-        self._due_seconds = now + LOOK_SECONDS
-        self._timer = self._loop.call_later(LOOK_SECONDS, self._look)
-        self._disk.look()
-        self._space.look()
+        self._due_seconds = now + CHECK_SECONDS
+        self._timer = self._loop.call_later(CHECK_SECONDS, self._check)
+        self._disk.check()
+        self._space.check()
         self._report_alive(now)
-        self._looks += 1
-        if self._looks % LOOKS_PER_THOROUGH == 1:
-            self._look_thoroughly()
+        self._checks += 1
+        if self._checks % CHECKS_PER_HEALTH_CHECK == 1:
+            self._check_health()
 
     def _report_alive(self, now: float) -> None:
         """Report at most four times per interval of the watchdog, and only after progress."""
@@ -109,14 +107,14 @@ class Watch:
             self._alive_due_seconds = now + self._manager.watchdog_seconds / 4
             self._manager.alive()
 
-    def _look_thoroughly(self) -> None:
+    def _check_health(self) -> None:
         health = self._health()
-        events = self._members.look(health, self._clock.now_ms())
-        for event, fields in events + self._clocks.look(health):
+        events = self._members.check(health, self._clock.now_ms())
+        for event, fields in events + self._clocks.check(health):
             event.say(**fields)
         self._manager.status(describe(health))
         if self._log is not None:
-            self._log.tell_what_was_left_out()
+            self._log.report_suppressed()
 
     def _on_collection(self, phase: str, info: dict[str, int]) -> None:  # noqa: ARG002 - gc's own
         if phase == "start":
@@ -126,7 +124,7 @@ class Watch:
 
 
 def describe(health: dict[str, Any]) -> str:
-    """One line for people: what this node is, and how safe the cluster is."""
+    """Summarise the node's role and the cluster's fault tolerance in one line."""
     if not health["serving"]:
         return f"does not serve: {health['why_not_serving']}"
     if health["disk_full"]:

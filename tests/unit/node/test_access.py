@@ -46,7 +46,7 @@ def test_lines_and_jaas_name_the_same_users() -> None:
     [
         ("bob secret", "line 1 is neither name:password nor a comment"),
         ("# nobody\n", "names no user"),
-        ("bob:secret\nbob:other", "'bob' is there twice"),
+        ("bob:secret\nbob:other", "'bob' appears twice"),
         ("bob:", "no name or no password"),
         (":secret", "no name or no password"),
         ('Client { m required user_bob="secret"; };', "no section Server"),
@@ -101,8 +101,8 @@ def test_changes_count_from_the_next_login_on(
     said = [record.getMessage() for record in caplog.records]
     assert [words.partition(":")[0] for words in said] == [
         f"2 SASL users loaded from {path}",
-        "new SASL users are not used, the old ones still are",
-        "new SASL users are not used, the old ones still are",
+        "cannot reload SASL users, keeping the old ones",
+        "cannot reload SASL users, keeping the old ones",
     ]
     os.close(os.open(path, os.O_CREAT, 0o600))
     assert users.find("bob") is not None
@@ -127,11 +127,11 @@ def test_access_settings_are_read_and_shown_without_secrets(tmp_path: Path) -> N
 @pytest.mark.parametrize(
     ("flags", "words"),
     [
-        ({"require_auth": "password"}, "'password' is nothing that clients can prove"),
+        ({"require_auth": "password"}, "'password' is not an authentication scheme"),
         ({"require_auth": "sasl"}, "sasl needs --sasl-users"),
         ({"require_auth": "x509"}, "x509 needs --client-tls-listen"),
-        ({"superusers": "admin"}, "'admin' is no identity; write sasl:NAME"),
-        ({"superusers": "digest:a:b"}, "is no identity"),
+        ({"superusers": "admin"}, "'admin' is not an identity; write sasl:NAME"),
+        ({"superusers": "digest:a:b"}, "is not an identity"),
     ],
 )
 def test_settings_that_would_keep_everybody_out_are_refused(

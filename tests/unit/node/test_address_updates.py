@@ -53,7 +53,7 @@ class Story:
     async def look(self, server: Server, standing_seconds: float = SECONDS) -> AddressUpdates:
         """Look once, as if the link had stood for so long."""
         (link,) = self.one.network.members_linked()
-        link.stands_since_seconds = asyncio.get_running_loop().time() - standing_seconds
+        link.established_seconds = asyncio.get_running_loop().time() - standing_seconds
         updates = AddressUpdates(
             own=hello(1),
             server=server,
@@ -92,7 +92,7 @@ def test_a_member_that_moved_is_written_down(caplog: pytest.LogCaptureFixture) -
 
     caplog.set_level("INFO")
     run(story)
-    assert f"and no more at {NOBODY}" in caplog.text
+    assert f"moved from {NOBODY}" in caplog.text
 
 
 def test_a_member_that_answers_at_both_addresses_stays_in_the_log_as_it_is() -> None:

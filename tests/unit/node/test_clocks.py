@@ -37,7 +37,7 @@ def picture(leads: bool = True, offset_ms: int = 0, level: int = 1, **errors_ms:
 
 
 def told(watch: ClockWatch, page: dict[str, Any]) -> list[str]:
-    return [event.words.format(**fields) for event, fields in watch.look(page)]
+    return [event.words.format(**fields) for event, fields in watch.check(page)]
 
 
 def test_a_wrong_clock_is_named_once_and_once_more_when_it_is_right() -> None:

@@ -88,7 +88,7 @@ def test_repeated_lines_are_bounded_and_counted(capsys: pytest.CaptureFixture[st
     assert sum("node 1 at a:1" in line for line in lines) == LINES_MAX
     assert sum("node 3 at c:1" in line for line in lines) == 1
     assert sum("CRITICAL" in line for line in lines) == 500
-    assert handler.bound.left_out == 500 - LINES_MAX
+    assert handler.bound.suppressed == 500 - LINES_MAX
 
 
 def test_nobody_waits_for_whoever_reads_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -115,7 +115,7 @@ def test_nobody_waits_for_whoever_reads_the_log(monkeypatch: pytest.MonkeyPatch)
     for number in range(1, 50):
         events.NODE_FAILED.say(reason=f"word {number}")
     handler.flush()
-    assert (lines, handler.bound.left_out) == ([], 50 - 21)
+    assert (lines, handler.bound.suppressed) == ([], 50 - 21)
     may_write.set()
     monkeypatch.setattr("quorate.node.event_log.FLUSH_SECONDS", 10.0)
     handler.close()
@@ -126,11 +126,11 @@ def test_what_was_left_out_is_told_when_the_window_is_over() -> None:
     """The count comes once; afterwards lines pass again."""
     bound, key = RateBound(), ("link_trouble", "1")
     assert [bound.admits(key, 5.0) for _ in range(12)] == [True] * LINES_MAX + [False] * 2
-    assert bound.take_left_out(5.0 + WINDOW_SECONDS - 1) == []
-    assert bound.take_left_out(5.0 + WINDOW_SECONDS) == [("link_trouble", 2)]
-    assert bound.take_left_out(5.0 + WINDOW_SECONDS) == []
+    assert bound.take_suppressed(5.0 + WINDOW_SECONDS - 1) == []
+    assert bound.take_suppressed(5.0 + WINDOW_SECONDS) == [("link_trouble", 2)]
+    assert bound.take_suppressed(5.0 + WINDOW_SECONDS) == []
     assert bound.admits(key, 5.0 + WINDOW_SECONDS)
-    assert bound.left_out == 2
+    assert bound.suppressed == 2
 
 
 def test_a_quiet_kind_begins_a_new_window() -> None:
@@ -145,7 +145,7 @@ def test_kinds_are_bounded() -> None:
     for number in range(KEYS_MAX + 500):
         bound.admits(("x", str(number)), 0.0)
     assert len(bound._windows) <= KEYS_MAX + 1
-    assert bound.left_out == 500 - LINES_MAX
+    assert bound.suppressed == 500 - LINES_MAX
 
 
 def test_every_event_can_be_said(capsys: pytest.CaptureFixture[str]) -> None:

@@ -60,5 +60,5 @@ def test_impossible_numbers_are_refused(
 ) -> None:
     """Nothing is made with them."""
     asked["answer"]["first_incarnation"] = number
-    with pytest.raises(SettingsError, match="impossible number"):
+    with pytest.raises(SettingsError, match="invalid incarnation"):
         permission(tmp_path)

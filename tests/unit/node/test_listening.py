@@ -57,8 +57,8 @@ def test_what_is_not_there_yet_is_waited_for(
 ) -> None:
     """One line at once, which says what a typing mistake would need, then one a minute."""
     assert bind_with(monkeypatch, *[error] * 5) == "bound"
-    assert "waits for --listen a:1: " in caplog.text
-    assert "typing mistake" in caplog.text
+    assert "waiting for --listen a:1: " in caplog.text
+    assert "typo" in caplog.text
     assert len(caplog.records) == 3  # of five attempts, 25 s apart
 
 
@@ -74,7 +74,7 @@ def test_what_waiting_does_not_help_is_said_at_once(
     error: OSError, host: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The flag, the address, the reason, and what to do."""
-    with pytest.raises(OSError, match=r"cannot listen on --listen a:1: .*; stop whoever uses it"):
+    with pytest.raises(OSError, match=r"cannot listen on --listen a:1: .*; free this port"):
         bind_with(monkeypatch, error, host=host)
 
 

@@ -1,6 +1,6 @@
 """Members that know nothing of each other but a third one find each other through it."""
 
-from quorate.node.membership.member_search import ASKED, MemberSearch, where_they_are
+from quorate.node.membership.member_search import ASKED, MemberSearch, peer_addresses
 
 from .fakes import eventually, run
 from .test_peers import NOBODY, Host, at, hello, started
@@ -11,7 +11,7 @@ def answering(host: Host) -> None:
 
     async def answer(request):
         assert request == {"ask": ASKED}
-        return where_they_are(host.network.members_linked())
+        return peer_addresses(host.network.members_linked())
 
     host.network._answer = answer
 

@@ -156,7 +156,7 @@ def test_a_request_does_not_wander_for_ever() -> None:
     leader.page |= {"leader": 2}
     answer = answers(desk_of(leader), {"ask": "status", "hops": 2})
     assert answer["code"] == 503
-    assert "cannot be asked from here" in answer["words"]
+    assert "is unreachable from here" in answer["words"]
 
 
 def test_a_leader_that_moved_is_asked_where_it_is_linked(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -206,10 +206,10 @@ def test_a_node_of_an_older_release_may_not_join(said: dict[str, Any]) -> None:
     ("known", "changes", "words"),
     [
         ({2: b"2" * 16}, {"node_id": 2}, "quorate cluster remove 2"),
-        ({}, {"node_id": 2, "address": "x:9"}, "that of the member at b:2"),
+        ({}, {"node_id": 2, "address": "x:9"}, "belongs to the member at b:2"),
         ({}, {"node_id": 1}, "quorate cluster remove 1"),
         ({4: b"4" * 16}, {}, "was used before"),
-        ({}, {"address": "b:2"}, "is that of node 2"),
+        ({}, {"address": "b:2"}, "belongs to node 2"),
         ({}, {"address": "127.0.0.1:9"}, "reached from its own machine only, and node 1 is at a:1"),
         ({}, {"cluster_id": "c2"}, "this is cluster c1"),
     ],
@@ -304,7 +304,7 @@ def test_the_leader_closes_ids_of_removed_members(
     leads: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Once the removal is committed and they know; until then nobody may come under them."""
-    monkeypatch.setattr(cluster_desk, "_LOOK_SECONDS", 0.0)
+    monkeypatch.setattr(cluster_desk, "_CHECK_SECONDS", 0.0)
 
     async def story() -> None:
         leader = Leader()
@@ -425,10 +425,10 @@ def test_whatever_strangers_send_is_answered(
         ({"add": 4}, "'add' is not a list"),
         ({"add": [{"node_id": 4}]}, "'add': '' is not HOST:PORT"),
         ({"add": [{"node_id": 4, "address": "a:1", "colour": 1}]}, "a member has"),
-        ({"promote": [0]}, "'promote': 0 is no node id"),
-        ({"demote": [True]}, "'demote': True is no node id"),
-        ({"priorities": {"x": 1}}, "'priorities': 'x' is no node id"),
-        ({"priorities": {"1": -1}}, "'priorities': -1 is no small whole number"),
+        ({"promote": [0]}, "'promote': 0 is not a node id"),
+        ({"demote": [True]}, "'demote': True is not a node id"),
+        ({"priorities": {"x": 1}}, "'priorities': 'x' is not a node id"),
+        ({"priorities": {"1": -1}}, "'priorities': -1 is not an integer from 0 to 65535"),
         ({"addresses": ["a:1"]}, "'addresses' is not a table"),
     ],
 )

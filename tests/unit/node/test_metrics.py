@@ -9,9 +9,9 @@ import pytest
 from quorate.consensus.entry import Recovered
 from quorate.consensus.membership import Configuration
 from quorate.node.admin.measures import Histogram, Measures
-from quorate.node.admin.metric_catalogue import METRICS, Picture
+from quorate.node.admin.metric_catalogue import METRICS, MetricSources
 from quorate.node.admin.metrics import Metric, render
-from quorate.node.admin.process_usage import look_at_process
+from quorate.node.admin.process_usage import read_process_usage
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.storage.store import StoreStatistics
@@ -46,7 +46,7 @@ def parse(page: str) -> dict[str, tuple[str, dict[str, float]]]:
     return found
 
 
-def node(tmp_path: Path, *, voters: tuple[int, ...] = (1,)) -> Picture:
+def node(tmp_path: Path, *, voters: tuple[int, ...] = (1,)) -> MetricSources:
     """A picture of a pure server that has just started, and of this process."""
     server = CoordinationServer(
         node_id=1,
@@ -68,13 +68,13 @@ def node(tmp_path: Path, *, voters: tuple[int, ...] = (1,)) -> Picture:
             server.persisted(step.sequence)
     measures = Measures()
     measures.disk_write.observe(0.002)
-    return Picture(
+    return MetricSources(
         status=server.status()
         | {"linked": [2], "tls": {"certificates_not_after_seconds": {"peers": 2e9}}},
         store=StoreStatistics(3, 1, 100, 1, 0, 5, 0, 0, 0, 1),
         measures=measures,
-        disk=DiskWatch(lambda _: None, measures, slow_ms=250),
-        process=look_at_process(tmp_path),
+        disk=DiskWatch(measures, slow_ms=250),
+        process=read_process_usage(tmp_path),
         peers=(2, 3),
         lines_left_out=4,
     )

@@ -407,7 +407,7 @@ def test_garbage_on_the_peer_port_hurts_nobody(caplog: pytest.LogCaptureFixture)
                 writer.write(b"GET / HTTP/1.1\r\n\r\n" * 10)
                 with contextlib.suppress(ConnectionError):
                     assert await reader.read() == b""
-            await eventually(lambda: "a stranger at 127.0.0.1 dropped" in caplog.text)
+            await eventually(lambda: "an unidentified peer at 127.0.0.1 dropped" in caplog.text)
             two.network.send([(1, 1, b"still here")])
             await eventually(lambda: one.server.named("peer_received"))
             assert not one.server.named("peer_closed")
@@ -498,7 +498,7 @@ def test_a_node_asks_and_is_answered() -> None:
             assert (who.node_id, who.cluster_id) == (1, "c1u5te2")
             assert (asked, found) == ([{"ask": "status"}], {"code": 200, "words": "ja"})
             assert 7 not in one.network._links
-            await eventually(lambda: not one.network._strangers)
+            await eventually(lambda: not one.network._unidentified)
             with pytest.raises(NoQuorum, match="cannot be reached"):
                 await ask(Address("127.0.0.1", 1), asker, {}, 5)
 
@@ -508,7 +508,7 @@ def test_a_node_asks_and_is_answered() -> None:
 @pytest.mark.parametrize(
     "frames",
     [
-        [(REQUEST_CHANNEL, b"no JSON")],
+        [(REQUEST_CHANNEL, b"not JSON")],
         [(REQUEST_CHANNEL, b"[]")],
         [(1, b"an engine's message")],
         [(REQUEST_CHANNEL, b"{}"), (REQUEST_CHANNEL, b"{}")],
@@ -559,7 +559,7 @@ def test_who_leaves_before_its_answer_comes_hurts_nobody() -> None:
                 writer.writelines(encode_frame(HELLO_CHANNEL, hello(7, cluster_id="").encode()))
                 writer.writelines(encode_frame(REQUEST_CHANNEL, b"{}"))
                 await eventually(begun.is_set)
-            await eventually(lambda: not one.network._strangers)
+            await eventually(lambda: not one.network._unidentified)
             gone.set()
             await settle()
             gc.collect()

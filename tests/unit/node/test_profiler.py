@@ -14,7 +14,7 @@ from quorate.node.profiler import Profiler, describe
 
 
 def busy(found: Profiler) -> None:
-    found.look(0, sys._getframe())
+    found.sample(0, sys._getframe())
 
 
 def test_stacks_are_written_folded_and_described(tmp_path: Path) -> None:
@@ -36,7 +36,7 @@ def test_the_number_of_different_stacks_is_bounded(
     monkeypatch.setattr(profiler, "STACKS_MAX", 1)
     found = Profiler(tmp_path / "stacks")
     busy(found)
-    found.look(0, sys._getframe())
+    found.sample(0, sys._getframe())
     assert found._stacks[("other stacks",)] == 1
 
 
@@ -44,12 +44,12 @@ def test_waiting_is_other_threads_time(tmp_path: Path) -> None:
     """The timer counts the whole process; a main thread that waits did not use that time."""
 
     def select() -> None:
-        found.look(0, sys._getframe())
+        found.sample(0, sys._getframe())
 
     found = Profiler(tmp_path / "stacks")
     select()
     assert found._stacks == Counter({("other threads",): 1})
-    assert describe(Counter()) == "no CPU time worth mentioning"
+    assert describe(Counter()) == "no CPU samples"
 
 
 def test_a_file_that_cannot_be_written_is_refused_at_once(tmp_path: Path) -> None:

@@ -56,7 +56,7 @@ def test_the_log_level_changes_and_the_rest_waits(
     assert node.with_text(text).log_level == "error"
     assert LOGGER.level == logging.ERROR
     said = caplog.messages[-1]
-    assert said.startswith("settings read again: log_level error; a restart is needed for tick 3s")
+    assert said.startswith("settings reloaded: log_level error; a restart is needed for tick 3s")
     assert "super_digest another one" in said
     assert "c2VjcmV0" not in caplog.text
     assert node.with_text('log_level = "info"').tick_ms == 2000
@@ -71,7 +71,9 @@ def test_a_broken_file_changes_nothing_and_is_named(
     before = node.reloader.in_force
     assert node.with_text('log_level = "debug"\ntick = 3') is before
     assert LOGGER.level == logging.INFO
-    assert f"old ones still are: settings file {node.file}:2: tick: '3' has no unit" in caplog.text
+    assert (
+        f"keeping the old ones: settings file {node.file}:2: tick: '3' has no unit" in caplog.text
+    )
     node.file.unlink()
     node.reloader.reload()
     assert node.reloader.in_force is before

@@ -145,7 +145,7 @@ def test_a_broken_new_file_keeps_the_old_one_and_says_so(
     else:
         own.key.unlink()
     assert not security.reload()
-    assert "new certificates are not used, the old ones still are" in words.text
+    assert "cannot reload certificates, keeping the old ones" in words.text
     assert security.peers.material is before
     assert security.clients.material is door
     authority.node(1)
@@ -175,7 +175,7 @@ def test_files_are_taken_up_when_they_have_stopped_changing(
     authority: DevAuthority, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Certificate and key are written one after the other; in between nothing is tried."""
-    monkeypatch.setattr(module, "_LOOK_SECONDS", 0.01)
+    monkeypatch.setattr(module, "_CHECK_SECONDS", 0.01)
     security = made(authority)
     loads: list[int] = []
     monkeypatch.setattr(security, "reload", lambda: loads.append(1) or _used(security))
@@ -209,7 +209,7 @@ def test_the_watch_finds_a_change_by_itself(
     authority: DevAuthority, monkeypatch: pytest.MonkeyPatch, words: pytest.LogCaptureFixture
 ) -> None:
     """Without a signal: a changed file is loaded after two looks."""
-    monkeypatch.setattr(module, "_LOOK_SECONDS", 0.01)
+    monkeypatch.setattr(module, "_CHECK_SECONDS", 0.01)
     security = made(authority)
 
     async def story() -> None:
@@ -252,17 +252,17 @@ def test_a_half_secured_cluster_is_said_at_the_start(
         security.stop()
 
     asyncio.run(story())
-    assert "links without TLS are taken too, from anybody" in words.text
+    assert "unauthenticated plaintext links are still accepted" in words.text
 
 
 def test_complaints_do_not_fill_the_log(words: pytest.LogCaptureFixture) -> None:
     """The same words about one host are said at doubling distances; the memory is bounded."""
-    complaints = RefusalLog("a door")
+    refusals = RefusalLog("a door")
     for _ in range(1000):
-        complaints.say("10.0.0.1", "it speaks plaintext")
+        refusals.say("10.0.0.1", "it speaks plaintext")
     assert len(words.records) == 10
     assert "(512 times so far)" in words.text
     for number in range(2000):
-        complaints.say(f"host {number}", "x")
-    assert len(complaints._counts) <= 256
-    assert complaints.refused == 3000
+        refusals.say(f"host {number}", "x")
+    assert len(refusals._counts) <= 256
+    assert refusals.refused == 3000

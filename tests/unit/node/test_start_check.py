@@ -89,7 +89,7 @@ def test_it_ends_as_a_start_would(tmp_path: Path) -> None:
 def test_an_address_of_another_machine_is_found(tmp_path: Path) -> None:
     """As in a settings file that was copied; 192.0.2.0/24 belongs to no machine."""
     result = check(tmp_path / "new", "--admin-listen", "192.0.2.1:2381")
-    assert "--admin-listen 192.0.2.1:2381 is not there" in result.output
+    assert "--admin-listen 192.0.2.1:2381 is not available" in result.output
     assert result.exit_code == 0, "a node would wait: the interface may come"
 
 
@@ -128,7 +128,7 @@ def test_a_directory_of_somebody_else_is_named(
     Someone(monkeypatch, 12345, tmp_path, tmp_path / "identity.q")
     with pytest.raises(DiskFailed, match=r"runs as quorate, .*chown -R quorate /"):
         check_access(tmp_path)
-    with pytest.raises(DiskFailed, match=r"cannot make it: .*install -d -o quorate -m 700 /"):
+    with pytest.raises(DiskFailed, match=r"cannot create it: .*install -d -o quorate -m 700 /"):
         check_access(tmp_path / "new")
     (tmp_path / "identity.q").touch()
     (tmp_path / "damaged-wal-1.q").touch()

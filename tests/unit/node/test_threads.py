@@ -13,7 +13,9 @@ import pytest
 from quorate.consensus.engine import ReadSnapshot, SnapshotRead
 from quorate.consensus.entry import Entry, Persist, SnapshotMeta
 from quorate.errors import CorruptData, DiskFailed, DiskFull, OutOfResources
+from quorate.node.admin.measures import Measures
 from quorate.node.disk import snapshot_thread
+from quorate.node.disk.latency_watch import DiskWatch
 from quorate.node.disk.log_thread import DiskThread
 from quorate.node.disk.read_ahead import PIECES_AHEAD, read_ahead
 from quorate.node.disk.scrub_thread import ScrubThread
@@ -26,6 +28,10 @@ from quorate.storage.store import Store
 from .fakes import FakeServer, eventually, run
 
 META = SnapshotMeta(7, 1, b"")
+
+
+def disk_watch() -> DiskWatch:
+    return DiskWatch(Measures(), slow_ms=250)
 
 
 class SlowDisk:
@@ -48,7 +54,7 @@ def test_one_write_in_flight_while_the_next_gathers() -> None:
     async def story() -> None:
         disk, durable, failed = SlowDisk(), [], []
         post = asyncio.get_running_loop().call_soon_threadsafe
-        thread = DiskThread(disk.persist, post, durable.append, failed.append)
+        thread = DiskThread(disk.persist, post, durable.append, failed.append, watch=disk_watch())
         thread.start()
         thread.submit(Persist(1))
         assert await asyncio.to_thread(disk.begun.wait, 5)
@@ -72,7 +78,7 @@ def test_stop_writes_what_is_queued() -> None:
         disk = SlowDisk()
         disk.allowed.release(10)
         post = asyncio.get_running_loop().call_soon_threadsafe
-        thread = DiskThread(disk.persist, post, lambda _: None, lambda _: None)
+        thread = DiskThread(disk.persist, post, lambda _: None, lambda _: None, watch=disk_watch())
         for sequence in (1, 2):
             thread.submit(Persist(sequence))
         thread.start()
@@ -95,7 +101,7 @@ def test_after_a_failed_write_nothing_is_written() -> None:
             raise DiskFailed("fsync: Input/output error")
 
         post = asyncio.get_running_loop().call_soon_threadsafe
-        thread = DiskThread(persist, post, durable.append, failed.append)
+        thread = DiskThread(persist, post, durable.append, failed.append, watch=disk_watch())
         thread.start()
         thread.submit(Persist(1))
         await eventually(lambda: failed)
@@ -141,7 +147,7 @@ def snapshots_of(
     server: FakeServer,
     *,
     failed: Callable[[BaseException], None] = lambda _: None,
-    rotten: Callable[[CorruptData], None] = lambda _: None,
+    corrupted: Callable[[CorruptData], None] = lambda _: None,
     later: Any = None,
 ) -> SnapshotThread:
     """A thread for this store on the running loop, not started."""
@@ -152,7 +158,7 @@ def snapshots_of(
         server=server,  # type: ignore[arg-type]
         wake=lambda: None,
         failed=failed,
-        rotten=rotten,
+        corrupted=corrupted,
         later=later or loop.call_later,
     )
 
@@ -300,19 +306,19 @@ def test_damage_met_while_reading_for_others_is_reported_and_the_thread_goes_on(
     async def story() -> None:
         store, server = FakeStore(), FakeServer()
         damage = CorruptData("snapshot", 7, "wrong CRC")
-        read, rotten, failed = store.read_snapshot, [], []
+        read, corrupted, failed = store.read_snapshot, [], []
 
         def read_once(*_: object) -> Any:
             store.read_snapshot = read  # type: ignore[method-assign]
             raise damage
 
         store.read_snapshot = read_once  # type: ignore[method-assign, assignment]
-        thread = snapshots_of(store, server, failed=failed.append, rotten=rotten.append)
+        thread = snapshots_of(store, server, failed=failed.append, corrupted=corrupted.append)
         thread.start()
         thread.read(ReadSnapshot(2, META, 0, 100))
         thread.read(ReadSnapshot(2, META, 0, 100))
         await eventually(lambda: server.named("was_read"))
-        assert (rotten, failed) == ([damage], [])
+        assert (corrupted, failed) == ([damage], [])
         assert thread.stop(5)
 
     run(story)
@@ -338,7 +344,12 @@ def test_short_cut_only_for_little_on_an_idle_disk_that_was_quick(monkeypatch: A
         durable: list[int] = []
         has_space = [False]
         thread = DiskThread(
-            persist, post, durable.append, lambda _: None, is_prepared=lambda _: has_space[0]
+            persist,
+            post,
+            durable.append,
+            lambda _: None,
+            is_prepared=lambda _: has_space[0],
+            watch=disk_watch(),
         )
         assert not thread.try_persist_now([Persist(1)])
         has_space[0] = True
@@ -373,7 +384,7 @@ def test_failed_short_cut_writes_nothing_more() -> None:
 
         failed: list[BaseException] = []
         post = asyncio.get_running_loop().call_soon_threadsafe
-        thread = DiskThread(persist, post, lambda _: None, failed.append)
+        thread = DiskThread(persist, post, lambda _: None, failed.append, watch=disk_watch())
         thread.start()
         assert not thread.try_persist_now([Persist(1)])
         thread.submit(Persist(1))
@@ -408,7 +419,14 @@ def test_turns_before_the_loop_hears_of_a_failed_write_change_nothing() -> None:
         failed: list[BaseException] = []
         durable: list[int] = []
         post = asyncio.get_running_loop().call_soon_threadsafe
-        thread = DiskThread(persist, post, durable.append, failed.append, is_prepared=is_prepared)
+        thread = DiskThread(
+            persist,
+            post,
+            durable.append,
+            failed.append,
+            is_prepared=is_prepared,
+            watch=disk_watch(),
+        )
         thread.start()
         for sequence in (1, 2, 3):  # as the driver does it, turn after turn
             step = Persist(sequence)
@@ -459,7 +477,7 @@ def test_reading_ahead_is_bounded_and_ends_with_whoever_takes() -> None:
 
 def test_steps_without_room_wait_and_are_written_once_there_is(monkeypatch: Any) -> None:
     """Nothing of them is written before; what comes behind them waits with them."""
-    monkeypatch.setattr("quorate.node.disk.log_thread.ROOM_SECONDS", 0.001)
+    monkeypatch.setattr("quorate.node.disk.log_thread.SPACE_RETRY_SECONDS", 0.001)
 
     async def story() -> None:
         written: list[int] = []
@@ -479,6 +497,7 @@ def test_steps_without_room_wait_and_are_written_once_there_is(monkeypatch: Any)
             durable.append,
             lambda _: None,
             room,
+            watch=disk_watch(),
         )
         thread.start()
         assert not thread.try_persist_now([Persist(1)])
@@ -523,6 +542,7 @@ def test_a_vote_does_not_wait_behind_entries_without_room() -> None:
             lambda _: None,
             store.has_capacity,
             hard_state_durable=ahead.append,
+            watch=disk_watch(),
         )
         thread.start()
         entries = [Entry(1, 1, 1, bytes(1 << 20))]
@@ -549,7 +569,12 @@ def test_a_thread_that_waits_for_room_ends_when_it_is_told_to() -> None:
         post = asyncio.get_running_loop().call_soon_threadsafe
         failed: list[BaseException] = []
         thread = DiskThread(
-            written.append, post, lambda _: None, failed.append, lambda steps: not steps
+            written.append,
+            post,
+            lambda _: None,
+            failed.append,
+            lambda steps: not steps,
+            watch=disk_watch(),
         )
         thread.start()
         thread.submit(Persist(1))
@@ -594,7 +619,7 @@ def test_a_snapshot_without_space_is_given_up_and_nobody_stops(
 
     with caplog.at_level(logging.WARNING):
         run(story)
-    assert "was given up and is tried again later" in caplog.text
+    assert "failed, will be retried" in caplog.text
 
 
 @pytest.mark.parametrize("lack", [OutOfResources("cannot open wal-1.q"), MemoryError()])
@@ -619,4 +644,4 @@ def test_who_cannot_read_for_lack_of_something_tries_again(
 
     with caplog.at_level(logging.WARNING):
         run(story)
-    assert "could not be read through (cannot open" in caplog.text or not str(lack)
+    assert "scrub failed (cannot open" in caplog.text or not str(lack)

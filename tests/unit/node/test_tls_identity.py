@@ -58,7 +58,7 @@ def test_a_certificate_of_somebody_else_is_not(
 
 
 def test_no_certificate_is_nobodys() -> None:
-    """Without a certificate there is no identity, whatever is asked."""
+    """Without a certificate there is not an identity, whatever is asked."""
     assert objection_to(None, 2, "b.example") == "it showed no certificate"
     assert objection_to({}, 0, "b.example") == "it showed no certificate"
     assert node_name(2) == "quorate:node:2"

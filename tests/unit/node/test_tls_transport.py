@@ -203,7 +203,7 @@ def bad_client(kind: str, authority: DevAuthority, tmp_path: Path) -> ssl.SSLCon
 @pytest.mark.parametrize(
     ("kind", "expected"),
     [
-        ("none", "it showed no certificate, and this address wants one"),
+        ("none", "it showed no certificate, and this address requires one"),
         ("expired", "its certificate has expired"),
         ("stranger", "the authority that signed its certificate is not one of ours"),
         ("server only", "its extended key usage must allow client authentication"),
@@ -232,7 +232,7 @@ def test_a_bad_client_is_refused_in_words_and_others_are_served(
             assert len(door.server.named("client_received")) == 1
             writer.write(b"b")
             await eventually(lambda: len(door.server.named("client_received")) == 2)
-            assert door.security.complaints.refused == 1
+            assert door.security.refusals.refused == 1
             words.clear()
 
     run(story)
@@ -305,7 +305,7 @@ def test_a_slow_handshake_ends_and_blocks_nobody(
     authority: DevAuthority, words: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Half a handshake, then silence: others are served meanwhile, and the slow one is let go."""
-    monkeypatch.setattr("quorate.node.tls.security._DOOR_HANDSHAKE_SECONDS", 0.15)
+    monkeypatch.setattr("quorate.node.tls.security._LISTENER_HANDSHAKE_SECONDS", 0.15)
     context = client_context(authority, authority.client())
 
     async def story() -> None:
@@ -332,7 +332,7 @@ def test_a_silent_or_leaving_stranger_costs_no_word(
     authority: DevAuthority, words: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Probes that only connect are ended and not complained about: they come every second."""
-    monkeypatch.setattr("quorate.node.tls.security._DOOR_HANDSHAKE_SECONDS", 0.05)
+    monkeypatch.setattr("quorate.node.tls.security._LISTENER_HANDSHAKE_SECONDS", 0.05)
 
     async def story() -> None:
         door = Door(authority)

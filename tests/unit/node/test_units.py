@@ -67,7 +67,7 @@ def test_bad_addresses(text: str) -> None:
 @pytest.mark.parametrize("host", ["node..example.com", ".", "x" * 64, "a\0b", "a." * 127 + "a"])
 def test_names_that_no_machine_can_have(host: str) -> None:
     """Looking one up raises more than an OSError; in a configuration all nodes would do that."""
-    with pytest.raises(SettingsError, match="can be the name of a machine"):
+    with pytest.raises(SettingsError, match="invalid host name"):
         parse_address(f"{host}:2281")
 
 

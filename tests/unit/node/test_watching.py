@@ -16,6 +16,7 @@ from quorate.node import events
 from quorate.node.admin.measures import BatchTimer, Histogram, Measures
 from quorate.node.admin.readiness import BEHIND_ENTRIES_MAX, why_not_ready
 from quorate.node.disk.latency_watch import DiskWatch
+from quorate.node.disk.log_thread import DiskThread
 from quorate.node.disk.space_watch import SpaceWatch
 from quorate.node.membership.member_watch import LAG_ENTRIES, MemberWatch
 from quorate.node.service_manager import ServiceManager
@@ -77,23 +78,28 @@ def test_a_slow_write_is_counted_and_told(monkeypatch: Any, said: Any) -> None:
     """While it lasts it is a stall, told once; when it ends its time is told."""
     now = [100.0]
     monkeypatch.setattr("quorate.node.disk.latency_watch.monotonic", lambda: now[0])
+    monkeypatch.setattr("quorate.node.disk.log_thread.monotonic", lambda: now[0])
     measures = Measures()
     seen: list[tuple[bool, float]] = []
 
     def persist(steps: list[Persist]) -> None:
         for _ in range(len(steps)):
             now[0] += 0.2
-            watch.look()
-            watch.look()
+            watch.check()
+            watch.check()
             seen.append((watch.is_stalled, round(watch.busy_seconds, 1)))
 
-    watch = DiskWatch(persist, measures, slow_ms=250)
-    watch.persist([Persist(1)])
-    watch.look()
+    watch = DiskWatch(measures, slow_ms=250)
+    thread = DiskThread(persist, lambda *_: None, never, never, watch=watch)
+    assert thread.try_persist_now([Persist(1)])
+    watch.check()
     assert (seen, said(), measures.disk_stalls) == ([(False, 0.2)], [], 0)
-    watch.persist([Persist(2), Persist(3)])
+    thread.submit(Persist(2))
+    thread.submit(Persist(3))
+    thread.start()
+    assert thread.stop(30.0)
     assert (watch.is_stalled, watch.busy_seconds) == (False, 0.0)
-    watch.look()
+    watch.check()
     assert seen[-1] == (True, 0.4)
     assert said() == ["disk_stalled", "disk_slow", "disk_recovered"]
     assert (measures.disk_stalls, measures.disk_write.count) == (1, 2)
@@ -105,9 +111,11 @@ def test_a_failed_write_is_no_measurement() -> None:
     def persist(_: list[Persist]) -> None:
         raise DiskFailed("no")
 
-    watch = DiskWatch(persist, measures := Measures(), slow_ms=250)
-    with pytest.raises(DiskFailed):
-        watch.persist([Persist(1)])
+    watch = DiskWatch(measures := Measures(), slow_ms=250)
+    failed: list[BaseException] = []
+    thread = DiskThread(persist, lambda call, *args: call(*args), never, failed.append, watch=watch)
+    assert not thread.try_persist_now([Persist(1)])
+    assert [type(error) for error in failed] == [DiskFailed]
     assert measures.disk_write.count == 0
 
 
@@ -130,24 +138,24 @@ def test_a_member_lags_and_catches_up_once() -> None:
     """Between the two bounds nothing is told; silence counts as lag; times are told."""
     watch = MemberWatch()
 
-    def look(lag: int, active: bool, now_ms: int) -> list[str]:
-        found = watch.look(picture((2, lag, active)), now_ms)
+    def check(lag: int, active: bool, now_ms: int) -> list[str]:
+        found = watch.check(picture((2, lag, active)), now_ms)
         return [event.words.format(**fields) for event, fields in found]
 
-    assert look(LAG_ENTRIES, True, 0) == []
-    assert look(LAG_ENTRIES + 1, True, 1000) == ["node 2 lags behind: 1001 entries, replicate"]
-    assert look(LAG_ENTRIES + 1, True, 2000) == []
-    assert look(500, True, 3000) == []
-    assert look(0, False, 4000) == []
-    assert look(7, True, 5500) == ["node 2 has caught up, 4.5 s later"]
-    assert look(7, False, 6000) == ["node 2 lags behind: 7 entries, no answer"]
+    assert check(LAG_ENTRIES, True, 0) == []
+    assert check(LAG_ENTRIES + 1, True, 1000) == ["node 2 lags behind: 1001 entries, replicate"]
+    assert check(LAG_ENTRIES + 1, True, 2000) == []
+    assert check(500, True, 3000) == []
+    assert check(0, False, 4000) == []
+    assert check(7, True, 5500) == ["node 2 has caught up, 4.5 s later"]
+    assert check(7, False, 6000) == ["node 2 lags behind: 7 entries, no answer"]
 
 
 def test_tolerance_is_told_when_it_changes() -> None:
     """Lower and higher are different events; a new leadership is compared with a whole cluster."""
     watch = MemberWatch()
     told = [
-        [event.name for event, _ in watch.look(each, 0)]
+        [event.name for event, _ in watch.check(each, 0)]
         for each in (
             picture(failures=1),
             picture(failures=0),
@@ -187,7 +195,7 @@ def test_turns_are_told(said: Any) -> None:
         ),
         FakeTurn(excesses=[Excess("/a", "znodes", 2, 1, False), Excess("/a", "bytes", 2, 1, True)]),
     ):
-        teller.tell(turn)
+        teller.log(turn)
     assert said() == [
         *("campaigning", "elected", "serving", "stepped_down", "leader_lost", "leader_known"),
         *("connection_ended", "connection_closed", "quota_passed", "quota_refused"),
@@ -264,7 +272,7 @@ def test_alive_is_reported_only_while_turns_are_taken(
     tmp_path: Path, monkeypatch: Any, said: Any
 ) -> None:
     """A loop that runs without deciding anything gets no more of the watchdog's patience."""
-    monkeypatch.setattr("quorate.node.watch.LOOK_SECONDS", 0.001)
+    monkeypatch.setattr("quorate.node.watch.CHECK_SECONDS", 0.001)
 
     async def story() -> None:
         (tmp_path / "notify").unlink(missing_ok=True)
@@ -274,7 +282,7 @@ def test_alive_is_reported_only_while_turns_are_taken(
         watch = Watch(
             health=health,
             measures=measures,
-            disk=DiskWatch(lambda _: None, measures, slow_ms=1000),
+            disk=DiskWatch(measures, slow_ms=1000),
             space=SpaceWatch(lambda: 1 << 30, 1 << 20, never, never),
             manager=service,
             log=None,
@@ -289,9 +297,9 @@ def test_alive_is_reported_only_while_turns_are_taken(
 
         await eventually(lambda: hears("WATCHDOG=1"))
         assert "STATUS=follows node 3 in epoch 1" in heard
-        looks = watch._looks
+        looks = watch._checks
         heard.clear()
-        await eventually(lambda: watch._looks > looks + 20)
+        await eventually(lambda: watch._checks > looks + 20)
         assert not hears("WATCHDOG=1"), "no turn was taken"
         measures.turns += 1
         await eventually(lambda: hears("WATCHDOG=1"))
@@ -318,7 +326,7 @@ def test_a_late_loop_is_told(monkeypatch: Any, said: Any) -> None:
         watch = Watch(
             health=health,
             measures=measures,
-            disk=DiskWatch(lambda _: None, measures, slow_ms=1000),
+            disk=DiskWatch(measures, slow_ms=1000),
             space=SpaceWatch(lambda: 1 << 30, 1 << 20, never, never),
             manager=ServiceManager({}, 7),
             log=None,
@@ -326,7 +334,7 @@ def test_a_late_loop_is_told(monkeypatch: Any, said: Any) -> None:
         )
         watch.start()
         now[0] += 0.5
-        watch._look()
+        watch._check()
         watch.stop()
         await asyncio.sleep(0)
 
@@ -343,7 +351,7 @@ def test_ready_means_serving_and_not_far_behind() -> None:
 
     assert why("", 0) == why("", BEHIND_ENTRIES_MAX) == ""
     assert why("", 5000) == "catching up: 5000 entries behind the leader"
-    assert why("no leader", 0) == "no leader; linked to nobody of 1, 3"
+    assert why("no leader", 0) == "no leader; linked to none of 1, 3"
     assert why("no leader", 0, linked=(3,), busy=2.0) == (
         "no leader; linked to 3 of 1, 3; the disk has been busy with one write for 2.0 s"
     )

@@ -1,1 +1,1 @@
-"""The admin address of a node: pages over HTTP for people, probes, Prometheus and the commands."""
+"""The admin HTTP server: status, probes, metrics, backups and cluster management."""

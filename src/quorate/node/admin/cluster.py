@@ -1,16 +1,15 @@
-"""The admin address, the part that can change something: who belongs and who leads.
+"""The ``/cluster`` admin endpoints: status, membership changes and leadership transfer.
 
-    GET  /cluster             the leader's picture, asked of any node
+    GET  /cluster             the leader's status, through any node
     POST /cluster/change      {"add": [...], "remove": [...], ...}   (``membership/change_json.py``)
-    POST /cluster/transfer    {"to": 2}; 0 or nothing: to the best
+    POST /cluster/transfer    {"to": 2}; 0 or absent: the best candidate
 
-Answers are JSON objects with ``words`` for people; the code says what became of it
-(``membership/api.py``): 200, 202 begun, 400, 403, 404, 409 refused, 415, 503 nobody leads, 504
-unknown.
+Responses are JSON objects with a message in ``words``. Status codes (``membership/api.py``): 200,
+202 started, 400, 403, 404, 409 refused, 415, 503 no leader, 504 outcome unknown.
 
-Whoever may POST here may take the cluster away from its owner, and there is no login. So changes
-are taken only where the listener is on loopback, unless ``--admin-changes`` says otherwise; and
-only as ``application/json``, which a web page in an operator's browser cannot send unasked.
+A POST can take over the cluster, and there is no login. So changes are accepted only on a loopback
+listener, unless ``--admin-changes`` says otherwise, and only as ``application/json``, which a web
+page cannot send cross-origin without a preflight.
 """
 
 from __future__ import annotations
@@ -24,18 +23,19 @@ from quorate.node.peers.requests import Request, decode_object
 from quorate.node.settings.units import Address
 
 BODY_BYTES_MAX = 64 << 10
-_DEEDS = {"/cluster/change": "change", "/cluster/transfer": "transfer"}
+_OPERATIONS = {"/cluster/change": "change", "/cluster/transfer": "transfer"}
 
 
 def why_not(setting: str, listen: Address) -> str:
-    """Why changes are not taken on this address; empty: they are."""
+    """Why this address refuses changes; empty if it accepts them."""
     if setting == "never":
         return "changes are switched off here (--admin-changes never)"
     if setting == "loopback" and not listen.is_loopback:
         return (
-            f"the admin address {listen} is not on loopback, and whoever reaches it could change "
-            "the cluster: ask on the node's own machine with --admin-listen 127.0.0.1:PORT, or "
-            "protect the address and start the node with --admin-changes always"
+            f"the admin address {listen} is not on loopback, and any host that reaches it could "
+            "change the cluster: ask on the node's own machine with --admin-listen "
+            "127.0.0.1:PORT, or protect the address and start the node with --admin-changes "
+            "always"
         )
     return ""
 
@@ -44,8 +44,8 @@ class ClusterPages:
     """Answers requests below ``/cluster``.
 
     Args:
-        ask: works on a request, wherever the leader is.
-        refusal: why changes are not taken here; empty: they are.
+        ask: handles a request, forwarding it to the leader if needed.
+        refusal: why changes are refused; empty if they are accepted.
     """
 
     def __init__(self, ask: Callable[[Request], Awaitable[Request]], refusal: str) -> None:
@@ -54,11 +54,11 @@ class ClusterPages:
 
     def owns(self, path: str) -> bool:
         """Whether this path is answered here."""
-        return path == "/cluster" or path in _DEEDS
+        return path == "/cluster" or path in _OPERATIONS
 
     def allowed(self, path: str) -> str:
         """The methods of this path, for ``Allow``."""
-        return "POST" if path in _DEEDS else "GET, HEAD"
+        return "POST" if path in _OPERATIONS else "GET, HEAD"
 
     async def answer(self, method: str, path: str, kind: str, body: bytes) -> tuple[int, Request]:
         """Code and content for one request.
@@ -85,7 +85,7 @@ class ClusterPages:
             wanted = decode_object(body) if body else {}
         except RemoteProtocolError as error:
             return 400, {"words": str(error)}
-        request: dict[str, Any] = {"ask": _DEEDS[path]}
+        request: dict[str, Any] = {"ask": _OPERATIONS[path]}
         if path == "/cluster/change":
             request["change"] = wanted
         else:

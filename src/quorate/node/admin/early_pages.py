@@ -1,7 +1,6 @@
-"""The admin address of a node that waits for others before it can run.
+"""A temporary admin server for a node that is waiting to found or join a cluster.
 
-A new cluster begins when its founders have met, a new node when a member has answered. Until then
-probes must see that the process is well (``/live``) and takes no clients (``/ready``), as ever.
+Probes must see that the process is alive (``/live``) but not ready for clients (``/ready``).
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ _METRICS = "# TYPE quorate_serving gauge\nquorate_serving 0\n"
 
 
 def waiting_status(settings: NodeSettings) -> dict[str, Any]:
-    """What a status page says while there is no server; the rest is not known."""
+    """The part of ``/status`` that is known before the server exists."""
     nothing = ("leader", "epoch", "zxid", "commit_index", "applied_index")
     return {
         **dict.fromkeys(nothing, 0),

@@ -1,11 +1,10 @@
-"""What the process itself measures: times that no pure object can know, in histograms.
+"""Latency histograms: the timings that pure code cannot measure.
 
-Everything else that is exported is counted where it happens and read when somebody asks
-(``metric_catalogue.py``). Nothing here is touched per request: an observation is made per fsync,
-per batch, per tick, per snapshot or per collection of garbage, and costs a bisection of a dozen
-numbers.
+Other metrics are counted where they occur and read at scrape time (``metric_catalogue.py``).
+Observations are per fsync, batch, tick, snapshot or garbage collection, never per request; each
+costs one bisection of about a dozen bounds.
 
-Invariant: a histogram never forgets and never overflows; its memory is fixed when it is made.
+Invariant: a histogram is cumulative, never overflows and has a fixed size.
 """
 
 from __future__ import annotations
@@ -48,38 +47,38 @@ class Histogram:
 
     @property
     def count(self) -> int:
-        """Observations in all."""
+        """Total number of observations."""
         return sum(self.counts)
 
 
 class BatchTimer:
-    """Times batches on a stretch of their way, a few operations per turn."""
+    """Times batches through one stage, at a few operations per turn."""
 
-    __slots__ = ("_histogram", "_newest", "_under_way", "last_seconds")
+    __slots__ = ("_histogram", "_in_flight", "_newest", "last_seconds")
 
     def __init__(self, histogram: Histogram) -> None:
         self._histogram = histogram
         self._newest = 0
-        self.last_seconds = 0.0  # of the batch that came through last
-        # (newest batch number, when); bounded: the oldest is forgotten, and not timed
-        self._under_way: deque[tuple[int, float]] = deque(maxlen=BATCHES_TIMED_MAX)
+        self.last_seconds = 0.0  # duration of the last finished batch
+        # (newest batch number, start time); on overflow the oldest is dropped untimed
+        self._in_flight: deque[tuple[int, float]] = deque(maxlen=BATCHES_TIMED_MAX)
 
     def begin(self, number: int, now_seconds: float) -> None:
-        """Batches up to this number begin now, but for those that have begun before."""
+        """Start timing the batches up to this number that are not timed yet."""
         if number > self._newest:
             self._newest = number
-            self._under_way.append((number, now_seconds))
+            self._in_flight.append((number, now_seconds))
 
     def end(self, number: int, now_seconds: float) -> None:
-        """Batches up to this number are through."""
-        under_way = self._under_way
-        while under_way and under_way[0][0] <= number:
-            self.last_seconds = now_seconds - under_way.popleft()[1]
+        """Finish timing the batches up to this number."""
+        in_flight = self._in_flight
+        while in_flight and in_flight[0][0] <= number:
+            self.last_seconds = now_seconds - in_flight.popleft()[1]
             self._histogram.observe(self.last_seconds)
 
 
 class Stages:
-    """The way of a write of this node's clients, stage by stage.
+    """Per-stage latency of the writes of this node's clients.
 
     A slow write waited in one of them:
         read: for the other bytes that came in the same round of the event loop.
@@ -87,7 +86,7 @@ class Stages:
         peers: for a majority to have it on disk, and for this node to hear of that.
         apply: for its batch and its neighbours to be applied.
         reply: for the answers of that turn to be written.
-    This node's own disk is not among them, ``Measures.disk_write`` is: it works beside the peers.
+    The local disk is not a stage, as it works in parallel with the peers: ``Measures.disk_write``.
     """
 
     __slots__ = ("_gathering", "_replicating", "apply", "gather", "peers", "read", "reply")
@@ -128,12 +127,12 @@ class Measures:
 
     Attributes:
         disk_write: one write and sync of the log.
-        commit: from handing a batch of this node's clients over to its apply here.
-        stages: what that time, and that before and after it, went into.
+        commit: from submitting a batch of this node's clients to applying it here.
+        stages: write latency by stage.
         loop_delay: how late the event loop came to its tick.
         snapshot_write: from beginning a snapshot of our own until it is durable.
         snapshot_load: loading a snapshot of the leader.
-        gc_pause: one collection of garbage, in which the process stands still.
+        gc_pause: one garbage collection pause.
         turns: turns of the driver; a process that takes none makes no progress.
         disk_stalls: writes that took longer than ``slow_disk``.
         snapshots_given_up: snapshots of our own for which there was no space.

@@ -1,13 +1,10 @@
-"""Prometheus' text format, written from numbers that exist already.
+"""Renders metrics in the Prometheus text exposition format (0.0.4).
 
-A metric is declared once, with a function that reads its samples from a picture of the node; a
-scrape reads all of them and writes text (exposition format 0.0.4). Nothing is registered,
-incremented or locked in between: the hot path does not know that it is watched.
-
-Refuses to know where numbers come from (``metric_catalogue.py``) and who asks (``server.py``).
+Each metric has a function that reads its samples at scrape time (``metric_catalogue.py``), so the
+hot path registers, increments and locks nothing.
 
 Invariants:
-    * samples of a metric stand together, under one HELP and one TYPE line
+    * a metric's samples are contiguous, under one HELP and one TYPE line
     * a counter's name ends in ``_total``, a time is in seconds, a size in bytes
 """
 
@@ -40,7 +37,7 @@ class Metric:
         name: with its unit.
         kind: counter, gauge or histogram.
         help: one sentence.
-        read: picture to samples.
+        read: extracts the samples from the sources.
         labels: names of labels; samples give their values in this order.
     """
 
@@ -56,11 +53,11 @@ class Metric:
         assert (self.kind == "counter") == self.name.endswith("_total"), self.name
 
 
-def render(metrics: Sequence[Metric], picture: Any) -> str:
-    """The page: every metric that has samples in this picture."""
+def render(metrics: Sequence[Metric], sources: Any) -> str:
+    """Render every metric that has samples."""
     lines: list[str] = []
     for metric in metrics:
-        samples = _samples(metric, picture)
+        samples = _samples(metric, sources)
         if samples:
             lines.append(f"# HELP {metric.name} {metric.help}")
             lines.append(f"# TYPE {metric.name} {metric.kind}")
@@ -69,8 +66,8 @@ def render(metrics: Sequence[Metric], picture: Any) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _samples(metric: Metric, picture: Any) -> list[tuple[list[str], int | float | Histogram]]:
-    read = metric.read(picture)
+def _samples(metric: Metric, sources: Any) -> list[tuple[list[str], int | float | Histogram]]:
+    read = metric.read(sources)
     if read is None or isinstance(read, int | float | Histogram):
         read = [((), read)]
     found = []

@@ -1,7 +1,4 @@
-"""What the operating system knows about this process: CPU, memory, descriptors, the disk's room.
-
-Read when somebody asks. What a system does not tell is left out rather than guessed.
-"""
+"""Resource usage of this process: CPU, memory, file descriptors and disk space."""
 
 from __future__ import annotations
 
@@ -14,7 +11,7 @@ from typing import NamedTuple
 
 
 def process_age_seconds() -> float:
-    """Seconds since this process was started, as the kernel counts; 0 where it does not tell."""
+    """Seconds since this process started, according to the kernel; 0 if unavailable."""
     try:
         with open("/proc/self/stat", "rb") as stat:  # noqa: PTH123 - read once, at start
             ticks = int(stat.read().rpartition(b")")[2].split()[19])
@@ -23,11 +20,11 @@ def process_age_seconds() -> float:
         return 0.0
 
 
-_STARTED_SECONDS = time.time() - process_age_seconds()  # once: it must not waver
+_STARTED_SECONDS = time.time() - process_age_seconds()  # computed once, to avoid jitter
 
 
 class ProcessUsage(NamedTuple):
-    """One look; None where the system does not tell."""
+    """One sample; None for values that the system does not report."""
 
     cpu_seconds: float
     resident_bytes: int | None
@@ -42,22 +39,22 @@ def count_descriptors() -> tuple[int | None, int]:
     """Open file descriptors, and how many are allowed."""
     allowed = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
     with suppress(OSError):
-        # Linux says it as the directory's size since 6.2; before, ten thousand names must be read.
+        # Since Linux 6.2 the directory's size is the count; older kernels need a listing.
         size = os.stat("/proc/self/fd").st_size  # noqa: PTH116
         return size or len(os.listdir("/proc/self/fd")), allowed  # noqa: PTH208
     return None, allowed
 
 
-def look_at_process(data: Path) -> ProcessUsage:
-    """Read all of them; ``data`` is the directory whose file system is meant."""
+def read_process_usage(data: Path) -> ProcessUsage:
+    """Sample the usage; disk space is that of the file system holding ``data``."""
     usage = resource.getrusage(resource.RUSAGE_SELF)
     resident = free = size = None
     with suppress(OSError, ValueError, IndexError):
         pages = int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1])
         resident = pages * os.sysconf("SC_PAGE_SIZE")
     with suppress(OSError):
-        room = os.statvfs(data)
-        free, size = room.f_bavail * room.f_frsize, room.f_blocks * room.f_frsize
+        space = os.statvfs(data)
+        free, size = space.f_bavail * space.f_frsize, space.f_blocks * space.f_frsize
     descriptors, descriptors_max = count_descriptors()
     return ProcessUsage(
         cpu_seconds=usage.ru_utime + usage.ru_stime,

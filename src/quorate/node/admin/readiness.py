@@ -1,7 +1,7 @@
-"""Whether clients may be sent to this node, and if not, why, in words.
+"""The readiness check behind ``/ready``.
 
-More than "it serves": a node that is far behind serves too, but old answers; and whoever restarts
-nodes one by one must wait for it, because a majority that needs it waits for it as well. Pure.
+Serving is not enough: a node that is far behind serves stale reads, and a rolling restart must wait
+for it, because any majority that includes it would wait too.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ def why_not_ready(
     """The reason; empty when the node is ready.
 
     Args:
-        health: the server's picture.
+        health: the server's status.
         peers: the other members.
-        linked: those to which a link stands.
+        linked: the connected peers.
         disk_busy_seconds: how long a write has hung; 0 when none does.
     """
     reason: str = health["why_not_serving"]
@@ -33,7 +33,7 @@ def why_not_ready(
         is_behind = behind > BEHIND_ENTRIES_MAX
         return f"catching up: {behind} entries behind the leader" if is_behind else ""
     if peers:
-        names = ", ".join(map(str, linked)) or "nobody"
+        names = ", ".join(map(str, linked)) or "none"
         reason += f"; linked to {names} of {', '.join(map(str, peers))}"
     if disk_busy_seconds:
         reason += f"; the disk has been busy with one write for {disk_busy_seconds:.1f} s"

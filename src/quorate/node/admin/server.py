@@ -1,18 +1,16 @@
-"""The admin address: a few HTTP pages for people, probes, Prometheus and ``quorate up``.
+"""The admin HTTP server, for operators, probes, Prometheus and ``quorate up``.
 
-    GET /live     200 while the process runs its loop (also /livez, as Kubernetes calls it)
-    GET /ready    200 when clients get answers here, else 503 and why not (also /readyz)
-    GET /status   the node's picture as JSON
-    GET /metrics  numbers for Prometheus
-    /metrics/zookeeper  the same by ZooKeeper's names: ``zookeeper_metrics.py``
-    /commands ... what ZooKeeper's admin server answers: ``zookeeper_commands.py``
-    /snapshot     online backup; see ``snapshot_pages.py``
-    /cluster ...  the whole cluster, and changes of it: ``cluster.py``
+    GET /live           200 while the event loop runs (also /livez)
+    GET /ready          200 when ready for clients, else 503 with the reason (also /readyz)
+    GET /status         the node's status as JSON
+    GET /metrics        Prometheus metrics
+    /metrics/zookeeper  metrics under ZooKeeper's names: ``zookeeper_metrics.py``
+    /commands ...       ZooKeeper's AdminServer commands: ``zookeeper_commands.py``
+    /snapshot           online backup: ``snapshot_pages.py``
+    /cluster ...        cluster status and changes: ``cluster.py``
 
-Anything else is 404, any other method 405. One request per connection, a request head of at most
-16 KiB, a body of at most 64 KiB where one is taken, and ten seconds to send it: a probe needs no
-more, and a stranger gets no more. h11 does
-the protocol and is imported with the first request, so that starting a node does not wait for it.
+Other paths get 404, other methods 405. Limits: one request per connection, 16 KiB of headers, 64
+KiB of body, ten seconds to send it. h11 is imported on first use, to keep start-up fast.
 """
 
 from __future__ import annotations
@@ -39,17 +37,17 @@ _ALSO = {"/livez": "/live", "/readyz": "/ready"}
 
 
 class AdminPages:
-    """What the pages say.
+    """Routes admin requests.
 
     Args:
-        status: the node's picture, JSON-able.
-        why_not_ready: what clients wait for here; empty when they are served.
+        status: the node's status, JSON-able.
+        why_not_ready: the reason for a 503 from ``/ready``; empty when ready.
         metrics: the page for Prometheus.
         cluster: answers what is below ``/cluster``; None: nothing is.
 
     Attributes:
         more: further pages, by path.
-        below: the same for all paths that begin so; each ends in a slash.
+        below: further pages, by path prefix; each ends in a slash.
     """
 
     def __init__(
@@ -66,7 +64,7 @@ class AdminPages:
         self.more: dict[str, Callable[[str, str], tuple[int, str, bytes]]] = {}
         self.below: dict[str, Callable[[str, str], tuple[int, str, bytes]]] = {}
         self.connections = 0
-        self.complaints = RefusalLog("--admin-listen")
+        self.refusals = RefusalLog("--admin-listen")
 
     def connect(self) -> AdminConnection:
         """Protocol factory for ``loop.create_server``."""
@@ -110,7 +108,7 @@ class AdminConnection(asyncio.Protocol):
         self._task: asyncio.Task[None] | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Start the clock; refuse a flood."""
+        """Enforce the connection limit and start the request timeout."""
         import h11  # noqa: PLC0415 - see the module's docstring
 
         self._transport = cast("asyncio.Transport", transport)
@@ -123,7 +121,7 @@ class AdminConnection(asyncio.Protocol):
         self._timeout = loop.call_later(_TIMEOUT_SECONDS, self._transport.abort)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's signature
-        """Stop the clock."""
+        """Cancel the timeout."""
         self._pages.connections -= 1
         if self._timeout is not None:
             self._timeout.cancel()
@@ -134,15 +132,15 @@ class AdminConnection(asyncio.Protocol):
 
         if self._transport.is_closing() or self._task is not None:
             return
-        if data[0] == TLS_RECORD:  # no request, and no text in one, holds that byte
+        if data[0] == TLS_RECORD:  # this byte never occurs in a valid request
             peer = self._transport.get_extra_info("peername")
-            self._pages.complaints.say(str(peer[0]) if peer else "unknown", NO_TLS_HERE)
+            self._pages.refusals.say(str(peer[0]) if peer else "unknown", NO_TLS_HERE)
             self._transport.abort()
             return
         try:
             self._http.receive_data(data)
             while not self._is_answering() and self._take(self._http.next_event()):
-                """Head, pieces of the body, end."""
+                pass  # _take handles headers, body chunks and the end
         except h11.RemoteProtocolError as error:
             hint = getattr(error, "error_status_hint", 400)
             self._answer(hint, "text/plain", f"{error}\n".encode())
@@ -151,7 +149,7 @@ class AdminConnection(asyncio.Protocol):
         return self._transport.is_closing() or self._task is not None
 
     def _take(self, event: object) -> bool:
-        """Take one event of the request in; False when more bytes are needed."""
+        """Handle one h11 event; False when more bytes are needed or the response is sent."""
         import h11  # noqa: PLC0415 - see the module's docstring
 
         if isinstance(event, h11.Request):
@@ -180,7 +178,7 @@ class AdminConnection(asyncio.Protocol):
         return True
 
     async def _ask(self, request: h11.Request) -> None:
-        """Work on a request that takes its time."""
+        """Handle a ``/cluster`` request, which may wait for the leader."""
         assert self._pages.cluster is not None
         path = request.target.decode("latin-1").partition("?")[0]
         kinds = [value for name, value in request.headers if name == b"content-type"]
@@ -204,7 +202,7 @@ class AdminConnection(asyncio.Protocol):
             headers.append(("Allow", allow))
         http = self._http
         out = http.send(h11.Response(status_code=code, headers=headers)) or b""
-        if self._method != "HEAD":  # h11 raises if there is a body then, also that of an error
+        if self._method != "HEAD":  # h11 refuses a body for HEAD, even with an error
             out += http.send(h11.Data(data=body)) or b""
         self._transport.write(out)
         self._transport.close()

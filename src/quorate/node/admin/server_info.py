@@ -1,10 +1,8 @@
-"""What a node tells about itself where ZooKeeper's words are spoken.
+"""Server information for four-letter words (``protocol/four_letter.py``) and ``/commands``.
 
-Mode, version, settings, members, and figures by ZooKeeper's names, for four-letter words
-(``protocol/four_letter.py``) and for ``/commands`` on the admin address. Figures that only we have
-are called ``quorate_*``: who leads, how far this node has come, how many failures are tolerated.
-
-Asked for by agents every few seconds, so nothing here takes longer for a node with many clients.
+Mode, version, settings, members and statistics use ZooKeeper's names; values that ZooKeeper lacks
+are named ``quorate_*``. Monitoring agents poll this every few seconds, so its cost does not grow
+with the number of clients.
 """
 
 from __future__ import annotations
@@ -35,13 +33,13 @@ def make_server_info(
     measures: Measures,
     cluster_id: str = "",
 ) -> Callable[[], ServerInfo]:
-    """Give the function that describes the node as it is whenever a word is asked.
+    """Return a function that builds the node's current ``ServerInfo``.
 
     Args:
         settings: for ``conf``.
-        progress: the server's picture, as far as it is cheap.
+        progress: the cheap part of the server's status.
         clock: for the uptime, which starts now.
-        measures: what the process measures.
+        measures: the process's timings.
         cluster_id: in hex.
     """
     started_ms = clock.now_ms()
@@ -49,18 +47,18 @@ def make_server_info(
     environment = _environment()
 
     def describe() -> ServerInfo:
-        picture = progress()
-        others = set(picture["voters"]) - {settings.node_id}
+        status = progress()
+        others = set(status["voters"]) - {settings.node_id}
         synced = [
             member
-            for member in picture["members"]
+            for member in status["members"]
             if member["node_id"] in others
             and member["active"]
-            and member["match_index"] >= picture["commit_index"]
+            and member["match_index"] >= status["commit_index"]
         ]
         now_ms = clock.now_ms()
         return ServerInfo(
-            mode=picture["mode"] if picture["serving"] or picture["mode"] == READ_ONLY_MODE else "",
+            mode=status["mode"] if status["serving"] or status["mode"] == READ_ONLY_MODE else "",
             node_id=settings.node_id,
             version=__version__,
             uptime_ms=now_ms - started_ms,
@@ -68,44 +66,44 @@ def make_server_info(
             peers_synced=len(synced),
             clock_offset_ms=clock.wall_ms() - now_ms,
             configuration=configuration,
-            members=_members(picture),
-            environment=environment | _state(picture, cluster_id),
-            figures={**_figures(picture, measures), "quorate_cluster_id": cluster_id},
+            members=_members(status),
+            environment=environment | _state(status, cluster_id),
+            figures={**_figures(status, measures), "quorate_cluster_id": cluster_id},
             directory_bytes=lambda: _directory_bytes(settings.data),
         )
 
     return describe
 
 
-def _state(picture: dict[str, Any], cluster_id: str) -> dict[str, str]:
-    """For ``envi``, which is answered without a leader, too: ``quorate status`` asks it then."""
+def _state(status: dict[str, Any], cluster_id: str) -> dict[str, str]:
+    """State for ``envi``, which ``quorate status`` uses because it works without a leader."""
     return {
         "quorate.cluster.id": cluster_id,
-        "quorate.role": str(picture["role"]),
-        "quorate.disk.full": str(int(picture["disk_full"])),
+        "quorate.role": str(status["role"]),
+        "quorate.disk.full": str(int(status["disk_full"])),
     }
 
 
-def _figures(picture: dict[str, Any], measures: Measures) -> dict[str, Figure]:
+def _figures(status: dict[str, Any], measures: Measures) -> dict[str, Figure]:
     descriptors, descriptors_max = count_descriptors()
     figures: dict[str, Figure] = {
-        "quorum_size": len(picture["voters"]),
+        "quorum_size": len(status["voters"]),
         "open_file_descriptor_count": descriptors or 0,
         "max_file_descriptor_count": descriptors_max,
         **_times("fsynctime", measures.disk_write),
         **_times("snapshottime", measures.snapshot_write),
         "fsync_threshold_exceed_count": measures.disk_stalls,
-        "cnt_election_time": picture["leader_changes"],
-        "quorate_node_id": picture["node_id"],
-        "quorate_leader": picture["leader"],
-        "quorate_epoch": picture["epoch"],
-        "quorate_voters": len(picture["voters"]),
-        "quorate_disk_full": int(picture["disk_full"]),
-        "quorate_commit_index": picture["commit_index"],
-        "quorate_applied_index": picture["applied_index"],
+        "cnt_election_time": status["leader_changes"],
+        "quorate_node_id": status["node_id"],
+        "quorate_leader": status["leader"],
+        "quorate_epoch": status["epoch"],
+        "quorate_voters": len(status["voters"]),
+        "quorate_disk_full": int(status["disk_full"]),
+        "quorate_commit_index": status["commit_index"],
+        "quorate_applied_index": status["applied_index"],
     }
-    if picture["failures_tolerated"] is not None:  # the leader's knowledge
-        figures["quorate_failures_tolerated"] = picture["failures_tolerated"]
+    if status["failures_tolerated"] is not None:  # only on the leader
+        figures["quorate_failures_tolerated"] = status["failures_tolerated"]
     return figures
 
 
@@ -120,11 +118,11 @@ def _times(name: str, histogram: Histogram) -> dict[str, Figure]:
     }
 
 
-def _members(picture: dict[str, Any]) -> tuple[str, ...]:
-    voters = set(picture["voters"])
+def _members(status: dict[str, Any]) -> tuple[str, ...]:
+    voters = set(status["voters"])
     return tuple(
         f"server.{node}={address}:{'participant' if int(node) in voters else 'observer'}"
-        for node, address in picture["addresses"].items()
+        for node, address in status["addresses"].items()
     )
 
 
@@ -168,12 +166,12 @@ def _environment() -> dict[str, str]:
         "os.arch": platform.machine(),
         "os.version": platform.release(),
         "user.name": _user_name(),
-        "user.dir": os.getcwd(),  # noqa: PTH109 - text for people
+        "user.dir": os.getcwd(),  # noqa: PTH109 - only displayed
     }
 
 
 def _user_name() -> str:
     try:
         return getpass.getuser()
-    except (KeyError, OSError):  # a container's number without a name
+    except (KeyError, OSError):  # a uid without a name, as in containers
         return str(os.getuid())

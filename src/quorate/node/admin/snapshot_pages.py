@@ -1,11 +1,11 @@
-"""``/snapshot`` on the admin address: an online backup, piece by piece.
+"""The ``/snapshot`` admin endpoint: online backup in chunks.
 
     POST /snapshot                                  take a snapshot now
     GET /snapshot                                   the newest one, as JSON
     GET /snapshot?index=N&epoch=N&offset=N          up to 1 MiB of its payload, as it is stored
 
 ``quorate snapshot save`` asks for them in this order. A backup holds everything, whatever its ACL:
-whoever reaches the admin address can read all data.
+access to the admin address is read access to all data.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ PIECE_BYTES = 1 << 20
 
 
 class SnapshotStore(Protocol):
-    """What of the store is needed."""
+    """The store methods that this endpoint uses."""
 
     def newest_snapshot(self) -> tuple[SnapshotMeta, int, bool] | None:
         """Metadata and stored size of the newest snapshot, and whether it is compressed."""

@@ -4,9 +4,9 @@
     GET /commands/monitor   one JSON object; also under the command's four letters, /commands/mntr
 
 Names, shapes and the code 200 for everything, errors included, are those of ZooKeeper 3.8: the last
-two keys are always ``command`` and ``error``. What ZooKeeper has no word for is in ``/status``.
+two keys are always ``command`` and ``error``. Values that ZooKeeper lacks are in ``/status``.
 
-The figures are those of the four-letter words (``protocol/four_letter.py``), and lists end where
+The values are those of the four-letter words (``protocol/four_letter.py``), and lists end where
 theirs do: then ``cut_after`` says after how many entries.
 """
 
@@ -31,12 +31,12 @@ Content: TypeAlias = dict[str, Any]
 
 
 class Words(Protocol):
-    """What of the client service is needed."""
+    """The part of ``FourLetterWords`` that the commands use."""
 
     view: View
 
     def reset_counters(self, *, server: bool) -> None:
-        """Forget what connections counted, or the server."""
+        """Reset the server's counters, or those of the connections."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,8 +44,8 @@ class Sources:
     """Where answers come from.
 
     Attributes:
-        words: have the figures.
-        status: the node's picture.
+        words: the source of the statistics.
+        status: the node's status.
         settings: in force, as text, by name.
         newest_snapshot: its index and when it was taken, in seconds since 1970; None without one.
         refusal: why nothing may be changed here; empty: it may.
@@ -87,7 +87,7 @@ def _run(sources: Sources, name: str) -> Content:
     return {**content, "command": name, "error": error}
 
 
-# ---- figures ---------------------------------------------------------------------------------
+# ---- statistics------------------------------------------------------------------------------
 
 
 def _configuration(_sources: Sources, info: ServerInfo) -> Content:
@@ -209,7 +209,7 @@ def _connection(row: ConnectionRow, clock_offset_ms: int) -> Content:
 
 def _dump(sources: Sources, _info: ServerInfo) -> Content:
     groups = ((str(number), paths) for number, paths in sources.view.held.ephemerals())
-    # When sessions would expire only the leader knows, as ZooKeeper's followers have it.
+    # Only the leader knows expiry times; ZooKeeper's followers omit them too.
     return {"expiry_time_to_session_ids": {}} | _grouped(
         sources.view, "session_id_to_ephemeral_paths", groups
     )
@@ -231,18 +231,18 @@ def _watch_summary(sources: Sources, _info: ServerInfo) -> Content:
 
 
 def _grouped(view: View, key: str, groups: Iterable[tuple[str, Iterable[bytes | int]]]) -> Content:
-    """As many members of groups as one list may have, all together."""
+    """List the groups, truncated to ``list_max`` members in total."""
     shown: dict[str, list[str | int]] = {}
-    room, has_more = view.list_max, False
+    remaining, has_more = view.list_max, False
     for head, members in groups:
-        if not room:
+        if not remaining:
             has_more = True
             break
-        found, has_more = first(members, room)
+        found, has_more = first(members, remaining)
         shown[head] = [path_text(one) if isinstance(one, bytes) else one for one in found]
         if has_more:
             break
-        room -= len(found)
+        remaining -= len(found)
     return {key: shown} | _cut(view, has_more)
 
 
@@ -254,46 +254,46 @@ def _cut(view: View, has_more: bool) -> Content:
 
 
 def _leader(sources: Sources, info: ServerInfo) -> Content:
-    picture = sources.status()
-    address = picture["cluster"].get(str(picture["leader"]), "")
+    status = sources.status()
+    address = status["cluster"].get(str(status["leader"]), "")
     return {
-        "is_leader": picture["leader"] == info.node_id,
-        "leader_id": picture["leader"],
+        "is_leader": status["leader"] == info.node_id,
+        "leader_id": status["leader"],
         "leader_ip": address.rpartition(":")[0].strip("[]"),
     }
 
 
 def _voting_view(sources: Sources, _info: ServerInfo) -> Content:
-    picture = sources.status()
+    status = sources.status()
     voters = {}
-    for node in picture["voters"]:
-        address = picture["cluster"].get(str(node), "")
+    for node in status["voters"]:
+        address = status["cluster"].get(str(node), "")
         voters[str(node)] = {
             "server_addresses": [address],
             "election_addresses": [address],
-            "client_address": picture["listen"] if node == picture["node_id"] else "",
+            "client_address": status["listen"] if node == status["node_id"] else "",
             "learner_type": "participant",
         }
     return {"current_config": voters}
 
 
 def _observers(sources: Sources, _info: ServerInfo) -> Content:
-    picture = sources.status()
-    learners = [one for one in picture["members"] if one["node_id"] in picture["learners"]]
+    status = sources.status()
+    learners = [one for one in status["members"] if one["node_id"] in status["learners"]]
     synced = [one for one in learners if one["active"] and not one["lag_entries"]]
     return {"synced_observers": len(synced), "observers": learners}
 
 
 def _zabstate(sources: Sources, info: ServerInfo) -> Content:
-    picture = sources.status()
+    status = sources.status()
     return {
         "myid": info.node_id,
-        "is_leader": picture["leader"] == info.node_id,
-        "client_address": picture["listen"],
-        "voting": info.node_id in picture["voters"],
-        "last_zxid": f"0x{picture['zxid']:x}",
-        "zab_epoch": picture["epoch"],
-        "zab_counter": picture["commit_index"],
+        "is_leader": status["leader"] == info.node_id,
+        "client_address": status["listen"],
+        "voting": info.node_id in status["voters"],
+        "last_zxid": f"0x{status['zxid']:x}",
+        "zab_epoch": status["epoch"],
+        "zab_counter": status["commit_index"],
         "zabstate": "broadcast" if info.mode else "election",
     }
 
@@ -322,7 +322,7 @@ _COMMANDS: dict[str, Callable[[Sources, ServerInfo], Content]] = {
     "last_snapshot": _last_snapshot,
     "leader": _leader,
     "monitor": _monitor,
-    "observer_connection_stat_reset": lambda _sources, _info: {},  # learners are no connections
+    "observer_connection_stat_reset": lambda _sources, _info: {},  # no such counters here
     "observers": _observers,
     "ruok": lambda _sources, _info: {},
     "server_stats": _server_stats,

@@ -1,11 +1,10 @@
-"""``/metrics/zookeeper``: the names under which ZooKeeper exports its metrics to Prometheus.
+"""``/metrics/zookeeper``: Prometheus metrics under ZooKeeper's names, for existing dashboards.
 
-For dashboards and alert rules that exist already, such as the ones ZooKeeper's documentation gives.
-A page of its own, because these names have no prefix (``znode_count``): on one page with ours each
-number would be stored twice, and names as common as ``uptime`` would turn up unasked.
+This is a separate endpoint because the names have no prefix: in ``/metrics`` they would duplicate
+every value and add generic names such as ``uptime``.
 
-Times are in milliseconds there, and counters need not end in ``_total``. So this is no list of
-``Metric``; it is ``mntr`` in another layout, and nothing is measured for it.
+Times are in milliseconds and counters need not end in ``_total``, so this reformats ``mntr``
+instead of using ``Metric``.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ _COUNTERS = frozenset(
 
 
 def render_for_zookeeper(view: View, measures: Measures) -> str:
-    """The page; figures that only a serving node has are left out elsewhere."""
+    """Render the metrics; a node that is not serving omits the service statistics."""
     info = view.info()
     figures = monitor(info, view.statistics()) if info.mode else info.figures
     lines: list[str] = []

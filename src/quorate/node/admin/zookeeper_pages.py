@@ -1,4 +1,4 @@
-"""Puts the pages that speak ZooKeeper's words on the admin address."""
+"""Registers the ZooKeeper-compatible endpoints with the admin server."""
 
 from __future__ import annotations
 
@@ -27,17 +27,7 @@ def add_zookeeper_pages(
     measures: Measures,
     refusal: str,
 ) -> None:
-    """Add ``/commands`` and ``/metrics/zookeeper``.
-
-    Args:
-        pages: get them.
-        words: have the figures.
-        status: the node's picture.
-        settings: of the node.
-        store: knows the snapshots.
-        measures: what the process measures.
-        refusal: why nothing may be changed here; empty: it may.
-    """
+    """Add ``/commands`` and ``/metrics/zookeeper``; a non-empty ``refusal`` forbids resets."""
 
     def newest_snapshot() -> tuple[int, int] | None:
         newest = store.newest_snapshot()

@@ -1,1 +1,1 @@
-"""Threads that write to the data directory, and what watches its speed, space and health."""
+"""Disk I/O threads, and monitors of disk latency, free space and corruption."""

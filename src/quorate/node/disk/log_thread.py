@@ -1,16 +1,15 @@
-"""Makes the log durable: one thread that does nothing else, and a short cut past it.
+"""The WAL writer thread, with an inline fast path for small writes.
 
     loop --submit(step)--> SimpleQueue --> thread: store.persist(everything queued), one fsync
     loop <--durable(sequence)-- call_soon_threadsafe <--
 
-While one write is in flight the next batch gathers in the queue; an idle system writes at once.
-No timer, no delay. Cost per batch: one queue put, one fsync, one wake-up of the loop.
-A few bytes on an idle, quick disk, when all else waits for them anyway, skip both hand-overs:
-``try_persist_now`` writes them on the loop's own thread.
+While one write is in flight the next batch gathers in the queue; an idle node writes at once. A
+batch costs one queue put, one fsync and one wake-up of the loop. ``try_persist_now`` avoids both
+thread switches for a small write to an idle, fast disk.
 
 Invariants:
-    * steps are persisted in the order of submission; where there is no room for one, it waits, and
-      all behind it, but for the newest hard state (``storage/space.py``)
+    * steps are persisted in submission order; a step that does not fit on the disk blocks all later
+      ones, except for the newest hard state (``storage/space.py``)
     * ``durable(n)`` is called on the loop, after the fsync that covers step n, in order
     * after a failure nothing is ever written again: the kernel may have dropped the pages that it
       could not write, so a second fsync would lie (Rebello et al., ATC 2020)
@@ -25,18 +24,18 @@ from time import monotonic
 from typing import Any, Protocol
 
 from quorate.consensus.entry import Persist
+from quorate.node.disk.latency_watch import DiskWatch
 from quorate.storage.space import next_write
 
 NOW_BYTES_MAX = 4 << 10
-"""What about twenty clients ask for at once. The thread pays off for more, as then there is other
-work to do meanwhile, or when the disk is not quick."""
+"""Largest inline write, about twenty requests. With more, the loop has other work to overlap."""
 
-ROOM_SECONDS = 0.1
-"""Steps for which there is no room are tried again after this."""
+SPACE_RETRY_SECONDS = 0.1
+"""Retry interval for steps that do not fit on the disk."""
 
 SLOW_SECONDS = 0.005
-CALM_SECONDS = 1.0
-"""No write waits on the loop's thread until so long after one that was slow."""
+COOLDOWN_SECONDS = 1.0
+"""How long inline writes stay disabled after a slow one."""
 
 
 class Post(Protocol):
@@ -47,7 +46,7 @@ class Post(Protocol):
 
 
 def _size(step: Persist) -> int:
-    """About how many bytes a step writes; a piece of a snapshot is always too many."""
+    """Estimate the bytes that a step writes; snapshots and truncations count as too large."""
     if step.chunk is not None or step.compact_to is not None or step.truncate_from is not None:
         return NOW_BYTES_MAX + 1
     size = 0
@@ -61,11 +60,11 @@ def _always(_steps: Sequence[Persist]) -> bool:
 
 
 def _ignore(_sequence: int) -> None:
-    """Where there is always room, it is never called."""
+    """Default for ``hard_state_durable``, which is only called on a full disk."""
 
 
 class DiskThread:
-    """Carries persistence steps to the disk, in batches.
+    """Writes persistence steps to the disk, in batches.
 
     Args:
         persist: makes a list of steps durable; blocks; ``Store.persist``.
@@ -76,7 +75,8 @@ class DiskThread:
         is_prepared: whether they go where the log's file has space already; ``Store.is_prepared``.
             ``has_capacity`` when not given.
         hard_state_durable: called on the loop with the number of a step whose hard state is
-            durable, ahead of steps for which there is no room.
+            durable, ahead of steps that do not fit on the disk.
+        watch: records the duration of each write.
     """
 
     def __init__(
@@ -88,8 +88,11 @@ class DiskThread:
         has_capacity: Callable[[Sequence[Persist]], bool] = _always,
         is_prepared: Callable[[Sequence[Persist]], bool] | None = None,
         hard_state_durable: Callable[[int], None] = _ignore,
+        *,
+        watch: DiskWatch,
     ) -> None:
         self._persist = persist
+        self._watch = watch
         self._has_capacity = has_capacity
         self._is_prepared = is_prepared or has_capacity
         self._post = post
@@ -116,20 +119,20 @@ class DiskThread:
         self._queue.put(step)
 
     def try_persist_now(self, steps: list[Persist]) -> bool:
-        """Make small steps durable on the calling thread, the loop's; False: they are not.
+        """Persist small steps inline, on the loop's thread; return whether they are durable.
 
-        Handing a step to the thread and back costs about 0.1 ms, as much as a quick disk takes for
-        it. That is worth paying for a batch, and whenever the disk might be slow; it is not for a
-        few hundred bytes on an idle disk that was quick before.
+        A round trip to the thread costs about 0.1 ms, as much as a fast disk needs for the write.
+        That pays off for a batch or a slow disk, but not for a few hundred bytes on a fast one.
         """
         if self._is_broken or self._durable_sequence != self._last_sequence or len(steps) > 1:
             return False
         now = monotonic()
-        if now < self._slow_seconds + CALM_SECONDS or _size(steps[0]) > NOW_BYTES_MAX:
+        if now < self._slow_seconds + COOLDOWN_SECONDS or _size(steps[0]) > NOW_BYTES_MAX:
             return False
         try:
-            if not self._is_prepared(steps):  # a file must grow first, by a thousand times as much
+            if not self._is_prepared(steps):  # preallocating would write a thousand times as much
                 return False
+            self._watch.begun_seconds = now
             self._persist(steps)
         except BaseException as error:
             self._is_broken = True
@@ -138,6 +141,7 @@ class DiskThread:
         self._last_sequence = steps[-1].sequence
         self._durable_sequence = self._last_sequence
         done = monotonic()
+        self._watch.record(done - now)
         if done - now > SLOW_SECONDS:
             self._slow_seconds = done
         return True
@@ -145,7 +149,7 @@ class DiskThread:
     def stop(self, timeout_seconds: float) -> bool:
         """Write what is queued, end the thread and wait for it; False when it did not end.
 
-        What there is no room for is not written: it was promised to nobody.
+        Steps that do not fit on the disk are dropped; they were never acknowledged.
         """
         self._queue.put(None)
         self._worker.join(timeout_seconds)
@@ -163,7 +167,9 @@ class DiskThread:
                 is_stuck = not steps
                 if is_stuck:
                     continue
+                begin = self._watch.begun_seconds = monotonic()
                 self._persist(steps)
+                self._watch.record(monotonic() - begin)
             except BaseException as error:
                 self._post_safely(self._failed, error)
                 return
@@ -175,10 +181,10 @@ class DiskThread:
         self._durable(sequence)
 
     def _gather(self, waiting: list[Persist], *, is_stuck: bool) -> bool:
-        """Take all that queued up, and wait if there is nothing to do; True: it is time to end."""
+        """Drain the queue into ``waiting``, blocking if idle; True if told to stop."""
         wait_seconds = None
         if waiting:
-            wait_seconds = ROOM_SECONDS if is_stuck else 0.0
+            wait_seconds = SPACE_RETRY_SECONDS if is_stuck else 0.0
         try:
             step = self._queue.get(timeout=wait_seconds)
             while step is not None:
@@ -192,5 +198,5 @@ class DiskThread:
         try:
             self._post(function, argument)
         except RuntimeError:
-            # The loop is closed: a second SIGTERM. Nobody is left to tell.
+            # The loop is closed, after a second SIGTERM.
             assert function in (self._done, self._failed, self._hard_state_durable)

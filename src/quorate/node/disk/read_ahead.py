@@ -1,12 +1,12 @@
-"""Reads a snapshot in a thread of its own while the state is rebuilt from what it has read.
+"""Snapshot read-ahead: a thread reads chunks while the caller rebuilds the state.
 
-Reading, checking and decompressing need no interpreter for most of their time: a million znodes
-come 1 s sooner where a second core is free.
+Reading, checksumming and decompressing mostly release the GIL, so a million znodes load 1 s faster
+with a second core.
 
 Invariants:
-    * the pieces come in order, and what the reading raises is raised where they are taken
-    * at most ``PIECES_AHEAD`` pieces are in memory, of at most a MiB each
-    * whoever stops taking stops the thread, too
+    * chunks arrive in order, and the reader's exceptions are raised in the consumer
+    * at most ``PIECES_AHEAD`` chunks are in memory, of at most 1 MiB each
+    * closing the iterator stops the thread
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ PIECES_AHEAD: Final = 3
 def read_ahead(pieces: Iterable[bytes]) -> Iterator[bytes]:
     """The same pieces, read by another thread."""
     ready: SimpleQueue[bytes | BaseException | None] = SimpleQueue()
-    room = threading.Semaphore(PIECES_AHEAD)
+    slots = threading.Semaphore(PIECES_AHEAD)
     stopped = threading.Event()
 
     def read() -> None:
         end: BaseException | None = None
         try:
             for piece in pieces:
-                room.acquire()
+                slots.acquire()
                 if stopped.is_set():
                     break
                 ready.put(piece)
@@ -44,8 +44,8 @@ def read_ahead(pieces: Iterable[bytes]) -> Iterator[bytes]:
             if isinstance(piece, BaseException):
                 raise piece
             yield piece
-            room.release()
+            slots.release()
     finally:
         stopped.set()
-        room.release()
+        slots.release()
         thread.join()

@@ -1,4 +1,4 @@
-"""A thread that reads closed files of the log and the newest snapshot, slowly, looking for rot.
+"""The scrubber: a thread that checks closed WAL segments and the newest snapshot for corruption.
 
 Invariants:
     * it reads at most about 5 MB/s, and sleeps most of the time
@@ -20,7 +20,7 @@ PAUSE_SECONDS = 0.05
 
 
 class ScrubThread:
-    """Goes through everything once per interval.
+    """Runs one scrub pass per interval.
 
     Args:
         scrub: begins a pass: yields None for each good piece, damage when there is some.

@@ -1,25 +1,21 @@
-"""A second thread for snapshot files, so that the log's fsync never waits behind them.
+"""The snapshot thread: snapshot I/O, kept apart so that it never delays a WAL fsync.
 
-It also reads entries back from the log's files for members that lag far behind.
+It also reads old entries from the WAL for lagging members.
 
-The state is walked on the loop, a slice at a time (applies go on in between); what was gathered is
-compressed and written in this thread, while the loop gathers more:
+The loop serialises the state a slice at a time, applying entries in between; the thread compresses
+and writes the result:
 
-    loop:   next(chunks), rest, next(chunks), rest, ...  ->  thread: writer.write, ..., finish
+    loop:   next(chunks), pause, next(chunks), pause, ...  ->  thread: writer.write, ..., finish
 
-It is handed over in large pieces. Each of them makes the thread take the interpreter's lock a few
-times, and where CPU is short it may be held up just then, and the loop with it.
-
-A snapshot has time and clients have not: behind each piece the loop rests from it for three times
-as long as it took, so that a snapshot never takes more than a quarter of the loop. Where CPU is
-short a piece takes longer, and so the snapshot gives way.
+The thread gets large chunks: it takes the GIL a few times for each, and if it is descheduled while
+holding it, the loop waits. After each slice, serialisation pauses three times as long as the slice
+took, so it uses at most a quarter of the loop's time and slows down when CPU is short.
 
 Invariants:
-    * at most one own snapshot is under way, and at most two pieces of it are in memory
-    * the iterator of a state machine is only ever advanced on the loop
-    * a failed write is reported like one of the log: the node stops; but a snapshot for which there
-      is no space is given up
-    * damage that is met while reading ends neither the thread nor, by itself, the node
+    * at most one local snapshot is in progress, with at most two chunks in memory
+    * the state machine's iterator is only advanced on the loop
+    * a failed write stops the node, as for the WAL; a full disk only abandons the snapshot
+    * corruption found while reading stops neither the thread nor, by itself, the node
 """
 
 from __future__ import annotations
@@ -62,10 +58,10 @@ class SnapshotThread:
     Args:
         store: begins and reads snapshot files.
         post: ``loop.call_soon_threadsafe``.
-        server: hears, on the loop, what became durable and what was read.
-        wake: asks for a turn.
+        server: notified on the loop of finished writes and reads.
+        wake: schedules a turn.
         failed: called on the loop with what went wrong; the thread has ended.
-        rotten: called on the loop with damage of a snapshot that another node wants.
+        corrupted: called on the loop with damage of a snapshot that another node wants.
         later: ``loop.call_later``.
         measures: where durations are counted.
     """
@@ -77,7 +73,7 @@ class SnapshotThread:
         server: CoordinationServer,
         wake: Callable[[], None],
         failed: Callable[[BaseException], None],
-        rotten: Callable[[CorruptData], None],
+        corrupted: Callable[[CorruptData], None],
         later: Later,
         measures: Measures | None = None,
     ) -> None:
@@ -88,12 +84,12 @@ class SnapshotThread:
         self._server = server
         self._wake = wake
         self._failed = failed
-        self._rotten = rotten
+        self._corrupted = corrupted
         self._later = later
         self._job: SnapshotJob | None = None
         self._gathered: list[bytes] = []
         self._gathered_bytes = 0
-        self._is_walking = False  # the next slice is due at a time that is set
+        self._is_walking = False  # the next slice is scheduled
         self._is_walked = False
         self._is_writing = False
         self._writer: SnapshotWriter | None = None  # touched in the thread only
@@ -102,7 +98,7 @@ class SnapshotThread:
 
     @property
     def is_saving(self) -> bool:
-        """Whether a snapshot of our own is under way."""
+        """Whether a snapshot of our own is in progress."""
         return self._job is not None
 
     def start(self) -> None:
@@ -110,14 +106,14 @@ class SnapshotThread:
         self._thread.start()
 
     def stop(self, timeout_seconds: float) -> bool:
-        """Give up a snapshot under way and end the thread; False when it did not end."""
+        """Give up a snapshot in progress and end the thread; False when it did not end."""
         self.cancel()
         self._queue.put(None)
         self._thread.join(timeout_seconds)
         return not self._thread.is_alive()
 
     def save(self, job: SnapshotJob) -> None:
-        """Begin to write this snapshot; one that is under way is given up."""
+        """Begin to write this snapshot; one that is in progress is given up."""
         self.cancel()
         self._job = job
         self._is_walking = self._is_walked = False
@@ -127,7 +123,7 @@ class SnapshotThread:
         self._queue.put((self._begin, (job,)))
 
     def cancel(self) -> None:
-        """Give up the snapshot under way, for instance because a newer one was installed."""
+        """Give up the snapshot in progress, for instance because a newer one was installed."""
         job, self._job = self._job, None
         if job is None:
             return
@@ -149,7 +145,7 @@ class SnapshotThread:
 
     def _walk(self, job: SnapshotJob) -> None:
         if self._job is not job:
-            return  # given up meanwhile
+            return  # cancelled meanwhile
         self._is_walking = False
         begin = monotonic()
         chunk = next(job.chunks, None)
@@ -167,7 +163,7 @@ class SnapshotThread:
             self._go_on(job, 0.0)
 
     def _go_on(self, job: SnapshotJob, rest_seconds: float) -> None:
-        """Hand over what was gathered, if it is enough; walk on, if there is room for more."""
+        """Queue the gathered data if there is enough; otherwise schedule the next slice."""
         is_enough = self._is_walked or self._gathered_bytes >= PIECE_BYTES
         if is_enough and not self._is_writing:
             pieces, self._gathered, self._gathered_bytes = self._gathered, [], 0
@@ -178,8 +174,7 @@ class SnapshotThread:
             self._later(rest_seconds, self._walk, job)
 
     def _report(self, job: SnapshotJob, size_bytes: int) -> None:
-        # Also when it was given up just now: it is durable and exact all the same, but the
-        # server has moved past it and must not hear of it.
+        # A snapshot cancelled just now is still valid, but the server has moved past it.
         if self._job is job:
             self._job = None
             seconds = monotonic() - self._begun_seconds
@@ -192,7 +187,7 @@ class SnapshotThread:
 
     def _does_not_fit(self, job: SnapshotJob, error: DiskFull) -> None:
         if self._job is not job:
-            return  # given up meanwhile
+            return  # cancelled meanwhile
         self.cancel()
         self._measures.snapshots_given_up += 1
         SNAPSHOT_GIVEN_UP.say(index=job.meta.index, reason=error)
@@ -206,7 +201,7 @@ class SnapshotThread:
     # ---- in the thread -------------------------------------------------------------------------
 
     def _run(self) -> None:
-        _let_others_go_first()
+        _lower_priority()
         while True:
             work = self._queue.get()
             if work is None:
@@ -230,7 +225,7 @@ class SnapshotThread:
     def _write(self, job: SnapshotJob, pieces: list[bytes], is_last: bool) -> None:
         writer = self._writer
         if writer is None:
-            return  # given up meanwhile
+            return  # cancelled meanwhile
         try:
             writer.write(b"".join(pieces))
             size_bytes = writer.finish() if is_last else 0
@@ -254,7 +249,7 @@ class SnapshotThread:
         try:
             piece = self._store.read_snapshot(meta, offset, request.size_bytes)
         except CorruptData as damage:
-            self._post_safely(self._rotten, damage)
+            self._post_safely(self._corrupted, damage)
             return
         self._post_safely(self._was_read, SnapshotRead(request.peer, meta, offset, *piece))
 
@@ -267,14 +262,14 @@ class SnapshotThread:
         try:
             self._post(function, *args)
         except RuntimeError:
-            return  # the loop is closed; nobody is left to tell
+            return  # the loop is closed
 
 
-def _let_others_go_first() -> None:
-    """Compressing may take all the time it wants, but none from clients, of this or another node.
+def _lower_priority() -> None:
+    """Lower this thread's priority, so that compression does not slow down clients.
 
-    On two cores with three nodes, writes beside snapshots of a million znodes: 823 and 849 a second
-    before, 925 and 1,020 after.
+    Three nodes on two cores, during snapshots of a million znodes: 925 and 1,020 writes/s, against
+    823 and 849 at normal priority.
     """
     if sys.platform == "linux":  # elsewhere a thread has no priority of its own
         with suppress(OSError):

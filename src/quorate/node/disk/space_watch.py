@@ -1,7 +1,6 @@
-"""Looks at the free space of the data directory, and tells the server when it runs out.
+"""The free space monitor: notifies the server when the disk becomes full or has space again.
 
-What that means is decided elsewhere (``storage/space.py``, ``consensus/raft/space.py``); here is
-only the looking, ten times a second, and the words for people.
+Polled ten times a second. The policy is in ``storage/space.py`` and ``consensus/raft/space.py``.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ class SpaceWatch:
         free_bytes: asks the operating system; ``Store.free_bytes``.
         reserve_bytes: less than this is full.
         changed: told whether the disk is full now, when that changes.
-        failed: called with what went wrong when the operating system does not say.
+        failed: called with the error if free space cannot be read.
     """
 
     def __init__(
@@ -38,11 +37,11 @@ class SpaceWatch:
 
     @property
     def is_full(self) -> bool:
-        """As of the last look."""
+        """Whether the disk was full at the last check."""
         return self._gauge.is_full
 
-    def look(self) -> None:
-        """Look at the disk; on the loop."""
+    def check(self) -> None:
+        """Check free space; call on the loop."""
         gauge = self._gauge
         try:
             free = self._free_bytes()

@@ -1,1 +1,1 @@
-"""Changes of members: requests for them, and what a node does when it joins, moves or leaves."""
+"""Cluster membership: change requests, joining, address changes and removal."""

@@ -1,11 +1,11 @@
-"""Has the log say where members are, once they were found elsewhere for a while.
+"""Updates a member's address in the log after it has been reached elsewhere for a while.
 
-Each node sees where its links stand; ``identity/addresses.py`` decides which members have moved.
-The address in the log is then dialled once more. If the member answers there as well, the log is
-right. Else the leader writes the new address, as it does for ``quorate cluster move``.
+``identity/addresses.py`` decides from the established links which members have moved. The logged
+address is then dialled once more. Unless the member answers there too, the leader logs the new
+address, as for ``quorate cluster move``.
 
-The leader comes first. Other nodes ask it a few seconds later, for members that it cannot reach,
-and for itself.
+The leader acts first. Followers ask it a few seconds later, which covers the leader's own address
+and members that it cannot reach.
 """
 
 from __future__ import annotations
@@ -23,32 +23,32 @@ from quorate.node.peers.requests import Answer, Secured, ask, in_the_clear
 from quorate.node.settings.units import Address
 from quorate.protocol.peer import Hello
 
-_LOOK_SECONDS = 1.0
+_CHECK_SECONDS = 1.0
 _ASK_SECONDS = 2.0
 _PAUSE_SECONDS = 10.0  # after each attempt
 _LEADER_FIRST_MS = 5_000
 
 
 class Server(Protocol):
-    """What is asked of the pure server."""
+    """The server methods that this module uses."""
 
     def configuration(self) -> Configuration:
-        """Who belongs now."""
+        """The current configuration."""
 
     def health(self) -> dict[str, Any]:
-        """Its picture."""
+        """The server's status."""
 
 
 class AddressUpdates:
     """Compares the log with where members are.
 
     Args:
-        own: what this node says about itself.
+        own: this node's hello.
         server: knows who leads.
-        links: those to members, as far as they stand.
+        links: the established links to members.
         logged: addresses in the log; of former members, too.
-        answer: works on a request about the cluster, here or at the leader.
-        secured: what speaks TLS to other nodes, if anything does.
+        answer: handles a request about the cluster, here or at the leader.
+        secured: adds TLS to peer requests, if configured.
     """
 
     def __init__(
@@ -71,12 +71,12 @@ class AddressUpdates:
         self._task: asyncio.Task[None] | None = None
         self._rests_until_seconds = 0.0
         self._reached: dict[int, tuple[int, Address]] = {}
-        """Members that answer where the log says, too: which process, and where."""
+        """Members that also answer at their logged address: boot nonce and that address."""
 
     def start(self) -> None:
-        """Look now and then, on the running loop."""
+        """Start the periodic check on the running loop."""
         loop = asyncio.get_running_loop()
-        self._timer = loop.call_later(_LOOK_SECONDS, self.start)
+        self._timer = loop.call_later(_CHECK_SECONDS, self.start)
         is_busy = self._task is not None and not self._task.done()
         if not is_busy and loop.time() >= self._rests_until_seconds:
             known = self._logged()
@@ -88,7 +88,7 @@ class AddressUpdates:
                 self._task = loop.create_task(self._update(moved, links, logged))
 
     def stop(self) -> None:
-        """Look no more."""
+        """Stop checking."""
         if self._timer is not None:
             self._timer.cancel()
         if self._task is not None:
@@ -97,12 +97,12 @@ class AddressUpdates:
     def _moved(
         self, links: Mapping[int, PeerLink], logged: Mapping[int, Address], now_seconds: float
     ) -> dict[int, str]:
-        """Members that are not where the log says, if it may be changed now."""
+        """New addresses of moved members; empty while the configuration cannot be changed."""
         found = [
             Found(
                 node,
                 str(link.address),
-                int((now_seconds - link.stands_since_seconds) * 1000),
+                int((now_seconds - link.established_seconds) * 1000),
                 link.hello.began_with,
             )
             for node, link in links.items()
@@ -123,13 +123,13 @@ class AddressUpdates:
     async def _update(
         self, moved: dict[int, str], links: Mapping[int, PeerLink], logged: Mapping[int, Address]
     ) -> None:
-        """Have the leader write down who has moved."""
+        """Confirm the moves and ask the leader to log them."""
         nodes = sorted(moved)
         answers = await asyncio.gather(*(self._ask(logged[node]) for node in nodes))
         for node, hello in zip(nodes, answers, strict=True):
             link = links[node]
             assert link.hello is not None
-            if not link.is_standing or str(link.address) != moved[node]:
+            if not link.is_established or str(link.address) != moved[node]:
                 del moved[node]  # it was lost meanwhile
             elif hello is not None and _process(hello) == _process(link.hello):
                 self._reached[node] = (link.hello.boot_nonce, logged[node])
@@ -142,7 +142,7 @@ class AddressUpdates:
             self._rests_until_seconds = asyncio.get_running_loop().time() + _PAUSE_SECONDS
 
     async def _ask(self, address: Address) -> Hello | None:
-        """Who answers there."""
+        """The hello of the node at this address, if one answers."""
         try:
             request = {"ask": "status"}
             hello, _ = await ask(address, self._own, request, _ASK_SECONDS, self._secured)

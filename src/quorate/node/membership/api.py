@@ -1,31 +1,28 @@
-"""Requests about the cluster: who belongs, who leads, who wants to join. Any node takes them.
+"""The membership API: cluster status, membership changes, leadership transfer and joins.
 
-They come from people (``admin/cluster.py``), from new nodes and from other members
-(``peers/requests.py``), all as one shape, and are answered in one shape::
+Any node accepts requests, from operators (``admin/cluster.py``) and from other nodes
+(``peers/requests.py``)::
 
     {"ask": "status"}
     {"ask": "change", "change": {...}}                 see ``parse_change``
-    {"ask": "transfer", "to": 2}                       0: to the best
+    {"ask": "transfer", "to": 2}                       0: the best candidate
     {"ask": "reconfigure", ...}                        a client's; see ``reconfig_outcome.py``
     {"ask": "join", "node_id": 4, "address": "HOST:PORT", "directory_id": "...", "incarnation": 1,
      "cluster_id": "...", "role": "voter", "dry_run": false, "level": 1}
         -> {"code": 202, "words": "...", ...}
 
-A dry run for a directory that does not exist yet (incarnation 0) is also told what it is to be made
-with: ``first_incarnation``, the number of its first start, and ``files_id``, which must be equal
-where snapshots are exchanged. Older releases neither send nor expect these.
+A dry run for a new directory (incarnation 0) also returns its ``first_incarnation`` and
+``files_id``, which must be equal on nodes that exchange snapshots. Older releases neither send nor
+expect these.
 
-Only the leader can do anything about them; a node that does not lead passes them on to the one
-that does, and passes its answer back. A change is answered as soon as it is in the leader's log
-(202): it goes on by itself, whoever leads, and ``status`` shows how far it is. Only a client's
-``reconfigure`` is answered when it is over. What it becomes is decided by the engine alone; here is
-only the way there and back, and what no engine can know: to whom a node id belongs
-(``identity/node_ids.py``). While this node leads, it sees to it that the log says so, too.
+Followers forward requests to the leader. A change is answered (202) once it is in the leader's log;
+it then proceeds under any leader, and ``status`` shows its progress. Only ``reconfigure`` is
+answered on completion. The engine decides the outcome. This module adds what the engine cannot
+know, which directory owns a node id (``identity/node_ids.py``), and logs that while leading.
 
-Codes are those of HTTP: 200 done or shown, 202 begun, 400 malformed, 404 no such member, 409
-refused (it did not happen; ``retry`` says whether it may work later, ``given_up`` that new members
-could not follow), 412 another configuration is in force, 503 nobody leads, 504 nobody knows whether
-it happened.
+Codes follow HTTP: 200 done, 202 started, 400 malformed, 404 no such member, 409 refused without
+effect (``retry``: it may work later; ``given_up``: new members could not catch up), 412 another
+configuration is in force, 503 no leader, 504 outcome unknown.
 """
 
 from __future__ import annotations
@@ -58,18 +55,18 @@ _RECONFIGURE_SECONDS = 50.0  # new members catch up
 _TRANSFER_SECONDS_MIN = 2.0
 _POLL_SECONDS = 0.002
 _NOTE_SECONDS = 5.0
-_LOOK_SECONDS = 0.25
+_CHECK_SECONDS = 0.25
 _WAITING_MAX = 64
 
 
 class Server(Protocol):
-    """What is asked of the pure server."""
+    """The server methods that this module uses."""
 
     def status(self) -> dict[str, Any]:
-        """Its picture."""
+        """The server's status."""
 
     def health(self) -> dict[str, Any]:
-        """Leadership and members: a cheap part of it."""
+        """The cheap part of the status: leadership and members."""
 
     def incarnation_of(self, node: int) -> int:
         """The newest incarnation under a node id that the log knows; 0: none."""
@@ -78,35 +75,35 @@ class Server(Protocol):
         """Write into the log that this incarnation was in use, when leading."""
 
     def configuration(self) -> Configuration:
-        """Who belongs now."""
+        """The current configuration."""
 
     def why_not_level(self, level_max: int, who: str) -> str:
         """Why a node that can apply this feature level at most cannot take part."""
 
     def change_membership(self, token: int, change: Change) -> None:
-        """Ask for other members; answered by a turn."""
+        """Request a membership change; a later turn carries the answer."""
 
     def transfer_leadership(self, to: int = 0) -> None:
         """Hand leadership over."""
 
     def note_members(self, lines: Iterable[ServerLine]) -> None:
-        """What a client says about members that it changes; nothing: it is refused."""
+        """Record the server lines of a client's ``reconfig``; empty if it was refused."""
 
 
 class MembershipApi:
-    """Takes requests in and sees to their answers.
+    """Handles membership requests, or forwards them to the leader.
 
     Args:
-        server: decides.
-        wake: asks for a turn.
-        own: what this node says about itself.
+        server: the pure server.
+        wake: schedules a turn.
+        own: this node's hello.
         founders: addresses of members that the configuration does not name, from before
             configurations carried addresses.
-        directory_of: the data directory that a node id was met with, if any.
-        linked_at: where a link to a node stands, if one does: it may have moved.
-        status: the node's picture, for ``status``.
-        election_timeout_ms: how long handing over may take.
-        secured: what speaks TLS to other nodes, if anything does.
+        directory_of: the directory id last seen for a node id, if any.
+        linked_at: the address of the established link to a node, which may have moved.
+        status: the node's status, for ``status``.
+        election_timeout_ms: scales the timeout of a leadership transfer.
+        secured: adds TLS to peer requests, if configured.
         files_id: in the headers of this node's files, in hex; the cluster id, unless the cluster
             was recovered or restored.
     """
@@ -138,42 +135,42 @@ class MembershipApi:
         self._transfer_seconds = max(_TRANSFER_SECONDS_MIN, election_timeout_ms * 4 / 1000)
         self._tokens = itertools.count(1)
         self._waiting: dict[int, asyncio.Future[MembershipAnswer]] = {}
-        self._patient: set[int] = set()  # tokens of those who wait until it is done
+        self._until_done: set[int] = set()  # tokens answered only on completion
         self._rows = MemberRows(self._era, own.node_id, server.configuration())
-        self._looking: asyncio.TimerHandle | None = None
-        self._admission = asyncio.Lock()  # one id after the other: two may ask for the same
+        self._timer: asyncio.TimerHandle | None = None
+        self._admission = asyncio.Lock()  # serialises joins: two may claim the same id
 
     # ---- from the driver -----------------------------------------------------------------------
 
     def answered(self, answer: MembershipAnswer) -> None:
-        """The server answers a change."""
+        """Deliver the server's answer to the waiting request."""
         assert isinstance(answer.token, int)
         words = f": {answer.reason}" if answer.reason else ""
         CHANGE_ANSWERED.say(outcome=answer.outcome.value, words=words)
-        if answer.outcome is ChangeOutcome.ACCEPTED and answer.token in self._patient:
+        if answer.outcome is ChangeOutcome.ACCEPTED and answer.token in self._until_done:
             return
         waiting = self._waiting.pop(answer.token, None)
         if waiting is not None and not waiting.done():
             waiting.set_result(answer)
 
     def configured(self, configuration: Configuration) -> None:
-        """These are the members from now on."""
+        """Adopt a new configuration."""
         self._rows.configured(configuration)
-        self._look_at_rows()
+        self._check_rows()
 
     def started(self, node: int, incarnation: int) -> None:
-        """A node is linked, in this incarnation."""
+        """Record the incarnation of a peer that has connected."""
         self._rows.started(node, incarnation)
-        self._look_at_rows()
+        self._check_rows()
 
-    def _look_at_rows(self) -> None:
-        """See what the log lacks about node ids; if this node leads, write it.
+    def _check_rows(self) -> None:
+        """If leading, append the node id records that the log lacks.
 
-        Again and again until it is there: a leader may lose what it has not committed.
+        Repeats until they are applied, because a leader may lose uncommitted entries.
         """
-        if self._looking is not None:
-            self._looking.cancel()
-            self._looking = None
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
         missing = self._rows.missing(self._server.incarnation_of)
         if not missing:
             return
@@ -184,7 +181,7 @@ class MembershipApi:
                 self._server.note_incarnation(node, incarnation)
             self._wake()
         loop = asyncio.get_running_loop()
-        self._looking = loop.call_later(_LOOK_SECONDS, self._look_at_rows)
+        self._timer = loop.call_later(_CHECK_SECONDS, self._check_rows)
 
     def _leads(self, page: dict[str, Any]) -> bool:
         """Whether this node leads, and has applied all that was decided before."""
@@ -193,26 +190,30 @@ class MembershipApi:
     # ---- requests ------------------------------------------------------------------------------
 
     async def answer(self, request: Request) -> Request:
-        """Work on one request, here or at the leader; never raises what people cause."""
+        """Handle a request here or at the leader; a malformed one gets 400, not an exception."""
         try:
-            hops, deed = request.get("hops", 0), request.get("ask")
+            hops, operation = request.get("hops", 0), request.get("ask")
             if not isinstance(hops, int) or hops < 0:
-                return _said(400, "a malformed request")
-            if not isinstance(deed, str) or deed not in _DEEDS:
-                return _said(400, "an unknown request")
+                return _response(400, "a malformed request")
+            if not isinstance(operation, str) or operation not in _OPERATIONS:
+                return _response(400, "an unknown request")
             leader = int(self._server.status()["leader"])
             if leader == self._own.node_id:
-                return await _DEEDS[deed](self, request)
+                return await _OPERATIONS[operation](self, request)
             return await self._pass_on(leader, request, hops)
         except SettingsError as error:
-            return _said(400, str(error))
+            return _response(400, str(error))
 
     async def _pass_on(self, leader: int, request: Request, hops: int) -> Request:
         if not leader:
-            return _said(503, "no leader is known here: no quorum, or an election is under way")
+            return _response(
+                503, "no leader is known here: no quorum, or an election is in progress"
+            )
         address = self._linked_at(leader) or self.addresses().get(leader)
         if address is None or hops >= _HOPS_MAX:
-            return _said(503, f"node {leader} leads, but cannot be asked from here; ask it itself")
+            return _response(
+                503, f"node {leader} leads, but is unreachable from here; ask it directly"
+            )
         try:
             _, answer = await ask(
                 address,
@@ -222,11 +223,11 @@ class MembershipApi:
                 self._secured,
             )
         except OutcomeUnknown as error:
-            return _said(504, f"node {leader} leads, but {error}; look at the status first")
+            return _response(504, f"node {leader} leads, but {error}; check the status first")
         except QuorateError as error:
-            return _said(503, f"node {leader} leads, but {error}")
+            return _response(503, f"node {leader} leads, but {error}")
         if not isinstance(answer.get("code"), int):
-            return _said(504, f"node {leader} leads, and gave an answer that nobody understands")
+            return _response(504, f"node {leader} leads, but its answer is malformed")
         return answer
 
     def addresses(self) -> dict[int, Address]:
@@ -235,77 +236,77 @@ class MembershipApi:
 
     # ---- at the leader -------------------------------------------------------------------------
 
-    async def _show(self, request: Request) -> Request:  # noqa: ARG002 - one shape for all deeds
-        return {**_said(200, "the leader's picture"), "status": self._status()}
+    async def _show(self, request: Request) -> Request:  # noqa: ARG002 - handler signature
+        return {**_response(200, "the leader's status"), "status": self._status()}
 
     async def _change(self, request: Request) -> Request:
         change = parse_change(request.get("change"))
         if words := self._used(change):
-            return _said(409, words)
+            return _response(409, words)
         return await self._carry_out(change)
 
     async def _reconfigure(self, request: Request) -> Request:
-        """Do what a client asks for; the answer comes when it is over."""
+        """Run a client's ``reconfig`` and answer on completion."""
         asked, status = read_request(request), self._server.status()
         configuration, index = self._server.configuration(), status["configuration_index"]
         if configuration.is_changing or not status["configuration_committed"]:
-            return {**_said(409, "another change is under way"), "retry": True}
+            return {**_response(409, "another change is in progress"), "retry": True}
         if asked.version not in (-1, index):
-            return _said(412, f"configuration {index} is in force, not {asked.version}")
+            return _response(412, f"configuration {index} is in force, not {asked.version}")
         change = asked.change(configuration)
         if change == Change():
-            return {**_said(200, "nothing is to be changed"), "index": index}
+            return {**_response(200, "nothing is to be changed"), "index": index}
         if words := self._used(change):
-            return _said(409, words)
+            return _response(409, words)
         self._server.note_members(asked.lines)
-        answer = await self._carry_out(change, is_patient=True)
+        answer = await self._carry_out(change, until_done=True)
         if answer["code"] == 409:
             self._server.note_members(())
         return answer
 
-    async def _carry_out(self, change: Change, *, is_patient: bool = False) -> Request:
-        """Have the engine make a change, unless it makes no sense at any time.
+    async def _carry_out(self, change: Change, *, until_done: bool = False) -> Request:
+        """Validate a change and submit it to the engine.
 
-        What the engine refuses after that, it refuses for now: another change is under way,
-        leadership is being handed over. (It takes one while another is under way: to remove a new
-        member that still catches up takes that plan back.)
+        After validation the engine's refusals are temporary: another change or a leadership
+        transfer is in progress. One change is allowed during another: removing a new member that is
+        still catching up cancels its addition.
         """
         configuration = self._server.configuration()
         if not configuration.is_changing:
             try:
                 requested(configuration, change)
             except ChangeRefused as refused:
-                return _said(409, str(refused))
+                return _response(409, str(refused))
         if not self._server.status()["serving"]:
-            return _said(503, _NOT_ESTABLISHED)
+            return _response(503, _NOT_ESTABLISHED)
         if len(self._waiting) >= _WAITING_MAX:
-            return {**_said(409, "too many changes are asked for at once"), "retry": True}
+            return {**_response(409, "too many concurrent change requests"), "retry": True}
         if words := self._unreachable(change):
-            return _said(409, words)
+            return _response(409, words)
         token = next(self._tokens)
         waiting = self._waiting[token] = asyncio.get_running_loop().create_future()
-        if is_patient:
-            self._patient.add(token)
+        if until_done:
+            self._until_done.add(token)
         self._server.change_membership(token, self._with_addresses(change))
         self._wake()
         try:
-            async with asyncio.timeout(_RECONFIGURE_SECONDS if is_patient else _CHANGE_SECONDS):
+            async with asyncio.timeout(_RECONFIGURE_SECONDS if until_done else _CHANGE_SECONDS):
                 return _outcome(await waiting)
         except TimeoutError:
-            return _said(504, "the change is asked for, but nothing is decided; look at the status")
+            return _response(504, "the change is submitted but undecided; check the status")
         finally:
             self._waiting.pop(token, None)
-            self._patient.discard(token)
+            self._until_done.discard(token)
 
     def _unreachable(self, change: Change) -> str:
         """Why a change would make a cluster whose nodes cannot dial each other, or nothing."""
         known = self.addresses()
         for new in change.add:
             if not new.address:
-                continue  # met when it dials us
+                continue  # its address is learnt when it dials us
             for node, address in known.items():
                 if str(address) == new.address and node not in change.remove:
-                    return f"address {new.address} is that of node {node}"
+                    return f"address {new.address} belongs to node {node}"
                 if parse_address(new.address).is_loopback and not address.is_loopback:
                     return (
                         f"{new.address} is reached from its own machine only, and node {node} is "
@@ -319,14 +320,14 @@ class MembershipApi:
         return ""
 
     def _with_addresses(self, change: Change) -> Change:
-        """Add what a configuration from before the first change does not say yet."""
+        """Add the founders' addresses that the configuration lacks."""
         configuration, own = self._server.configuration(), self._own.node_id
         if not change.add:
             return change
         known = {node: str(address) for node, address in self._founders.items()}
         known = {node: known[node] for node in known if configuration.address(node) is None}
         if configuration.members == (own,):
-            known[own] = self._own.address  # it was alone: nobody else could say where it is
+            known[own] = self._own.address  # a single node: only it knows its address
         known.update(change.addresses)
         staying = set(configuration.members) - set(change.remove)
         missing = [
@@ -340,27 +341,27 @@ class MembershipApi:
         to, status = request.get("to", 0), self._server.status()
         own = self._own.node_id
         if not isinstance(to, int) or isinstance(to, bool) or to < 0:
-            return _said(400, '"to" is a node id, or 0 for the best')
+            return _response(400, '"to" is a node id, or 0 for the best')
         if to == own:
-            return {**_said(200, f"node {to} leads already"), "leader": to}
+            return {**_response(200, f"node {to} leads already"), "leader": to}
         configuration = self._server.configuration()
         if to and not configuration.may_lead(to):
             role = configuration.role(to)
             code = 404 if role == "none" else 409
-            what = "no member" if role == "none" else f"a {role} and cannot lead"
-            return _said(code, f"node {to} is {what}")
+            what = "not a member" if role == "none" else f"a {role} and cannot lead"
+            return _response(code, f"node {to} is {what}")
         active = {member["node_id"]: member["active"] for member in status["members"]}
         if to and not active.get(to):
-            return {**_said(409, f"node {to} does not answer at present"), "retry": True}
+            return {**_response(409, f"node {to} does not answer at present"), "retry": True}
         self._server.transfer_leadership(to)
         self._wake()
         leader = await self._wait_for_other_leader()
         if not leader:
             return {
-                **_said(409, "it was not handed over: no other voter is up to date and answers"),
+                **_response(409, "transfer failed: no other voter is up to date and reachable"),
                 "retry": True,
             }
-        return {**_said(200, f"node {leader} leads now"), "leader": leader}
+        return {**_response(200, f"node {leader} leads now"), "leader": leader}
 
     async def _wait_for_other_leader(self) -> int:
         loop = asyncio.get_running_loop()
@@ -373,23 +374,23 @@ class MembershipApi:
         return 0
 
     async def _join(self, request: Request) -> Request:
-        """Add a node at its own request; asking again is harmless."""
+        """Add a node at its own request; idempotent."""
         is_asking_only = bool(request.get("dry_run"))
         if not is_asking_only and request.get("cluster_id") != self._own.cluster_id:
-            return _said(409, f"this is cluster {self._own.cluster_id[:8]}, not the node's")
+            return _response(409, f"this is cluster {self._own.cluster_id[:8]}, not the node's")
         directory, incarnation = _directory(request.get("directory_id")), _incarnation(request)
         level = request.get("level")  # releases without feature levels say none
         who = f"node {request.get('node_id')}"
         if words := self._server.why_not_level(level if isinstance(level, int) else 0, who):
-            return _said(409, words)
+            return _response(409, words)
         member = {key: request.get(key) for key in ("node_id", "address", "role")}
         change = parse_change({"add": [member]})
         if not self._leads(self._server.status()):
-            return _said(503, _NOT_ESTABLISHED)
+            return _response(503, _NOT_ESTABLISHED)
         if is_asking_only:
             if words := self._objection(change, directory, incarnation):
-                return _said(409, words)
-            answer = _said(200, f"node {change.add[0].node_id} may join")
+                return _response(409, words)
+            answer = _response(200, f"node {change.add[0].node_id} may join")
             if not incarnation:
                 answer["first_incarnation"] = first_incarnation(self._era, directory)
                 answer["files_id"] = self._files_id
@@ -398,15 +399,15 @@ class MembershipApi:
             return await self._admit(change, directory, incarnation)
 
     async def _admit(self, change: Change, directory: bytes, incarnation: int | None) -> Request:
-        """Have the log say whose the id is, then add the node unless it is a member already."""
+        """Log the owner of the node id, then add the node unless it is already a member."""
         node = change.add[0].node_id
         if words := self._objection(change, directory, incarnation):
-            return _said(409, words)
+            return _response(409, words)
         if incarnation and not await self._noted(node, incarnation - 1):
-            return _said(503, f"the log does not say yet whose node id {node} is; ask again")
+            return _response(503, f"the claim to node id {node} is not committed yet; ask again")
         configuration = self._server.configuration()
         if node in configuration.members:
-            return _said(200, f"node {node} is a member ({configuration.role(node)})")
+            return _response(200, f"node {node} is a member ({configuration.role(node)})")
         return await self._carry_out(change)
 
     def _objection(self, change: Change, directory: bytes, incarnation: int | None) -> str:
@@ -418,7 +419,7 @@ class MembershipApi:
             met = bytes.fromhex(self._own.directory_id)
         is_member, known = node in configuration.members, configuration.address(node)
         if is_member and known != new.address and met in (None, directory):
-            return f"node id {node} is that of the member at {known}: {_ANOTHER}"
+            return f"node id {node} belongs to the member at {known}: {_ANOTHER}"
         if incarnation is None and self._files_id != self._own.cluster_id:
             return _OLD_RELEASE
         claim = judge_claim(
@@ -435,9 +436,9 @@ class MembershipApi:
         return (_USED if claim is Claim.USED else _CLOSED).format(node=node)
 
     def _used(self, change: Change) -> str:
-        """Why nodes that somebody else wants to add cannot be added, or nothing.
+        """Why an operator or client cannot add these node ids; empty if they are free.
 
-        Which directory comes under an id that was used, only the node itself can say.
+        Only the node itself can show that it has the directory that owns a used id.
         """
         members, era = self._server.configuration().members, self._era
         for node in (new.node_id for new in change.add if new.node_id not in members):
@@ -446,7 +447,7 @@ class MembershipApi:
         return ""
 
     async def _noted(self, node: int, incarnation: int) -> bool:
-        """Have the log say that an incarnation was in use; False if it did not in time."""
+        """Log that an incarnation was in use; False if that is not applied in time."""
         if node == self._own.node_id:
             return True  # its own batches say so
         loop = asyncio.get_running_loop()
@@ -464,18 +465,19 @@ class MembershipApi:
 _NOT_ESTABLISHED = "the leader is not established yet; ask again in a moment"
 _ANOTHER = "choose another --id"
 _LOST = (
-    "node id {node} is that of a member with another data directory. If this is that node and its "
-    "disk was lost or wiped: it must not come back under its old id, because it has forgotten what "
-    "it promised; run `quorate cluster remove {node}`, then let it join with a new --id. If it is "
-    "another node: " + _ANOTHER
+    "node id {node} belongs to a member with another data directory. If this is that node and its "
+    "disk was lost or wiped: it must not come back under its old id, because it has forgotten "
+    "what it promised; run `quorate cluster remove {node}`, then let it join with a new --id. If "
+    "it is another node: " + _ANOTHER
 )
 _USED = (
     "node id {node} was used before, with another data directory; ids are never used twice, "
     "because others may remember what the old node promised: " + _ANOTHER
 )
 _CLOSED = (
-    "node id {node} is that of a member that was removed; ids are never used twice, because others "
-    "may remember what the old node promised: start with an empty data directory and " + _ANOTHER
+    "node id {node} belongs to a member that was removed; ids are never used twice, because "
+    "others may remember what the old node promised: start with an empty data directory and "
+    + _ANOTHER
 )
 _USED_BY_HAND = (
     "node id {node} was used before, and ids are never used twice: choose another one. If it is a "
@@ -488,7 +490,7 @@ _OLD_RELEASE = (
 
 
 def _incarnation(request: Request) -> int | None:
-    """Which start of its directory asks: 0, none yet; None: an older release does not say."""
+    """The requester's incarnation: 0 for a new directory, None from an older release."""
     found = request.get("incarnation")
     if found is None:
         return None
@@ -508,25 +510,25 @@ def _directory(text: object) -> bytes:
 
 
 def _outcome(answer: MembershipAnswer) -> Request:
-    """What the engine said, as an answer to people."""
+    """Convert the engine's answer to a response."""
     match answer.outcome:
         case ChangeOutcome.ACCEPTED:
-            return {**_said(202, "the change is under way"), "index": answer.index}
+            return {**_response(202, "the change is in progress"), "index": answer.index}
         case ChangeOutcome.DONE:
-            return {**_said(200, "done"), "index": answer.index}
+            return {**_response(200, "done"), "index": answer.index}
         case ChangeOutcome.UNKNOWN:
-            return _said(504, f"it may or may not happen: {answer.reason}; look at the status")
+            return _response(504, f"it may or may not happen: {answer.reason}; check the status")
         case ChangeOutcome.REFUSED:
-            return {**_said(409, answer.reason), "retry": True}
+            return {**_response(409, answer.reason), "retry": True}
         case ChangeOutcome.GIVEN_UP:
-            return {**_said(409, answer.reason), "given_up": True}
+            return {**_response(409, answer.reason), "given_up": True}
 
 
-def _said(code: int, words: str) -> Request:
+def _response(code: int, words: str) -> Request:
     return {"code": code, "words": words}
 
 
-_DEEDS = {
+_OPERATIONS = {
     "status": MembershipApi._show,  # noqa: SLF001 - this module's own
     "change": MembershipApi._change,  # noqa: SLF001
     "transfer": MembershipApi._transfer,  # noqa: SLF001

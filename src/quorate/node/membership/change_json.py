@@ -1,4 +1,4 @@
-"""A change of members as JSON, from people's requests, into a ``Change``.
+"""Parses the JSON of a membership change into a ``Change``.
 
     {"add": [{"node_id": 4, "address": "10.0.0.4:2281", "role": "voter", "priority": 0}],
      "remove": [1], "promote": [4], "demote": [2],
@@ -34,7 +34,7 @@ def parse_change(found: Any) -> Change:
         raise SettingsError(f"a change is an object with some of {', '.join(_LISTS + _TABLES)}")
     for key in found:
         if key not in _LISTS + _TABLES:
-            raise SettingsError(f"{key!r} is nothing that a change can do")
+            raise SettingsError(f"{key!r} is not a valid key of a change")
     return Change(
         add=_each(found, "add", _member),
         remove=_each(found, "remove", _node),
@@ -72,13 +72,13 @@ def _named(key: str, parse: Callable[[Any], _T], item: Any) -> _T:
 
 def _count(item: Any) -> int:
     if not isinstance(item, int) or isinstance(item, bool) or not 0 <= item < 1 << 16:
-        raise SettingsError(f"{item!r} is no small whole number")
+        raise SettingsError(f"{item!r} is not an integer from 0 to 65535")
     return item
 
 
 def _node(item: Any) -> int:
     if not isinstance(item, int) or isinstance(item, bool) or not 0 < item < 1 << 32:
-        raise SettingsError(f"{item!r} is no node id")
+        raise SettingsError(f"{item!r} is not a node id")
     return item
 
 
@@ -89,7 +89,7 @@ def _node_text(item: str) -> int:
 def _address(item: Any) -> str:
     address = parse_address(str(item))
     if address.is_wildcard:
-        raise SettingsError(f"{address} is no address that others can dial")
+        raise SettingsError(f"{address} is not an address that others can dial")
     return str(address)
 
 
@@ -99,7 +99,7 @@ def _member(item: Any) -> NewMember:
     try:
         role = MemberRole(item.get("role", "voter"))
     except ValueError:
-        raise SettingsError(f"{item['role']!r} is no role: voter, learner or witness") from None
+        raise SettingsError(f"{item['role']!r} is not a role: voter, learner or witness") from None
     return NewMember(
         _node(item.get("node_id")),
         role,

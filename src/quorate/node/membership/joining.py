@@ -1,18 +1,15 @@
-"""How a new node becomes a member: it asks, and asks again until it is one.
+"""Joining: a new node asks a running cluster to add it, and retries until it is a member.
 
-Twice, because a directory must exist before its node is a member, and must not exist if it cannot
-become one:
+There are two steps, because the directory must be initialised before the node is a member, but not
+if the node cannot become one:
 
-1. ``ask_permission``, with an empty directory and nothing else running: which cluster is it, is
-   this id free, from which number are starts counted? Only then the directory is made.
-2. ``Joiner``, once the node listens: to be added. From then on the leader does the work: it sends
-   what the node misses and promotes it. If the change is given up (the node was too slow, or cut
-   off), the node asks again.
+1. ``ask_permission``, with an empty directory: learns the cluster id and the first incarnation, and
+   checks that the node id is free. Only then is the directory initialised.
+2. ``Joiner``, once the node listens: asks to be added. The leader catches the node up and promotes
+   it. If the leader abandons the change (the node was slow or cut off), the node asks again.
 
-After a restart a directory that says "joined" and holds no configuration yet goes on with step 2.
-
-What may be answered is in ``api.py``. Busy is waited for, with words; a refusal ends the
-node, with words.
+After a restart, a "joined" directory without a configuration resumes at step 2. Temporary refusals
+(``api.py``) are logged and retried; a permanent one stops the node.
 """
 
 from __future__ import annotations
@@ -35,8 +32,8 @@ from quorate.protocol.peer import Hello
 
 _ASK_SECONDS = 25.0
 _PAUSE_SECONDS = 1.0
-_LOOK_SECONDS = 0.2
-_ATTEMPTS_MAX = 10  # in vain: nobody answers at all
+_CHECK_SECONDS = 0.2
+_ATTEMPTS_MAX = 10  # consecutive rounds without any answer
 _PERCENT_STEP = 10
 
 
@@ -57,19 +54,19 @@ class Permission(NamedTuple):
 async def ask_permission(
     settings: NodeSettings, directory_id: bytes, secured: Secured = in_the_clear
 ) -> Permission:
-    """Find out which cluster listens at ``--join`` and whether this node may enter.
+    """Ask the cluster at ``--join`` for its id and for permission to join.
 
     Raises:
-        SettingsError: it may not, or nobody could dial it; nothing happened.
-        NoQuorum: nobody answers; nothing happened, trying later may help.
+        SettingsError: refused, or this node has no dialable address; nothing changed.
+        NoQuorum: no member answers; nothing changed, a retry may help.
     """
     address = check_joiner(settings)
     own = Hello("", settings.node_id, directory_id.hex(), 0, secrets.randbits(63), str(address))
     hello, answer = await _ask_until_answered(settings, own, secured, dry_run=True)
-    # Leaders of older releases say neither, and expect that everybody begins at 1.
+    # Older leaders send neither, and expect incarnations to start at 1.
     first, files_id = answer.get("first_incarnation", 1), answer.get("files_id", hello.cluster_id)
     if not isinstance(first, int) or not 1 <= first <= INCARNATION_MAX:
-        raise SettingsError(f"--join: node {hello.node_id} gives an impossible number: {first!r}")
+        raise SettingsError(f"--join: node {hello.node_id} sent an invalid incarnation: {first!r}")
     return Permission(_id(hello.cluster_id), first, _id(files_id))
 
 
@@ -77,22 +74,22 @@ def _id(text: object) -> bytes:
     """Sixteen bytes from their hexadecimal digits.
 
     Raises:
-        SettingsError: they are none.
+        SettingsError: the text is malformed.
     """
     with suppress(ValueError):
         if len(found := bytes.fromhex(str(text))) == 16:
             return found
-    raise SettingsError("--join: whoever answers there names no cluster")
+    raise SettingsError("--join: the node there sent no cluster id")
 
 
 async def _ask_until_answered(
     settings: NodeSettings, own: Hello, secured: Secured, *, dry_run: bool
 ) -> tuple[Hello, Request]:
-    """Ask one member after the other until one has said yes; gives its hello and its answer.
+    """Ask the members in turn until one accepts; return its hello and answer.
 
     Raises:
-        SettingsError: the answer was no.
-        NoQuorum: there was none, again and again.
+        SettingsError: the request was refused.
+        NoQuorum: no member answered in ``_ATTEMPTS_MAX`` rounds.
     """
     request = {
         "ask": "join",
@@ -100,14 +97,14 @@ async def _ask_until_answered(
         "address": own.address,
         "directory_id": own.directory_id,
         "incarnation": own.incarnation,  # 0: the directory does not exist yet
-        "cluster_id": own.cluster_id,  # to find it out is what a dry run is for
+        "cluster_id": own.cluster_id,  # empty until the first dry run has returned it
         "role": settings.join_as,
         "dry_run": dry_run,
         "level": highest_level(os.environ),
     }
     said, attempts = "", 0
     while attempts < _ATTEMPTS_MAX:
-        found = await _ask_somebody(settings, own, request, secured)
+        found = await _ask_any_member(settings, own, request, secured)
         attempts = attempts + 1 if found[0] is None else 0
         hello, answer = found
         code, words = answer.get("code"), str(answer.get("words"))
@@ -122,11 +119,11 @@ async def _ask_until_answered(
     raise NoQuorum(f"--join: {said}; nothing happened")
 
 
-async def _ask_somebody(
+async def _ask_any_member(
     settings: NodeSettings, own: Hello, request: Request, secured: Secured
 ) -> tuple[Hello | None, Request]:
-    """The first answer that decides something; else the last one, or why there is none."""
-    last: tuple[Hello | None, Request] = (None, {"words": "nobody answers"})
+    """Return the first answer other than 503; else the last answer or error."""
+    last: tuple[Hello | None, Request] = (None, {"words": "no member answers"})
     for address in settings.join:
         try:
             hello, answer = await ask(address, own, request, _ASK_SECONDS, secured)
@@ -145,10 +142,10 @@ class Joiner:
 
     Args:
         settings: with ``join``.
-        own: what this node says about itself.
-        status: the node's picture.
+        own: this node's hello.
+        status: the node's status.
         failed: called with the error that ends the node.
-        secured: what speaks TLS to other nodes, if anything does.
+        secured: adds TLS to peer requests, if configured.
     """
 
     def __init__(
@@ -168,20 +165,20 @@ class Joiner:
 
     @property
     def can_ask(self) -> bool:
-        """Whether it was said whom to ask."""
+        """Whether ``--join`` was given."""
         return bool(self._settings.join)
 
     def start(self) -> None:
-        """Begin, on the running loop."""
+        """Start the background task on the running loop."""
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     @property
     def is_busy(self) -> bool:
-        """Whether this node is not yet what it wants to be."""
+        """Whether the join is in progress."""
         return self._task is not None and not self._task.done()
 
     def stop(self) -> None:
-        """Ask no more."""
+        """Cancel the background task."""
         if self._task is not None:
             self._task.cancel()
 
@@ -206,7 +203,7 @@ class Joiner:
         await _ask_until_answered(self._settings, self._own, self._secured, dry_run=False)
 
     async def _watch(self) -> None:
-        """Say how far it is, until it is done or taken back."""
+        """Log progress until the join completes or is abandoned."""
         loop = asyncio.get_running_loop()
         begun, said = loop.time(), -_PERCENT_STEP
         while not self._is_settled():
@@ -217,10 +214,10 @@ class Joiner:
                 CATCHING_UP.say(percent=percent)
             if self._role() == "none" and loop.time() > begun + 10 * _PAUSE_SECONDS:
                 return  # given up, or never begun: ask again
-            await asyncio.sleep(_LOOK_SECONDS)
+            await asyncio.sleep(_CHECK_SECONDS)
 
     def _is_settled(self) -> bool:
-        """Whether this node is a member, and no change is about to make something else of it."""
+        """Whether this node is a member and no change of voters is pending."""
         page = self._status()
         return self._role() != "none" and not page["next_voters"] and not page["outgoing"]
 

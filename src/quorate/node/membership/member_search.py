@@ -1,9 +1,8 @@
-"""Finds members that this node does not reach: asks those that it does reach where they are.
+"""Peer discovery: asks connected members for the addresses of unreachable ones.
 
-After machines have moved, a single node may know where the others are. If its log is behind, it
-cannot lead, and those whose logs are not know nobody but it: in a cluster of five nobody would ever
-lead. So a node without a link to a member asks the members to which it has one, in turn, where they
-reach the missing one. What they say is dialled after everything else that is known.
+After machines have moved, only one node may know all addresses. If its log is behind it cannot
+lead, and the others reach only that node, so a cluster of five would never elect a leader.
+Addresses learnt this way are dialled after all other known ones.
 """
 
 from __future__ import annotations
@@ -26,26 +25,20 @@ _PAUSE_SECONDS_MAX = 15.0
 
 
 class Network(Protocol):
-    """Where links are."""
+    """The network methods that this module uses."""
 
     def members_linked(self) -> list[PeerLink]:
-        """The links to members that stand."""
+        """The established links to members."""
 
     def members_missing(self) -> list[int]:
-        """Members to which none stands."""
+        """Members without an established link."""
 
-    def hear_of(self, addresses: Mapping[int, str], teller: int) -> None:
-        """A member says where others are."""
+    def learn_addresses(self, addresses: Mapping[int, str], sender: int) -> None:
+        """Record addresses reported by a member."""
 
 
 class MemberSearch:
-    """Asks again and again while a member is missing, after longer and longer pauses.
-
-    Args:
-        own: what this node says about itself.
-        network: where links are.
-        secured: what speaks TLS to other nodes, if anything does.
-    """
+    """Polls connected members, with exponential back-off, while any member is unreachable."""
 
     def __init__(self, own: Hello, network: Network, secured: Secured = in_the_clear) -> None:
         self._own = own
@@ -54,11 +47,11 @@ class MemberSearch:
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        """Begin, on the running loop."""
+        """Start the background task on the running loop."""
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     def stop(self) -> None:
-        """Ask no more."""
+        """Cancel the background task."""
         if self._task is not None:
             self._task.cancel()
 
@@ -75,7 +68,7 @@ class MemberSearch:
                 await self.ask_all()
 
     async def ask_all(self) -> None:
-        """Ask every member that is reached, once."""
+        """Ask every connected member once."""
         for link in self._network.members_linked():
             try:
                 _, answer = await ask(
@@ -83,16 +76,16 @@ class MemberSearch:
                 )
             except QuorateError:
                 continue
-            self._network.hear_of(_addresses(answer), link.node_id)
+            self._network.learn_addresses(_addresses(answer), link.node_id)
 
 
-def where_they_are(links: Iterable[PeerLink]) -> Request:
-    """The answer of a member: where it reaches others."""
+def peer_addresses(links: Iterable[PeerLink]) -> Request:
+    """Build the answer: the addresses at which this node reaches its peers."""
     return {"code": 200, "addresses": {str(link.node_id): str(link.address) for link in links}}
 
 
 def _addresses(answer: Request) -> dict[int, str]:
-    """What a member says; nothing if its release does not know the question."""
+    """Parse an answer; empty if the member's release does not support the request."""
     told = answer.get("addresses")
     if not isinstance(told, dict):
         return {}

@@ -1,13 +1,10 @@
-"""What a leader's log tells about the members: who lags, who has caught up, what may still fail.
+"""Detects lagging members and changes in fault tolerance for the leader's event log.
 
-Pure: compares two pictures of the server, a second or so apart, and gives the events that lie
-between them. A member lags when it does not answer or is more than ``LAG_ENTRIES`` behind; it has
-caught up when it answers and is nearly level. Two bounds, so that a member at the edge is not told
-of again and again.
+Pure: compares successive health reports, about a second apart. A member lags when it is
+unresponsive or more than ``LAG_ENTRIES`` behind, and has caught up when it responds and is within
+``LEVEL_ENTRIES``; two thresholds prevent flapping. A new leader's baseline is a healthy cluster.
 
-A new leadership is compared with a cluster that is whole.
-
-Invariant: of each member, lagging and caught up alternate while one leadership lasts.
+Invariant: within an epoch, ``member_lagging`` and ``member_caught_up`` alternate for each member.
 """
 
 from __future__ import annotations
@@ -27,28 +24,28 @@ LEVEL_ENTRIES = 100
 
 
 class MemberWatch:
-    """Remembers who lagged at the last look."""
+    """Remembers which members lagged at the previous check."""
 
     def __init__(self) -> None:
         self._lagging_since_ms: dict[int, int] = {}
         self._failures: int | None = None
         self._epoch = 0
 
-    def look(self, picture: dict[str, Any], now_ms: int) -> list[tuple[Event, dict[str, Any]]]:
-        """What changed since the last look at a leader's ``status()``."""
-        failures = picture["failures_tolerated"]
+    def check(self, status: dict[str, Any], now_ms: int) -> list[tuple[Event, dict[str, Any]]]:
+        """Return the events for what changed in the leader's ``health()``."""
+        failures = status["failures_tolerated"]
         if failures is None:  # not the leader
             self._lagging_since_ms.clear()
             self._failures = None
             return []
-        if picture["epoch"] != self._epoch:
-            self._epoch = picture["epoch"]
+        if status["epoch"] != self._epoch:
+            self._epoch = status["epoch"]
             self._lagging_since_ms.clear()
             self._failures = None
         found: list[tuple[Event, dict[str, Any]]] = []
-        for member in picture["members"]:
-            found += self._look_at(member, now_ms)
-        whole = picture["failures_tolerated_when_whole"]
+        for member in status["members"]:
+            found += self._check_member(member, now_ms)
+        whole = status["failures_tolerated_when_whole"]
         before = whole if self._failures is None else self._failures
         self._failures = failures
         if before != failures:
@@ -56,7 +53,9 @@ class MemberWatch:
             found.append((event, {"failures": failures, "whole": whole}))
         return found
 
-    def _look_at(self, member: dict[str, Any], now_ms: int) -> list[tuple[Event, dict[str, Any]]]:
+    def _check_member(
+        self, member: dict[str, Any], now_ms: int
+    ) -> list[tuple[Event, dict[str, Any]]]:
         node, lag = member["node_id"], member["lag_entries"]
         since_ms = self._lagging_since_ms.get(node)
         if since_ms is None and (not member["active"] or lag > LAG_ENTRIES):

@@ -1,8 +1,6 @@
-"""What a node does when its membership changes: it links, it joins, and it stops when removed.
+"""Applies membership changes to the node: updates links, starts a join, stops on removal.
 
-Joins the parts that know one thing each: the desk (requests), the network (links), the joiner (how
-to become a member). The driver tells it of every change before the messages of the same turn leave,
-because they may go to new members.
+The driver reports a change before sending that turn's messages, which may go to new members.
 """
 
 from __future__ import annotations
@@ -21,24 +19,24 @@ from quorate.node.membership.reconfig_relay import ReconfigRelay
 from quorate.node.settings.units import Address
 from quorate.service.reconfigurations import ReconfigRequest
 
-_LOOK_SECONDS = 0.25
+_CHECK_SECONDS = 0.25
 
 
 class Network(Protocol):
-    """Where links are."""
+    """The network methods that this module uses."""
 
     def set_members(self, addresses: Mapping[int, Address]) -> None:
         """Link to these from now on."""
 
 
 class Server(Protocol):
-    """What is asked of the pure server."""
+    """The server methods that this module uses."""
 
     def health(self) -> dict[str, Any]:
-        """Its picture."""
+        """The server's status."""
 
     def configuration(self) -> Configuration:
-        """Who belongs now."""
+        """The current configuration."""
 
 
 class Members:
@@ -48,10 +46,10 @@ class Members:
         node_id: this node.
         server: knows the configuration.
         bootstrap: how this node began.
-        desk: waits for answers to changes, and knows addresses.
+        api: waits for answers to changes, and knows addresses.
         joiner: asks to be added, if it is told to.
         reconfigurations: brings clients' reconfigurations to the leader.
-        removed: called with words once this node is a member no more.
+        removed: called with a message once this node has been removed.
         remember: notes the configuration in force, encoded, beside the log.
     """
 
@@ -61,7 +59,7 @@ class Members:
         node_id: int,
         server: Server,
         bootstrap: Bootstrap,
-        desk: MembershipApi,
+        api: MembershipApi,
         joiner: Joiner,
         reconfigurations: ReconfigRelay,
         removed: Callable[[str], None],
@@ -70,45 +68,45 @@ class Members:
         self._node_id = node_id
         self._server = server
         self._bootstrap = bootstrap
-        self._desk = desk
+        self._api = api
         self._joiner = joiner
         self._reconfigurations = reconfigurations
         self._removed = removed
         self._remember = remember
         self._network: Network
-        self._look: asyncio.TimerHandle | None = None
+        self._timer: asyncio.TimerHandle | None = None
 
     def connect(self, network: Network) -> None:
-        """Say where links are; once, before ``start``. It knows the desk, so it comes later."""
+        """Set the network, which is built after this object. Call once, before ``start``."""
         self._network = network
 
     def start(self) -> None:
-        """Ask to be added if this node has still to be, and watch whether it stays."""
+        """Start joining if needed, and watch for this node's removal."""
         self._remember(self._server.configuration().encode())
         if self._bootstrap.founding == JOINED and not self._is_member():
             if self._joiner.can_ask:
                 self._joiner.start()
             elif self._server.health()["standing"] == "joining":
                 NEVER_ADDED.say()
-        self._look_whether_removed()
+        self._check_removed()
 
     def stop(self) -> None:
-        """Ask and watch no more."""
+        """Cancel all background work."""
         self._joiner.stop()
         self._reconfigurations.stop()
-        if self._look is not None:
-            self._look.cancel()
+        if self._timer is not None:
+            self._timer.cancel()
 
     def addresses(self) -> dict[int, Address]:
         """The other members, and where they are: as the log says, or else the settings."""
         others = set(self._server.configuration().members) - {self._node_id}
-        known = {**self._bootstrap.listed, **self._desk.addresses()}
+        known = {**self._bootstrap.listed, **self._api.addresses()}
         return {node: known[node] for node in sorted(others & set(known))}
 
     # ---- from the driver -----------------------------------------------------------------------
 
     def configured(self, now: ConfigurationInForce) -> None:
-        """These are the members from now on: link to them."""
+        """Adopt a new configuration and connect to its members."""
         configuration = now.configuration
         others = sorted(set(configuration.members) - set(configuration.voters))
         MEMBERS_CHANGED.say(
@@ -118,14 +116,14 @@ class Members:
         )
         self._network.set_members(self.addresses())
         self._remember(configuration.encode())
-        self._desk.configured(configuration)
+        self._api.configured(configuration)
 
     def answered(self, answer: MembershipAnswer) -> None:
-        """A change that was asked for here got so far."""
-        self._desk.answered(answer)
+        """Report the progress of a change requested here."""
+        self._api.answered(answer)
 
     def begin_reconfig(self, request: ReconfigRequest) -> None:
-        """A client asks for other members."""
+        """Start a client's ``reconfig`` request."""
         self._reconfigurations.begin(request)
 
     # ---- removed -------------------------------------------------------------------------------
@@ -133,14 +131,14 @@ class Members:
     def _is_member(self) -> bool:
         return self._node_id in self._server.configuration().members
 
-    def _look_whether_removed(self) -> None:
-        """Stop once it is certain that this node is no member any more, and not to be one.
+    def _check_removed(self) -> None:
+        """Stop the node once its removal is certain and it is not joining.
 
         It learns that from the log, or from a member that it asked for its vote (``standing`` is
         "removed" then although its own log still names it).
         """
         loop = asyncio.get_running_loop()
-        self._look = loop.call_later(_LOOK_SECONDS, self._look_whether_removed)
+        self._timer = loop.call_later(_CHECK_SECONDS, self._check_removed)
         if self._joiner.is_busy:
             return
         page = self._server.health()

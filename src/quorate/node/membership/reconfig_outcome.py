@@ -1,11 +1,9 @@
-"""A client's reconfiguration as a change of members, and its outcome as a client's error code.
+"""Translates ZooKeeper's ``reconfig`` to a ``Change``, and its outcome to an error code.
 
-Pure. ZooKeeper's clients name members by lines with addresses, roles and ports; a ``Change`` names
-what is to become different. Roles: a participant is a voter, an observer a learner. Who is named
-and is what the line says already is left alone; who is to leave and is no member has left.
-
-An address that nobody can dial (0.0.0.0) is not put into the configuration: such a member is met
-when it dials the others.
+Pure. Clients send server lines with addresses and roles; a ``Change`` lists differences. A
+participant is a voter, an observer a learner. Lines that already hold and removals of non-members
+are ignored. A wildcard address (0.0.0.0) is not stored: peers learn the member's address when it
+dials them.
 """
 
 from __future__ import annotations
@@ -22,12 +20,12 @@ from quorate.service.reconfigurations import ReconfigRequest, parse_ids
 
 
 class Reconfiguration(NamedTuple):
-    """What a client wants.
+    """A parsed ``reconfig`` request.
 
     Attributes:
-        lines: members to come or to be changed; or all of them.
-        leaving: ids of members to go.
-        is_complete: whoever is not in ``lines`` has to go.
+        lines: members to add or change, or all members.
+        leaving: ids of members to remove.
+        is_complete: remove every member that is not in ``lines``.
         version: index of the configuration that must be in force; -1: any.
     """
 
@@ -37,7 +35,7 @@ class Reconfiguration(NamedTuple):
     version: int
 
     def change(self, current: Configuration) -> Change:
-        """What is to become different; an empty change when nothing is."""
+        """The difference from the current configuration; may be empty."""
         named = {line.node_id for line in self.lines}
         leaving = set(current.members) if self.is_complete else set(self.leaving)
         addresses = {line.node_id: _dialled(line) for line in self.lines}
@@ -83,7 +81,7 @@ def read_request(request: dict[str, Any]) -> Reconfiguration:
     joining, leaving, members = (request.get(key, "") for key in ("joining", "leaving", "members"))
     version = request.get("version", -1)
     if not all(isinstance(text, str) for text in (joining, leaving, members)):
-        raise SettingsError("a reconfiguration is made of texts")
+        raise SettingsError("joining, leaving and members must be strings")
     if not isinstance(version, int) or isinstance(version, bool):
         raise SettingsError("the version of a reconfiguration is a number")
     try:
@@ -95,7 +93,7 @@ def read_request(request: dict[str, Any]) -> Reconfiguration:
 
 
 def outcome_of(answer: dict[str, Any]) -> ErrorCode | None:
-    """The leader's answer as an error code; None when nobody knows whether it happened."""
+    """Map the leader's answer to an error code; None if the outcome is unknown."""
     match answer["code"]:
         case 200:
             return ErrorCode.OK

@@ -1,7 +1,7 @@
-"""Brings clients' reconfigurations to the leader, and their outcome back to the server.
+"""Relays clients' ``reconfig`` requests to the leader, and the outcomes back to the server.
 
-While nobody leads nothing was asked, so it is asked again for some seconds. Whatever happens, the
-server hears of the end of each request: its client waits for it.
+Without a leader nothing was submitted, so the request is retried for some seconds. The server is
+always notified when a request ends, because the client is waiting.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from quorate.service.reconfigurations import ReconfigRequest
 
 _PATIENCE_SECONDS = 10.0
 _PAUSE_SECONDS = 0.05
-_NOBODY_LEADS = 503
+_NO_LEADER = 503
 
 
 class Server(Protocol):
-    """What is told to the pure server."""
+    """The server method that this module uses."""
 
     def reconfig_done(self, token: int, code: ErrorCode | None, version: int = 0) -> None:
         """A request has ended."""
@@ -30,9 +30,9 @@ class ReconfigRelay:
     """Requests that are on their way to the leader.
 
     Args:
-        server: hears how they ended.
+        server: receives the outcomes.
         ask: puts a request to the leader, wherever it is.
-        wake: asks for a turn.
+        wake: schedules a turn.
     """
 
     def __init__(
@@ -47,13 +47,13 @@ class ReconfigRelay:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def begin(self, request: ReconfigRequest) -> None:
-        """Go, and come back by ``reconfig_done``."""
+        """Start relaying; the outcome goes to ``reconfig_done``."""
         task = asyncio.get_running_loop().create_task(self._run(request))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
     def stop(self) -> None:
-        """Give up: nobody will know how they end."""
+        """Cancel all requests; their outcomes are unknown."""
         for task in self._tasks:
             task.cancel()
 
@@ -71,6 +71,6 @@ class ReconfigRelay:
         deadline = loop.time() + _PATIENCE_SECONDS
         while True:
             answer = await self._ask(request)
-            if answer["code"] != _NOBODY_LEADS or loop.time() > deadline:
+            if answer["code"] != _NO_LEADER or loop.time() > deadline:
                 return answer
             await asyncio.sleep(_PAUSE_SECONDS)

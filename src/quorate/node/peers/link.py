@@ -1,36 +1,40 @@
-"""One link to another node: dials, says hello, sends, and dials again.
+"""An outgoing peer link: connect, handshake, send, reconnect.
 
-Every node dials every other and sends only on the link that it dialled; what others dialled it
-only reads (``network.py``). Two connections per pair cost nothing, and no rule is needed
-about who may dial whom.
+Every node dials every other, sends only on the connection that it dialled, and only reads from
+incoming ones (``network.py``). Two connections per pair are cheap and need no tie-breaking.
 
-States: no connection -> dialling -> greeting (hello sent) -> standing -> no connection ...
-The server hears ``peer_opened`` when the link stands and ``peer_closed`` when it no longer does,
-which for a killed process is a few hundred microseconds after the kill: the kernel closes its
-sockets. A peer that dials us makes us dial it at once instead of waiting for the back-off.
+States: disconnected -> dialling -> hello sent -> established -> disconnected ...
 
-Which of the peer's addresses is dialled, ``identity/addresses.py`` decides. Each is dialled once,
-one after the other, then there is a pause, which grows from 20 ms to a second.
+The server gets ``peer_opened`` when the link is established and ``peer_closed`` when it breaks: for
+a killed peer within a few hundred microseconds, since the kernel closes its sockets.
 
-A link lives as long as somebody wants it: members' for as long as they are members, others' while
-they are linked to us (``network.py`` decides). Closing sends what is buffered.
+The peer's addresses (``identity/addresses.py``) are tried in turn, followed by a back-off that
+grows from 20 ms to a second. An incoming connection from the peer cuts the back-off short.
 
-Bounds: a peer that leaves too much unread loses the link; what was in the buffer is lost, which
-the engine expects of any link.
+``network.py`` opens and closes links; closing flushes the buffer. If the peer leaves too much
+unread, the link and its buffer are dropped; the engine tolerates lost messages.
 """
 
 from __future__ import annotations
 
 import asyncio
 import socket
-from typing import TYPE_CHECKING, cast
+from collections.abc import Callable
+from typing import NamedTuple, cast
 
 from quorate.errors import RemoteProtocolError
 from quorate.identity.addresses import AddressBook
-from quorate.identity.peer_checks import CONTROL_CHANNEL, Answered, Refusal, decode_verdict
+from quorate.identity.peer_checks import (
+    CONTROL_CHANNEL,
+    Answered,
+    PeerChecks,
+    Refusal,
+    decode_verdict,
+)
 from quorate.node.events import LINK_STANDS, LINK_TROUBLE
 from quorate.node.peers.write_now import descriptor_of, write_now
 from quorate.node.settings.units import Address
+from quorate.node.tls.security import PeerSecurity
 from quorate.protocol.peer import (
     HELLO_CHANNEL,
     Hello,
@@ -38,9 +42,7 @@ from quorate.protocol.peer import (
     common_version,
     encode_frame,
 )
-
-if TYPE_CHECKING:
-    from quorate.node.peers.network import PeerNetwork
+from quorate.service.server import CoordinationServer
 
 _BACKOFF_SECONDS_MIN = 0.020
 _BACKOFF_SECONDS_MAX = 1.0
@@ -50,97 +52,109 @@ _UNACKNOWLEDGED_MS_MAX = 10_000
 _SAID_MAX = 32
 
 
+class LinkContext(NamedTuple):
+    """What the outgoing links of a node share; ``PeerNetwork`` describes the fields."""
+
+    server: CoordinationServer
+    wake: Callable[[], None]
+    checks: PeerChecks
+    security: PeerSecurity
+    buffer_bytes_max: int
+    judge_answer: Callable[[int, Hello, Refusal | None], tuple[Answered, str]]
+    wrong_directory: Callable[[str], None]
+
+
 class PeerLink:
     """The link that this node dials to one other node.
 
     Args:
-        network: what all links share.
+        context: what all links share.
         node_id: whom to expect at the other end.
         book: where to dial; without an address nothing is dialled.
     """
 
-    def __init__(self, network: PeerNetwork, node_id: int, book: AddressBook) -> None:
-        self.network = network
+    def __init__(self, context: LinkContext, node_id: int, book: AddressBook) -> None:
+        self.context = context
         self.node_id = node_id
         self.book = book
         self.address = Address("", 0)
-        """Where it was dialled last."""
+        """The address dialled last."""
         self.hello: Hello | None = None
-        """What the other side said when the link came to stand."""
-        self.stands_since_seconds = 0.0
-        self.is_standing = False
+        """The peer's hello from the last successful handshake."""
+        self.established_seconds = 0.0
+        self.is_established = False
         self.is_closed = False
         self.version = 0
-        """Of the protocol, as agreed for the link that stands; 0 before the first one."""
+        """The negotiated protocol version; 0 before the first handshake."""
         self._connection: OutgoingConnection | None = None
         self._retry: asyncio.Handle | None = None
         self._dialling: asyncio.Task[None] | None = None
         self._backoff_seconds = _BACKOFF_SECONDS_MIN
-        self._said: dict[Address, str] = {}  # about each address, since a link stood
+        self._said: dict[Address, str] = {}  # last message per address since the link was up
 
     def start(self) -> None:
-        """Dial now unless that is under way; also when the peer has just dialled us."""
+        """Reset the back-off and dial now, unless connected or already dialling."""
         self._backoff_seconds = _BACKOFF_SECONDS_MIN
         if self._connection is None and self._dialling is None and not self.is_closed:
             self._cancel_retry()
             self._dial()
 
     def close(self) -> None:
-        """Send what is buffered, close, and dial no more."""
+        """Flush, close and stop reconnecting."""
         self.is_closed = True
         self._cancel_retry()
         if self._dialling is not None:
             self._dialling.cancel()
-        if self.is_standing:  # said now: a new link to this node may stand before it is gone
-            self.is_standing = False
-            self.network.server.peer_closed(self.node_id)
+        if self.is_established:  # report now: a new link may be up before this one is gone
+            self.is_established = False
+            self.context.server.peer_closed(self.node_id)
         if self._connection is not None:
             self._connection.transport.close()
 
     def send(self, frames: list[bytes]) -> None:
-        """Write frames in one go; without a standing link they are lost."""
+        """Send frames in one write; drop them if the link is down."""
         connection = self._connection
-        if not self.is_standing or connection is None:
+        if not self.is_established or connection is None:
             return
         transport = connection.transport
         write_now(transport, connection.descriptor, frames)
         unread = transport.get_write_buffer_size()
-        if unread > self.network.buffer_bytes_max:
+        if unread > self.context.buffer_bytes_max:
             self.log(f"leaves {unread} bytes unread; link dropped")
             transport.abort()
 
     # ---- called by the connection --------------------------------------------------------------
 
     def connected(self, connection: OutgoingConnection) -> None:
-        """TCP stands; the hello is on its way."""
+        """Register the TCP connection, before the handshake."""
         assert self._connection is None
         self._connection = connection
         if self.is_closed:  # while it was being dialled
             connection.transport.abort()
 
-    def stand(self, hello: Hello) -> None:
-        """The other side welcomed us."""
+    def establish(self, hello: Hello) -> None:
+        """Mark the link as established: the peer accepted our hello."""
         assert self._connection is not None
-        assert not self.is_standing
-        self.is_standing = True
+        assert not self.is_established
+        self.is_established = True
         self.hello = hello
-        self.stands_since_seconds = asyncio.get_running_loop().time()
-        self.version = common_version(self.network.checks.own, hello) or 0
+        self.established_seconds = asyncio.get_running_loop().time()
+        self.version = common_version(self.context.checks.own, hello) or 0
         self.book.worked(str(self.address))
         self._backoff_seconds = _BACKOFF_SECONDS_MIN
         self._said.clear()
         LINK_STANDS.say(peer=self.node_id, address=self.address)
-        self.network.server.peer_opened(self.node_id)
-        self.network.wake()
+        self.context.server.peer_opened(self.node_id)
+        self.context.wake()
 
     def lost(self, connection: OutgoingConnection) -> None:
         """The connection is gone; dial again, elsewhere unless the right node had answered."""
         assert connection is self._connection
         self._connection = None
-        if self.is_standing:
-            self.is_standing = False
-            self.network.server.peer_closed(self.node_id)
-            self.network.wake()
+        if self.is_established:
+            self.is_established = False
+            self.context.server.peer_closed(self.node_id)
+            self.context.wake()
             if not self.is_closed:
                 self.log("link lost; dialling again")
         if connection.is_right:
@@ -149,7 +163,7 @@ class PeerLink:
             self._failed()
 
     def log(self, words: str) -> None:
-        """Say something about this peer, but not the same thing again and again."""
+        """Log a problem with this peer, unless it repeats the last one for this address."""
         if words != self._said.get(self.address):
             if len(self._said) >= _SAID_MAX:
                 self._said.clear()
@@ -173,7 +187,7 @@ class PeerLink:
             async with asyncio.timeout(_CONNECT_SECONDS):
                 await loop.create_connection(self._secured, host, port)
         except (OSError, ValueError) as error:  # a timeout; a name that cannot be looked up
-            self.log(f"cannot be reached ({str(error) or 'timeout'}); dialling on")
+            self.log(f"cannot be reached ({str(error) or 'timeout'}); retrying")
             self._failed()
         finally:
             self._dialling = None
@@ -186,7 +200,7 @@ class PeerLink:
             self._retry = asyncio.get_running_loop().call_soon(self._dial)
 
     def _secured(self) -> asyncio.Protocol:
-        security, connection = self.network.security, OutgoingConnection(self)
+        security, connection = self.context.security, OutgoingConnection(self)
         return security.dialled(connection, self.node_id, self.address, self.log)
 
     def _retry_later(self) -> None:
@@ -203,14 +217,14 @@ class PeerLink:
 
 
 class OutgoingConnection(asyncio.Protocol):
-    """A connection that we dialled: greets, then only sends."""
+    """A connection that this node dialled; send-only after the handshake."""
 
     def __init__(self, link: PeerLink) -> None:
         self._link = link
         self._receiver = PeerConnection()
         self._is_answered = False
         self.is_right = False
-        """Whether the node that was meant has answered."""
+        """Whether the expected node answered."""
         self._timeout: asyncio.TimerHandle | None = None
         self.transport: asyncio.Transport
         self.descriptor = -1
@@ -220,8 +234,8 @@ class OutgoingConnection(asyncio.Protocol):
         self.transport = cast("asyncio.Transport", transport)
         self.descriptor = descriptor_of(self.transport)
         self._link.connected(self)
-        watch_for_silence(self.transport)
-        hello = self._link.network.checks.own._replace(meant=self._link.node_id)
+        enable_keepalive(self.transport)
+        hello = self._link.context.checks.own._replace(meant=self._link.node_id)
         self.transport.writelines(encode_frame(HELLO_CHANNEL, hello.encode()))
         loop = asyncio.get_running_loop()
         self._timeout = loop.call_later(HANDSHAKE_SECONDS, self._answer_is_late)
@@ -250,17 +264,17 @@ class OutgoingConnection(asyncio.Protocol):
         hello = self._receiver.hello
         assert hello is not None
         link = self._link
-        if link.is_closed:  # while it was greeting
+        if link.is_closed:  # during the handshake
             self.transport.abort()
             return
-        answered, reason = link.network.judge_answer(link.node_id, hello, refusal)
+        answered, reason = link.context.judge_answer(link.node_id, hello, refusal)
         self.is_right = answered is not Answered.ANOTHER
         if answered is Answered.LINKED:
-            link.stand(hello)
+            link.establish(hello)
             return
         link.log(reason)
         if answered is Answered.STOP:
-            link.network.wrong_directory(f"node {link.node_id} {reason}")
+            link.context.wrong_directory(f"node {link.node_id} {reason}")
         self.transport.abort()
 
     def _answer_is_late(self) -> None:
@@ -269,13 +283,13 @@ class OutgoingConnection(asyncio.Protocol):
 
 
 def as_address(text: str) -> Address:
-    """The address that was written as this text, whether it can be looked up or not."""
+    """Parse ``HOST:PORT`` without validating the host."""
     host, _, port = text.rpartition(":")
     return Address(host.strip("[]"), int(port))
 
 
-def watch_for_silence(transport: asyncio.Transport) -> None:
-    """Let the kernel notice a host that vanished without closing its connections."""
+def enable_keepalive(transport: asyncio.Transport) -> None:
+    """Enable TCP keepalive and timeouts, to detect a host that vanishes without closing."""
     sock = transport.get_extra_info("socket")
     if sock is None or sock.family not in (socket.AF_INET, socket.AF_INET6):
         return

@@ -1,15 +1,11 @@
-"""A start with a damaged log: first the others are asked for exactly the entries that are missing.
+"""Log backfill: at start-up, fetches the entries missing from a damaged log from peers.
 
-Before anything else of the node runs, and only when the log turned out to be damaged. The node
-listens on its peer port meanwhile: it answers others that ask the same of it, from what it can
-still read, and refuses links. So three nodes whose logs are damaged at different places bring each
-other back, though none of them is whole.
+Runs before the rest of the node. Meanwhile the peer port refuses links but serves the readable
+entries, so three nodes with damage in different places can repair each other.
 
-If it works, the directory is whole and the node starts as an ordinary member. If not (nobody has
-the entries, or nobody answers in time), nothing was changed, and the start goes on as it would have
-without this module: the damage is set aside, and the node votes for nobody until it is repaired.
-
-What is missing, and what may be taken for it, is decided in ``storage/gaps.py``.
+On success the node starts as an ordinary member. If no peer has the entries or answers in time,
+nothing is changed: start-up sets the damage aside, and the node does not vote until it is repaired.
+``storage/gaps.py`` decides what is missing and which entries may fill the gaps.
 """
 
 from __future__ import annotations
@@ -36,10 +32,10 @@ from quorate.storage.identity import Identity
 from quorate.storage.log_backfill import LogBackfill
 
 PATIENCE_SECONDS = 15.0
-"""After the first answer others have so long to start, or to be mended themselves."""
+"""Time after the first answer for other peers to start or finish their own repair."""
 
-NOBODY_SECONDS = 60.0
-"""Without any answer: nobody would be elected meanwhile, so waiting costs little."""
+NO_ANSWER_SECONDS = 60.0
+"""Timeout if no peer answers; no leader could be elected meanwhile, so waiting costs little."""
 
 _PAUSE_SECONDS = 0.25
 _WORDS = "puts its damaged log together before it starts"
@@ -52,11 +48,11 @@ async def backfill_log(
     security: PeerSecurity,
     damage: CorruptData,
 ) -> None:
-    """Bring back what a damaged log lacks, if that is possible; else change nothing.
+    """Fill the gaps of a damaged log if possible; otherwise change nothing.
 
     Args:
-        disk: the data directory; nobody else uses it.
-        identity: whose it is.
+        disk: the data directory, not otherwise in use.
+        identity: its identity.
         bootstrap: where this node listens, and the first members.
         security: TLS between nodes.
         damage: what was found.
@@ -65,9 +61,9 @@ async def backfill_log(
         DiskFailed: writing failed; starting again is safe.
         OSError: the peer address cannot be bound.
     """
-    mending = LogBackfill.find(disk, identity)
-    members = _members(mending, identity.node_id, bootstrap) if mending is not None else {}
-    if mending is None or not members:
+    backfill = LogBackfill.find(disk, identity)
+    members = _members(backfill, identity.node_id, bootstrap) if backfill is not None else {}
+    if backfill is None or not members:
         return
     own = Hello(
         identity.cluster_id.hex(),
@@ -77,25 +73,25 @@ async def backfill_log(
         secrets.randbits(63),
         str(bootstrap.peer_address or ""),
     )
-    MENDING_LOG.say(damage=str(damage).partition("; ")[0], missing=mending.describe())
-    desk = LogGapServer(own.cluster_id, mending.entries, _not_now, is_final=False)
-    async with answering(own, bootstrap.peer_listen, security, desk.answer, _WORDS):
-        found, why = await _gather(mending, own, members, security)
+    MENDING_LOG.say(damage=str(damage).partition("; ")[0], missing=backfill.describe())
+    server = LogGapServer(own.cluster_id, backfill.entries, _not_now, is_final=False)
+    async with answering(own, bootstrap.peer_listen, security, server.answer, _WORDS):
+        found, why = await _gather(backfill, own, members, security)
     if found is None:
         LOG_NOT_MENDED.say(reason=why)
-    elif mending.put_back(found):
+    elif backfill.put_back(found):
         LOG_MENDED.say(count=sum(len(entries) for entries in found.values()))
     else:
-        LOG_NOT_MENDED.say(reason="what they have does not fit")
+        LOG_NOT_MENDED.say(reason="the peers' entries do not fit")
 
 
-def _members(mending: LogBackfill, node_id: int, bootstrap: Bootstrap) -> dict[int, AddressBook]:
-    """Whom to ask: everybody who ever was a member, as far as can be read. Nobody for a witness."""
+def _members(backfill: LogBackfill, node_id: int, bootstrap: Bootstrap) -> dict[int, AddressBook]:
+    """The peers to ask: all known past and present members; none if this node is a witness."""
     members = dict(bootstrap.founders)
     if bootstrap.last_known is not None:
         members |= addresses_of(bootstrap.last_known)
     now = None
-    for now in map(Configuration.decode, mending.configurations):
+    for now in map(Configuration.decode, backfill.configurations):
         members |= addresses_of(now)
     if now is not None and now.role(node_id) == "witness":
         return {}
@@ -109,13 +105,13 @@ def _members(mending: LogBackfill, node_id: int, bootstrap: Bootstrap) -> dict[i
 
 
 async def _gather(
-    mending: LogBackfill, own: Hello, members: Mapping[int, AddressBook], security: PeerSecurity
+    backfill: LogBackfill, own: Hello, members: Mapping[int, AddressBook], security: PeerSecurity
 ) -> tuple[dict[Wanted, list[Entry]] | None, str]:
-    """Ask everybody, again and again, until all is there; else why not."""
+    """Poll the peers until all gaps are filled; return the entries, or None and the reason."""
     clock = asyncio.get_running_loop().time
     found: dict[Wanted, list[Entry]] = {}
-    deadline, is_answered = clock() + NOBODY_SECONDS, False
-    while missing := [wanted for wanted in mending.wanted if wanted not in found]:
+    deadline, is_answered = clock() + NO_ANSWER_SECONDS, False
+    while missing := [wanted for wanted in backfill.wanted if wanted not in found]:
         hopeless = {wanted: len(members) for wanted in missing}
         for book in members.values():
             address = as_address(book.next)
@@ -136,11 +132,11 @@ async def _gather(
                 elif not may_come:
                     hopeless[wanted] -= 1
         if any(count == 0 for wanted, count in hopeless.items() if wanted not in found):
-            return None, "none of the others has what is missing"
+            return None, "no peer has the missing entries"
         if clock() > deadline:
-            words = "has what is missing" if is_answered else "answers"
-            return None, f"nobody {words} in time"
-        if len(found) < len(mending.wanted):
+            words = "sent the missing entries" if is_answered else "answered"
+            return None, f"no peer {words} in time"
+        if len(found) < len(backfill.wanted):
             await asyncio.sleep(_PAUSE_SECONDS)
     return found, ""
 

@@ -1,4 +1,4 @@
-"""Entries for another node's damaged log: asking for them, and handing them out.
+"""The backfill protocol: fetches and serves entries that fill gaps in a damaged log.
 
 They travel as requests on the peer port (``requests.py``), in pieces of one sequence of bytes.
 An entry's bytes are the same on every node, so it does not matter who sends which piece::
@@ -8,12 +8,12 @@ An entry's bytes are the same on every node, so it does not matter who sends whi
         -> {"code": 404, "words": "..."}               not here, and never will be
         -> {"code": 503, "words": "..."}               not here yet: this log has gaps itself
 
-Every node answers, leading or not, whole or not. Why the answer is right for whoever has both ends
-is said in ``storage/gaps.py``; whoever asked checks it again.
+Every node answers, even a damaged follower. Why any node with both ends has the right entries
+is explained in ``storage/gaps.py``; the requester verifies them.
 
 Invariants:
     * a piece is checked against the size that was promised, and that against a bound
-    * what others want is read in a thread, never on the loop
+    * entries are read in a thread, never on the loop
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _HEAD = struct.Struct(">QQBI")
 
 
 def encode_entries(entries: Sequence[Entry]) -> bytes:
-    """Bytes that are the same on every node that has these entries."""
+    """Encode entries identically on every node."""
     parts: list[bytes] = []
     for entry in entries:
         size = len(entry.payload)
@@ -52,7 +52,7 @@ def decode_entries(data: bytes) -> list[Entry]:
     """Inverse of ``encode_entries``.
 
     Raises:
-        RemoteProtocolError: these bytes are none.
+        RemoteProtocolError: the data is truncated.
     """
     entries: list[Entry] = []
     position = 0
@@ -90,11 +90,11 @@ class LogGapServer:
         self._read = read
         self._otherwise = otherwise
         self._is_final = is_final
-        self._kept: dict[Wanted, bytes] = {}  # of which more pieces will be asked for
+        self._kept: dict[Wanted, bytes] = {}  # transfers in progress
         self._forget: asyncio.TimerHandle | None = None
 
     async def answer(self, request: Request) -> Request:
-        """Work on one request."""
+        """Handle one request."""
         if request.get("ask") != "entries":
             return await self._otherwise(request)
         wanted, offset = _parse(request)
@@ -113,7 +113,7 @@ class LogGapServer:
         return {"code": 200, "words": "", "size": len(data), "data": text}
 
     def _keep(self, wanted: Wanted, data: bytes, *, is_last: bool) -> None:
-        """Remember what is being sent, for a while."""
+        """Cache the data of an unfinished transfer for a while."""
         if self._forget is not None:
             self._forget.cancel()
         self._kept.pop(wanted, None)
@@ -125,7 +125,7 @@ class LogGapServer:
 
 
 def _parse(request: Request) -> tuple[Wanted | None, int]:
-    """What is wanted, and from which byte on; None: nobody understands it."""
+    """Return the requested range and byte offset; None if malformed."""
     places: list[Place] = []
     for key in ("after", "before"):
         match request.get(key):
@@ -142,7 +142,7 @@ def _parse(request: Request) -> tuple[Wanted | None, int]:
 async def fetch_entries(
     address: Address, own: Hello, cluster_id: str, wanted: Wanted, secured: Secured
 ) -> tuple[list[Entry] | None, bool]:
-    """Ask one node for entries; without any, whether it may have them later.
+    """Fetch entries from one node; return them, or None and whether a retry may help.
 
     Raises:
         NoQuorum, OutcomeUnknown: it does not answer.
@@ -160,7 +160,7 @@ async def fetch_entries(
         request["offset"] = len(data)
         _, answer = await ask(address, own, request, _ASK_SECONDS, secured)
         if answer.get("code") == 400:
-            raise RemoteProtocolError("whoever listens there is no member of this cluster")
+            raise RemoteProtocolError("the node there is not a member of this cluster")
         if answer.get("code") != 200:
             return None, answer.get("code") == 503
         size = answer.get("size")

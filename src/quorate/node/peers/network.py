@@ -1,22 +1,18 @@
-"""All links of a node: those it dialled (it sends there) and those it was dialled on (it reads).
+"""The peer network: a node's outgoing links (for sending) and incoming ones (for receiving).
 
-Who is dialled follows from the configuration in force: ``set_members`` opens and closes links as
-it changes. Where they are dialled follows from the log, the settings and what a node says in its
-hello (``identity/addresses.py``); a link that stands is left alone.
+``set_members`` opens and closes links as the configuration changes. Addresses come from the log,
+the settings and the peers' hellos (``identity/addresses.py``); an established link is kept.
 
-Besides members there are *guests*: nodes of this cluster that linked to us though the configuration
-known here does not name them (we were away while it changed, or they were). They are dialled back
-at the addresses in their hello, for as long as their link to us stands, because nothing else could
-carry our answers. A member that leaves becomes a guest while it is linked: so it can be told.
+A *guest* is a node of this cluster that connects but is not in the local configuration, because one
+side missed a change. It is dialled back at the addresses in its hello while it stays connected, so
+that it can get replies. A removed member becomes a guest and so learns of its removal.
 
 Invariants:
-    * nothing of a link reaches the server before its hello was judged and found good
-    * one incoming link per node: a newer one replaces the older, whose process is gone or which
-      the other side has given up
-    * channel 0 is the hello's and 255 the verdict's; those between are the server's
-    * strangers are bounded: so many connections that have not said hello, for so long; and so
-      are guests
-    * who only asks (``requests.py``) is never linked, and the server never hears of it
+    * no message reaches the server before the link's hello is accepted
+    * one incoming link per node: a newer one replaces the older, which is dead or abandoned
+    * channel 0 carries the hello and 255 the verdict; those between are the server's
+    * unidentified connections are limited in number and time, guests in number
+    * a request connection (``requests.py``) never becomes a link and is unknown to the server
 """
 
 from __future__ import annotations
@@ -36,7 +32,13 @@ from quorate.identity.peer_checks import (
     encode_verdict,
 )
 from quorate.node.events import LINK_DROPPED, PEER_REFUSED
-from quorate.node.peers.link import HANDSHAKE_SECONDS, PeerLink, as_address, watch_for_silence
+from quorate.node.peers.link import (
+    HANDSHAKE_SECONDS,
+    LinkContext,
+    PeerLink,
+    as_address,
+    enable_keepalive,
+)
 from quorate.node.peers.requests import Answer, AnsweringSide
 from quorate.node.settings.units import Address, parse_address
 from quorate.node.tls.identity import names_nodes
@@ -44,7 +46,7 @@ from quorate.node.tls.security import PeerSecurity
 from quorate.protocol.peer import HELLO_CHANNEL, Hello, PeerConnection, encode_frame
 from quorate.service.server import CoordinationServer
 
-_STRANGERS_MAX = 64
+_UNIDENTIFIED_MAX = 64
 _GUESTS_MAX = 16
 
 
@@ -52,15 +54,15 @@ class PeerNetwork:
     """Sends to and receives from the other nodes.
 
     Args:
-        server: hears of links and messages.
-        wake: asks for a turn.
-        checks: judges who may take part.
-        addresses: where the other members listen as the log says, by node id; at first.
-        listed: where nodes listen as the settings say; only members are looked for there.
+        server: receives link events and messages.
+        wake: schedules a turn.
+        checks: validates hellos.
+        addresses: the other members' initial addresses from the log, by node id.
+        listed: addresses from the settings; used for members only.
         buffer_bytes_max: what a peer may leave unread before its link is dropped.
         wrong_directory: called with the reason when another node says that this node's data
             directory is the wrong one.
-        answer: what to do with requests of nodes that only ask; None: nothing is answered.
+        answer: handles one-off requests; None refuses them.
         security: TLS of all links; None: none.
     """
 
@@ -80,9 +82,16 @@ class PeerNetwork:
         self.server = server
         self.wake = wake
         self.checks = checks
-        self.buffer_bytes_max = buffer_bytes_max
-        self.wrong_directory = wrong_directory
         self.security = security or PeerSecurity()
+        self._context = LinkContext(
+            server,
+            wake,
+            checks,
+            self.security,
+            buffer_bytes_max,
+            self.judge_answer,
+            wrong_directory,
+        )
         self.is_closing = False
         self._listed = dict(listed or {})
         self._answer = answer
@@ -90,11 +99,11 @@ class PeerNetwork:
         self._members: frozenset[int] = frozenset()
         self._links: dict[int, PeerLink] = {}
         self._incoming: dict[int, IncomingConnection] = {}
-        self._strangers: dict[IncomingConnection, None] = {}
+        self._unidentified: dict[IncomingConnection, None] = {}
         self.set_members(addresses)
 
     def start(self) -> None:
-        """Dial everybody."""
+        """Dial all members."""
         self._is_started = True
         for link in self._links.values():
             link.start()
@@ -118,7 +127,7 @@ class PeerNetwork:
                 link.start()
 
     def _open(self, node: int) -> PeerLink:
-        link = self._links[node] = PeerLink(self, node, AddressBook())
+        link = self._links[node] = PeerLink(self._context, node, AddressBook())
         return link
 
     def close(self) -> None:
@@ -126,7 +135,7 @@ class PeerNetwork:
         self.is_closing = True
         for link in self._links.values():
             link.close()
-        for connection in [*self._incoming.values(), *self._strangers]:
+        for connection in [*self._incoming.values(), *self._unidentified]:
             connection.transport.abort()
 
     def send(self, sends: list[tuple[int, int, bytes]]) -> None:
@@ -148,24 +157,24 @@ class PeerNetwork:
                 link.send(parts)
 
     def linked(self) -> list[int]:
-        """Nodes to which a link stands."""
-        return [node for node, link in self._links.items() if link.is_standing]
+        """Ids of the nodes with an established link."""
+        return [node for node, link in self._links.items() if link.is_established]
 
     def members_linked(self) -> list[PeerLink]:
-        """The links to members that stand."""
+        """The established links to members."""
         return [
             link
             for link in self._links.values()
-            if link.is_standing and link.node_id in self._members
+            if link.is_established and link.node_id in self._members
         ]
 
     def members_missing(self) -> list[int]:
-        """Members to which no link stands."""
+        """Members without an established link."""
         return sorted(self._members - {link.node_id for link in self.members_linked()})
 
-    def hear_of(self, addresses: Mapping[int, str], teller: int) -> None:
-        """A member says where others are; of no use where certificates prove the host only."""
-        incoming = self._incoming.get(teller)
+    def learn_addresses(self, addresses: Mapping[int, str], sender: int) -> None:
+        """Try addresses reported by a member, unless certificates identify nodes only by host."""
+        incoming = self._incoming.get(sender)
         if incoming is None or _goes_by_host(incoming.transport):
             return
         for node in self.members_missing():
@@ -177,13 +186,15 @@ class PeerNetwork:
                     link.start()
 
     def address_of(self, node: int) -> Address | None:
-        """Where a link to this node stands, if one does."""
+        """The address of the established link to a node, if any."""
         link = self._links.get(node)
-        return link.address if link is not None and link.is_standing else None
+        return link.address if link is not None and link.is_established else None
 
     def versions(self) -> dict[str, int]:
         """The version of the protocol agreed with each linked node, by node id."""
-        return {str(node): link.version for node, link in self._links.items() if link.is_standing}
+        return {
+            str(node): link.version for node, link in self._links.items() if link.is_established
+        }
 
     def connect(self) -> asyncio.Protocol:
         """Protocol factory for ``loop.create_server``."""
@@ -192,23 +203,23 @@ class PeerNetwork:
     # ---- called by incoming connections --------------------------------------------------------
 
     def greet(self, connection: IncomingConnection) -> bool:
-        """Take a stranger in, or say no."""
-        if len(self._strangers) >= _STRANGERS_MAX or self.is_closing:
+        """Register an unidentified connection; False if over the limit or closing."""
+        if len(self._unidentified) >= _UNIDENTIFIED_MAX or self.is_closing:
             return False
-        self._strangers[connection] = None
+        self._unidentified[connection] = None
         return True
 
     def object_to(self, hello: Hello, transport: asyncio.BaseTransport) -> Refusal | None:
-        """Whether whoever said this on a connection that came in is somebody else."""
+        """Refuse a hello that does not match the connection's certificate."""
         link = self._links.get(hello.node_id)
         known = [as_address(each) for each in link.book.vouched] if link is not None else []
-        # A node that is not known here is believed to be where its certificate says that it is.
+        # For an unknown node, check the certificate against the addresses in its hello.
         places: Sequence[Address | None] = known or _addresses_of(hello) or [None]
         objections = [self.security.objection(transport, hello.node_id, each) for each in places]
         return Refusal(str(objections[0]), is_final=False) if all(objections) else None
 
     def judge(self, hello: Hello) -> Refusal | None:
-        """Whether a link with whoever said this may stand."""
+        """Validate an incoming hello; None accepts the link."""
         node, standing = hello.node_id, self._incoming.get(hello.node_id)
         if node not in self._links and node != self.checks.own.node_id:
             if not _addresses_of(hello):
@@ -220,14 +231,14 @@ class PeerNetwork:
     def judge_answer(
         self, node_id: int, hello: Hello, refusal: Refusal | None
     ) -> tuple[Answered, str]:
-        """What it means that this was answered where a node was dialled."""
+        """Validate the handshake reply on an outgoing link."""
         standing = self._incoming.get(hello.node_id)
         linked = standing.hello if standing is not None else None
         return self.checks.judge_answer(node_id, hello, refusal, linked)
 
     def admit(self, connection: IncomingConnection, node_id: int) -> None:
-        """A stranger turned out to be a member."""
-        self._strangers.pop(connection, None)
+        """Accept a connection as this node's incoming link, replacing any older one."""
+        self._unidentified.pop(connection, None)
         older = self._incoming.get(node_id)
         self._incoming[node_id] = connection
         if older is not None:
@@ -235,7 +246,7 @@ class PeerNetwork:
         self._meet(connection, self._links.get(node_id) or self._open(node_id))
 
     def turn_away(self, connection: IncomingConnection, node_id: int) -> None:
-        """A node looked for another one here: there is no link, but now we know where it is."""
+        """Learn the address of a peer that expected another node here; accept no link."""
         link = self._links.get(node_id)
         if link is not None:
             self._meet(connection, link)
@@ -250,14 +261,14 @@ class PeerNetwork:
             self.server.introduce(node_id, hello.address, hello.client_address)
 
     def asks(self, connection: IncomingConnection) -> AnsweringSide | None:
-        """A stranger only wants to ask; None: nothing is answered here."""
+        """Return the handler for a request connection; None if requests are refused."""
         if self._answer is None:
             return None
         return AnsweringSide(connection.transport, self.checks.own, self._answer)
 
     def forget(self, connection: IncomingConnection, node_id: int) -> None:
         """An incoming connection is gone."""
-        self._strangers.pop(connection, None)
+        self._unidentified.pop(connection, None)
         if self._incoming.get(node_id) is connection:
             del self._incoming[node_id]
             if node_id not in self._members and node_id in self._links:
@@ -266,7 +277,7 @@ class PeerNetwork:
 
 
 def _addresses_of(hello: Hello) -> list[Address]:
-    """Where a node says that it can be dialled; what cannot be an address is left out."""
+    """The dialable addresses in a hello."""
     found = []
     for text in (hello.address, *hello.more_addresses):
         with suppress(SettingsError):
@@ -275,18 +286,18 @@ def _addresses_of(hello: Hello) -> list[Address]:
 
 
 def _goes_by_host(transport: asyncio.BaseTransport) -> bool:
-    """Whether the other side's certificate is for a host, and no proof anywhere else."""
+    """Whether the peer's certificate names only hosts, not node ids."""
     certificate = transport.get_extra_info("peercert")
     return bool(certificate) and not names_nodes(certificate)
 
 
 class IncomingConnection(asyncio.Protocol):
-    """A connection that another node dialled: judges its hello, then only reads."""
+    """A connection that a peer dialled; receive-only after the handshake."""
 
     def __init__(self, network: PeerNetwork) -> None:
         self._network = network
         self._receiver = PeerConnection()
-        self._node_id = 0  # 0: a stranger
+        self._node_id = 0  # 0: not identified yet
         self._host = ""
         self._asking: AnsweringSide | None = None
         self._timeout: asyncio.TimerHandle | None = None
@@ -294,18 +305,18 @@ class IncomingConnection(asyncio.Protocol):
 
     @property
     def hello(self) -> Hello | None:
-        """What the other side said about itself; None before it did."""
+        """The peer's hello; None until it arrives."""
         return self._receiver.hello
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Somebody dialled."""
+        """Enforce the connection limit and start the handshake timeout."""
         self.transport = cast("asyncio.Transport", transport)
         peer = self.transport.get_extra_info("peername")
         self._host = str(peer[0]) if peer else "unknown"
         if not self._network.greet(self):
             self.transport.abort()
             return
-        watch_for_silence(self.transport)
+        enable_keepalive(self.transport)
         loop = asyncio.get_running_loop()
         self._timeout = loop.call_later(HANDSHAKE_SECONDS, self.transport.abort)
 
@@ -326,7 +337,7 @@ class IncomingConnection(asyncio.Protocol):
                     raise RemoteProtocolError("a verdict from the side that dialled")
                 received(node_id, channel, payload)
         except RemoteProtocolError as error:
-            who = f"node {self._node_id}" if self._node_id else "a stranger"
+            who = f"node {self._node_id}" if self._node_id else "an unidentified peer"
             LINK_DROPPED.say(who=who, address=self._host, error=error)
             self.transport.abort()
         self._network.wake()
@@ -340,7 +351,7 @@ class IncomingConnection(asyncio.Protocol):
         self._network.forget(self, self._node_id)
 
     def _receive_asker(self, frames: list[tuple[int, bytes]]) -> None:
-        """A node that only asks; it stays among the bounded strangers."""
+        """Handle frames of a request connection, which keeps counting as unidentified."""
         if self._asking is None:
             if self._timeout is not None:
                 self._timeout.cancel()
@@ -356,12 +367,12 @@ class IncomingConnection(asyncio.Protocol):
         self._asking.received(frames)
 
     def _judge(self) -> bool:
-        """Answer a hello; False when the link must not stand."""
+        """Answer a hello; False if the link is refused."""
         hello = self._receiver.hello
         assert hello is not None
         if self._timeout is not None:
             self._timeout.cancel()
-        # Whose certificate it is first: the rest is remembered, and only for who may say it.
+        # Check the certificate first: the later checks store what the hello claims.
         network = self._network
         refusal: Refusal | None = network.object_to(hello, self.transport) or network.judge(hello)
         own = network.checks.own.node_id

@@ -1,20 +1,16 @@
-"""Asking a node something on its peer port: one request, one answer, closed.
+"""One-off RPCs on the peer port: one request and one answer per connection.
 
-The peer port and not the admin port, because it is the one address of a node that all other nodes
-can reach by definition; the admin port belongs to people and stays on loopback. Two use it: a new
-node that wants to join, and a member that passes a request on to its leader.
+They use the peer port because it is the only address that all nodes can reach; the admin port is
+usually on loopback. Examples: a request to join, or one forwarded to the leader.
 
-    who asks                                who answers
+    requester                               responder
     hello without a cluster id   ---->
                                  <----      hello: its cluster, its node id
     request, JSON                ---->
                                  <----      answer, JSON; then it closes
 
-JSON, because requests are rare and their fields will grow; both are bounded, and nothing but
-objects of plain values comes out. An answer is ``{"code": ..., "words": ...}`` and more: ``code``
-is an HTTP status, so that it passes through the admin API unchanged.
-
-Refuses to know: what is asked.
+Requests are rare and gain fields over time, hence JSON, limited in size. An answer has at least
+``code`` and ``words``; ``code`` is an HTTP status, so the admin API can pass it on unchanged.
 """
 
 from __future__ import annotations
@@ -36,17 +32,17 @@ from quorate.protocol.peer import (
 
 REQUEST_CHANNEL = 254
 REQUEST_SECONDS_MAX = 60.0
-_FIRST_WORDS_SECONDS = 5.0
+_RECEIVE_SECONDS = 5.0
 _CONNECT_SECONDS = 2.0
 
 Request: TypeAlias = dict[str, Any]
 Answer: TypeAlias = Callable[[Request], Awaitable[Request]]
 Secured: TypeAlias = Callable[[asyncio.Protocol, Address], asyncio.Protocol]
-"""What stands between a protocol and the connection that is dialled to an address."""
+"""Wraps the protocol of an outgoing connection, for TLS."""
 
 
 def in_the_clear(protocol: asyncio.Protocol, address: Address) -> asyncio.Protocol:  # noqa: ARG001
-    """Nothing."""
+    """Return the protocol unwrapped: no TLS."""
     return protocol
 
 
@@ -54,14 +50,14 @@ def decode_object(payload: bytes) -> Request:
     """Read a JSON object.
 
     Raises:
-        RemoteProtocolError: it is none.
+        RemoteProtocolError: the payload is not a JSON object.
     """
     try:
         found = json.loads(payload)
     except (ValueError, RecursionError):
-        raise RemoteProtocolError("a request that is no JSON") from None
+        raise RemoteProtocolError("the message is not JSON") from None
     if not isinstance(found, dict):
-        raise RemoteProtocolError("a request that is no JSON object")
+        raise RemoteProtocolError("the message is not a JSON object")
     return found
 
 
@@ -73,12 +69,12 @@ def _encode(content: Request) -> list[bytes]:
 
 
 class AnsweringSide:
-    """A connection on which one request was or will be asked.
+    """The responder's side of a request connection.
 
     Args:
         transport: the connection.
-        own: what this node says about itself.
-        answer: works on the request.
+        own: this node's hello.
+        answer: handles the request.
     """
 
     def __init__(self, transport: asyncio.Transport, own: Hello, answer: Answer) -> None:
@@ -86,7 +82,7 @@ class AnsweringSide:
         self._answer = answer
         self._task: asyncio.Task[None] | None = None
         loop = asyncio.get_running_loop()
-        self._timeout = loop.call_later(_FIRST_WORDS_SECONDS, transport.abort)
+        self._timeout = loop.call_later(_RECEIVE_SECONDS, transport.abort)
         transport.writelines(encode_frame(HELLO_CHANNEL, own.encode()))
 
     def received(self, frames: list[tuple[int, bytes]]) -> None:
@@ -112,9 +108,9 @@ class AnsweringSide:
             async with asyncio.timeout(REQUEST_SECONDS_MAX):
                 answer = await self._answer(request)
         except TimeoutError:
-            """Said in the answer."""
+            pass  # the default answer reports it
         finally:
-            if not self._transport.is_closing():  # who asked may be gone; writing would raise
+            if not self._transport.is_closing():  # the requester may be gone; writing would raise
                 self._transport.writelines(_encode(answer))
                 self._transport.close()
 
@@ -126,19 +122,19 @@ async def ask(
     seconds: float,
     secured: Secured = in_the_clear,
 ) -> tuple[Hello, Request]:
-    """Ask the node that listens there; gives what it says about itself, and its answer.
+    """Send a request to a node; return its hello and its answer.
 
     Args:
         address: its peer port.
-        own: who asks; sent without a cluster id.
+        own: this node's hello; sent without a cluster id.
         request: what to ask.
         seconds: how long an answer may take.
-        secured: what speaks TLS on the connection, if anything does.
+        secured: adds TLS, if configured.
 
     Raises:
         NoQuorum: it cannot be reached; nothing was asked.
         OutcomeUnknown: it was asked and did not answer.
-        RemoteProtocolError: whoever listens there is no node that answers requests.
+        RemoteProtocolError: the other side does not speak this protocol.
     """
     loop, asking = asyncio.get_running_loop(), _AskingSide(own, request)
     try:
@@ -158,7 +154,7 @@ async def ask(
 
 
 class _AskingSide(asyncio.Protocol):
-    """Says hello, asks, and waits."""
+    """The requester's side: sends hello and request, then waits for the answer."""
 
     def __init__(self, own: Hello, request: Request) -> None:
         self._own = own
@@ -203,6 +199,6 @@ class _AskingSide(asyncio.Protocol):
         self.close()
 
     def close(self) -> None:
-        """Ask and listen no more."""
+        """Abort the connection."""
         if self.transport is not None:
             self.transport.abort()

@@ -1,15 +1,13 @@
-"""Writes to a socket now instead of at the end of the loop's round.
+"""Immediate socket writes, bypassing the event loop's write batching.
 
-uvloop gathers writes and carries them out when all callbacks of a round have run. For messages
-between nodes that is late: this node's disk would start, and fight for the interpreter, before
-the other nodes even know that there is something to write; for answers it is a few more
-microseconds of waiting each. So where nothing is buffered the bytes go to the socket at once;
-whatever it does not take goes the usual way. A turn writes once per connection in any case.
+uvloop defers writes until all callbacks of an iteration have run. The local disk write would then
+start, and compete for the GIL, before peers have the entry; replies would wait a few microseconds
+each. So if nothing is buffered the bytes go straight to the socket, and any remainder to the
+transport. A turn writes only once per connection anyway.
 
-A transport with TLS (``tls/transport.py``) encrypts and then does the same with its own socket; it
-has no descriptor for others to write to.
+A TLS transport (``tls/transport.py``) exposes no descriptor; it does the same after encrypting.
 
-Invariant: bytes leave in order, because the short cut is taken only while the transport holds none.
+Invariant: bytes leave in order, because the fast path is taken only while the buffer is empty.
 """
 
 from __future__ import annotations

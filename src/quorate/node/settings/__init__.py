@@ -1,1 +1,1 @@
-"""The settings of a node: what there is, and how flags, variables and files are read."""
+"""Node settings: their definitions, and parsing of flags, environment variables and files."""

@@ -1,7 +1,6 @@
-"""The settings that say who clients are: SASL users, superusers, and what must be proved.
+"""Client authentication settings: SASL users, superusers and required schemes (docs/access.md).
 
-What each means for a client is in docs/access.md. Invariant: a scheme that is required can be had
-on some address of this node, or the node does not start.
+Invariant: if authentication is required, the node starts only if it offers a required scheme.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ def _parse_schemes(text: str) -> tuple[str, ...]:
     for scheme in schemes:
         if scheme not in _SCHEMES:
             raise SettingsError(
-                f"{scheme!r} is nothing that clients can prove; choose of {', '.join(_SCHEMES)}"
+                f"{scheme!r} is not an authentication scheme; choose from {', '.join(_SCHEMES)}"
             )
     return schemes
 
@@ -33,7 +32,8 @@ def _parse_superusers(text: str) -> tuple[str, ...]:
     for user in users:
         if not _SUPERUSER.fullmatch(user):
             raise SettingsError(
-                f"{user!r} is no identity; write sasl:NAME or x509:SUBJECT, with ; between several"
+                f"{user!r} is not an identity; write sasl:NAME or x509:SUBJECT, with ; between "
+                "several"
             )
     return users
 
@@ -45,8 +45,8 @@ ACCESS_SETTINGS: tuple[Setting, ...] = (
         UsersFile,
         None,
         "FILE",
-        "Who may authenticate with SASL DIGEST-MD5: name:password lines, or ZooKeeper's JAAS file "
-        "(default: nobody). Read again when it changes.",
+        "SASL DIGEST-MD5 users: name:password lines, or ZooKeeper's JAAS file (default: none). "
+        "Reloaded when it changes.",
     ),
     Setting(
         "require_auth",
@@ -54,7 +54,7 @@ ACCESS_SETTINGS: tuple[Setting, ...] = (
         _parse_schemes,
         "",
         "SCHEME,...",
-        "Clients must first prove an identity of one of these: sasl, x509, digest (default: none).",
+        "Require authentication with one of these: sasl, x509, digest (default: none).",
     ),
     Setting(
         "superusers",
@@ -62,7 +62,7 @@ ACCESS_SETTINGS: tuple[Setting, ...] = (
         _parse_superusers,
         "",
         "SCHEME:ID;...",
-        "Identities that pass every ACL, as in sasl:admin or x509:CN=ops (default: none).",
+        "Identities that bypass every ACL, as in sasl:admin or x509:CN=ops (default: none).",
     ),
 )
 
@@ -73,12 +73,13 @@ def check_access(
     """Refuse settings that would keep every client out.
 
     Raises:
-        SettingsError: no client could prove anything that is required.
+        SettingsError: none of the required schemes is available.
     """
     has_certificates = bool(tls.client_tls_listen) and tls.client_tls == "mutual"
     can_be_had = {"digest": True, "sasl": users is not None, "x509": has_certificates}
     if required_schemes and not any(can_be_had[scheme] for scheme in required_schemes):
         raise SettingsError(
-            f"--require-auth is {','.join(required_schemes)}, but no client could prove that here: "
-            "sasl needs --sasl-users, x509 needs --client-tls-listen with --client-tls mutual"
+            f"--require-auth is {','.join(required_schemes)}, but no client could authenticate "
+            "that way: sasl needs --sasl-users, x509 needs --client-tls-listen with --client-tls "
+            "mutual"
         )

@@ -1,11 +1,9 @@
-"""Every limit on what clients may cost a node, as settings; and the words that they may ask.
+"""Settings for client resource limits (docs/limits.md) and the allowed four-letter words.
 
-All of them count at the door: a request is refused, or not read yet, before it enters the log. So
-nodes may have different limits, and none of them can make replicas differ.
+Limits apply before the log: a request over a limit is refused, or read later. So nodes may have
+different limits, and no limit can make replicas differ.
 
-``docs/limits.md`` has the table, with what happens at each limit.
-
-Invariant: a limit that exists is at least 1, and one request of full length always fits.
+Invariant: an enabled limit is at least 1, and one request of maximum size always fits.
 """
 
 from __future__ import annotations
@@ -20,8 +18,9 @@ from quorate.protocol.four_letter import ALLOWED_WORDS, WORDS
 
 REQUEST_BYTES_MIN = 1 << 10
 REQUEST_BYTES_MAX = 16 << 20
-"""A quarter of what a message between nodes, and a block of a snapshot of the tree, may have: the
-answer to a multi may be 3.5 times as long, and is part of the state when asked for exactly once."""
+"""A quarter of the maximum peer message and snapshot block: the reply to a multi may be 3.5 times
+as long as the request, and is part of the state for exactly-once writes.
+"""
 
 _EVERY_WORD = WORDS - {b"kill"}
 
@@ -30,16 +29,18 @@ def parse_words(text: str) -> frozenset[bytes]:
     """Read a list of four-letter words, ``*`` for all, or nothing for none.
 
     Raises:
-        SettingsError: one of them does not exist, or is one that no node obeys.
+        SettingsError: a word is unknown or unsupported.
     """
     if text.strip() == "*":
         return _EVERY_WORD
     found = frozenset(word.strip().encode() for word in text.lower().split(",") if word.strip())
     if b"kill" in found:
-        raise SettingsError("kill is never obeyed: stop a node with SIGTERM")
+        raise SettingsError("kill is not supported: stop a node with SIGTERM")
     if unknown := sorted(found - _EVERY_WORD):
         known = ", ".join(sorted(word.decode() for word in _EVERY_WORD))
-        raise SettingsError(f"{unknown[0].decode()!r} is no four-letter word; known: {known}, or *")
+        raise SettingsError(
+            f"{unknown[0].decode()!r} is not a four-letter word; known: {known}, or *"
+        )
     return found
 
 
@@ -56,32 +57,32 @@ def _count(key: str, default: str, words: str) -> Setting:
 LIMIT_SETTINGS: tuple[Setting, ...] = (
     _size("request_max", "1048575B", "Largest request that a client may send, and so the largest "
           "znode (ZooKeeper: jute.maxbuffer)."),
-    _size("path_max", "64KiB", "Longest path at which a client may create something."),
+    _size("path_max", "64KiB", "Maximum path length of a new znode."),
     _size("reply_max", "64MiB", "Largest reply; a list of children that is longer is refused."),
-    _count("connections_max", "10000", "Most client connections at once."),
+    _count("connections_max", "10000", "Maximum number of client connections."),
     _count("connections_per_address_max", "0",
-           "Most client connections from one address (0: no limit of its own)."),
+           "Maximum number of connections from one address (0: no separate limit)."),
     Setting("handshake_timeout", "handshake_timeout_ms", parse_duration_ms, "10s", "TIME",
-            "A client that has not said who it is by then is disconnected."),
+            "Disconnect a client that has not sent its handshake in this time."),
     _count("sessions_max", "200000",
-           "With so many sessions in the cluster this node opens no new one."),
+           "Refuse new sessions when the cluster has this many."),
     Setting("session_timeout_min", "session_timeout_min_ms", parse_duration_ms, None, "TIME",
             "Shortest session timeout granted (default: 2 ticks)."),
     Setting("session_timeout_max", "session_timeout_max_ms", parse_duration_ms, None, "TIME",
             "Longest session timeout granted (default: 20 ticks)."),
     _size("connection_outstanding_max", "4MiB",
-          "A client with so many bytes of requests unanswered is not read until there are fewer."),
-    _count("connection_requests_max", "10000", "The same for requests that wait for earlier ones."),
-    _size("outstanding_max", "64MiB", "The same for all clients of a node together."),
-    _size("client_buffer_max", "64MiB", "A client that leaves this much unread is disconnected."),
+          "Stop reading from a client with this many bytes of unanswered requests."),
+    _count("connection_requests_max", "10000", "Maximum queued requests per connection."),
+    _size("outstanding_max", "64MiB", "Maximum bytes of unanswered requests on this node."),
+    _size("client_buffer_max", "64MiB", "Disconnect a client with this much unread output."),
     _count("watches_per_connection_max", "100000",
-           "A client that asks for more watches is disconnected."),
-    _count("watches_max", "4000000", "The same for all clients of a node together."),
+           "Maximum watches per connection; a client that sets more is disconnected."),
+    _count("watches_max", "4000000", "Maximum number of watches on this node."),
     Setting("four_letter_words", "words", parse_words,
             ",".join(sorted(word.decode() for word in ALLOWED_WORDS)), "WORD,...",
-            "Four-letter words that are answered; * for all (ZooKeeper: 4lw.commands.whitelist)."),
+            "Enabled four-letter words; * for all (ZooKeeper: 4lw.commands.whitelist)."),
     _count("list_max", "2000",
-           "Most lines of a list in answers to four-letter words and /commands."),
+           "Maximum entries of a list from four-letter words and /commands."),
 )  # fmt: skip
 
 
@@ -129,7 +130,7 @@ def take_client_limits(known: dict[str, Any], tick_ms: int) -> ClientLimits:
     if limits.request_bytes_max < REQUEST_BYTES_MIN:
         raise SettingsError(
             f"--request-max is {limits.request_bytes_max}B; with less than {REQUEST_BYTES_MIN}B "
-            "clients could not even say who they are"
+            "clients could not send a handshake"
         )
     if limits.request_bytes_max > REQUEST_BYTES_MAX:
         raise SettingsError(
@@ -138,8 +139,9 @@ def take_client_limits(known: dict[str, Any], tick_ms: int) -> ClientLimits:
         )
     if limits.session_timeout_min_ms > limits.session_timeout_max_ms:
         raise SettingsError(
-            f"--session-timeout-min is {limits.session_timeout_min_ms}ms and --session-timeout-max "
-            f"{limits.session_timeout_max_ms}ms; no timeout is between them"
+            f"--session-timeout-min is {limits.session_timeout_min_ms}ms and "
+            f"--session-timeout-max {limits.session_timeout_max_ms}ms; the minimum must not "
+            "exceed the maximum"
         )
     return limits
 

@@ -1,8 +1,8 @@
-"""Settings that should be equal on all nodes, for ``/status``: ``quorate cluster status`` compares.
+"""Settings that should be equal on all nodes; ``quorate cluster status`` compares them.
 
-A cluster works while they differ, as it must when they are changed node by node. But then a client
-is served otherwise after it has moved to another node, or one node replaces leaders sooner than the
-others. Limits of a machine (connections, memory, disks) are not among them.
+A cluster works while they differ, as during a rolling change, but clients then see different
+behaviour on different nodes, or one node starts elections sooner. Per-machine limits (connections,
+memory, disk) are not compared.
 """
 
 from __future__ import annotations
@@ -21,6 +21,6 @@ assert set(COMPARED) <= set(BY_KEY)
 
 
 def compared_settings(settings: NodeSettings) -> dict[str, str]:
-    """Their values as text; of what is secret only whether it is set."""
+    """Their values as text; a secret shows only whether it is set."""
     in_force = describe(settings)
     return {key: in_force[key] for key in COMPARED}

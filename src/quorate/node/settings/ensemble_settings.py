@@ -1,4 +1,4 @@
-"""Settings of what clients may know of, and do to, the ensemble as a whole."""
+"""Settings for the advertised client address, ``reconfig`` and read-only mode."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from quorate.node.settings.setting import OneOf, Setting
 from quorate.node.settings.units import parse_address
 
 SWITCH: Final = ("on", "off")
-NOT_TOLD: Final = "none"
+NOT_ADVERTISED: Final = "none"
 
 
 def parse_client_address(text: str) -> str:
@@ -17,7 +17,7 @@ def parse_client_address(text: str) -> str:
     Raises:
         SettingsError: it is neither.
     """
-    return NOT_TOLD if text.strip().lower() == NOT_TOLD else str(parse_address(text))
+    return NOT_ADVERTISED if text.strip().lower() == NOT_ADVERTISED else str(parse_address(text))
 
 
 ENSEMBLE_SETTINGS: Final[tuple[Setting, ...]] = (
@@ -27,7 +27,7 @@ ENSEMBLE_SETTINGS: Final[tuple[Setting, ...]] = (
         parse_client_address,
         None,
         "HOST:PORT",
-        "Where clients reach this node, for /zookeeper/config (default: --listen; none: not told).",
+        "Client address advertised in /zookeeper/config, or none (default: --listen).",
     ),
     Setting(
         "reconfig",
@@ -35,8 +35,8 @@ ENSEMBLE_SETTINGS: Final[tuple[Setting, ...]] = (
         OneOf(*SWITCH),
         "on",
         "on|off",
-        "Whether clients that may write /zookeeper/config (at first: the superuser) can change the "
-        "members (ZooKeeper: reconfigEnabled).",
+        "Allow membership changes by clients that may write /zookeeper/config, initially the "
+        "superuser (ZooKeeper: reconfigEnabled).",
     ),
     Setting(
         "read_only",

@@ -2,7 +2,7 @@
 
 A setting has one key. The flag, the environment variable and the TOML key follow from it:
 ``election_timeout`` is ``--election-timeout``, ``QUORATE_ELECTION_TIMEOUT`` and
-``election_timeout = "500ms"``. ``sources.py`` decides which of them counts.
+``election_timeout = "500ms"``. ``sources.py`` decides which takes precedence.
 
 Invariants:
     * defaults are written as users would write them and go through the same parser
@@ -27,7 +27,7 @@ from quorate.node.settings.client_limits import (
     take_client_limits,
     words_text,
 )
-from quorate.node.settings.ensemble_settings import ENSEMBLE_SETTINGS, NOT_TOLD
+from quorate.node.settings.ensemble_settings import ENSEMBLE_SETTINGS, NOT_ADVERTISED
 from quorate.node.settings.setting import OneOf, Setting
 from quorate.node.settings.units import (
     Address,
@@ -54,11 +54,11 @@ def _parse_drift_percent(text: str) -> int:
     try:
         percent = math.ceil(round(float(text) * 100, 6))
     except (ValueError, OverflowError):
-        raise SettingsError(f"{text!r} is no number; write for example 1.1") from None
+        raise SettingsError(f"{text!r} is not a number such as 1.1") from None
     if not DRIFT_PERCENT_MIN <= percent <= DRIFT_PERCENT_MAX:
         raise SettingsError(
-            f"{text} must be {DRIFT_PERCENT_MIN / 100} to {DRIFT_PERCENT_MAX / 100}: how many "
-            "times as fast the fastest clock of the cluster runs as the slowest, at most"
+            f"{text} must be {DRIFT_PERCENT_MIN / 100} to {DRIFT_PERCENT_MAX / 100}: the maximum "
+            "ratio of the fastest clock rate in the cluster to the slowest"
         )
     return percent
 
@@ -70,16 +70,16 @@ def _parse_super_digest(text: str) -> str:
 
 
 SETTINGS: tuple[Setting, ...] = (
-    Setting("id", "node_id", parse_count, None, "N", "Number of this node, from 1 (required)."),
-    Setting("data", "data", Path, None, "DIR", "Directory for everything durable (required)."),
+    Setting("id", "node_id", parse_count, None, "N", "Id of this node, from 1 (required)."),
+    Setting("data", "data", Path, None, "DIR", "Data directory (required)."),
     Setting(
         "listen",
         "listen",
         parse_listen,
         "127.0.0.1:2181",
         "HOST:PORT,...",
-        "Where clients connect without TLS; [::]:PORT is every interface, IPv4 and IPv6; none: "
-        "nowhere.",
+        "Addresses for plaintext clients; [::]:PORT is every interface, IPv4 and IPv6; none "
+        "disables them.",
     ),
     Setting(
         "peer_listen",
@@ -87,7 +87,7 @@ SETTINGS: tuple[Setting, ...] = (
         parse_address,
         None,
         "HOST:PORT",
-        "Where other nodes connect (default: this node's address in --cluster).",
+        "Address to listen on for peers (default: this node's address in --cluster).",
     ),
     Setting(
         "peer_address",
@@ -95,7 +95,7 @@ SETTINGS: tuple[Setting, ...] = (
         parse_address,
         None,
         "HOST:PORT",
-        "What other nodes dial to reach --peer-listen (default: the same address).",
+        "Address advertised to peers (default: --peer-listen).",
     ),
     Setting(
         "admin_listen",
@@ -103,7 +103,7 @@ SETTINGS: tuple[Setting, ...] = (
         parse_address,
         None,
         "HOST:PORT",
-        "Where /live, /ready, /status, /metrics and /cluster answer (default: nowhere).",
+        "HTTP address for /live, /ready, /status, /metrics and /cluster (default: none).",
     ),
     Setting(
         "admin_changes",
@@ -111,8 +111,8 @@ SETTINGS: tuple[Setting, ...] = (
         OneOf(*ADMIN_CHANGES),
         "loopback",
         "WHEN",
-        "Whether --admin-listen takes changes of the cluster: loopback (only if it listens on a "
-        "loopback address), always or never.",
+        "When --admin-listen accepts cluster changes: loopback (only if it listens on a loopback "
+        "address), always or never.",
     ),
     Setting(
         "cluster",
@@ -120,9 +120,9 @@ SETTINGS: tuple[Setting, ...] = (
         parse_cluster,
         None,
         "ID=HOST:PORT,...",
-        "Peer addresses of the first voters of a new cluster, the same on each of them (default: "
-        "this node alone). Once a node has begun, its data directory knows who belongs; "
-        "members are only looked for at these addresses.",
+        "Peer addresses of a new cluster's initial voters, the same on each (default: this node "
+        "alone). After the first start the data directory defines membership, and these are only "
+        "addresses to try.",
     ),
     Setting(
         "join",
@@ -130,8 +130,8 @@ SETTINGS: tuple[Setting, ...] = (
         parse_addresses,
         None,
         "HOST:PORT,...",
-        "Join the running cluster that these peer addresses belong to; one that answers is enough. "
-        "For the first start with an empty directory; later it changes nothing.",
+        "Peer addresses of a running cluster to join; one reachable member is enough. Has no "
+        "effect once the node is a member.",
     ),
     Setting(
         "join_as",
@@ -139,7 +139,7 @@ SETTINGS: tuple[Setting, ...] = (
         OneOf(*JOIN_ROLES),
         "voter",
         "ROLE",
-        "What to become when joining: voter, learner or witness.",
+        "Role to join as: voter, learner or witness.",
     ),
     Setting(
         "empty_data",
@@ -147,11 +147,11 @@ SETTINGS: tuple[Setting, ...] = (
         OneOf(*EMPTY_DATA),
         "begin",
         "WHAT",
-        "What to do if --data is empty: begin (found a cluster or join one, as the other settings "
-        "say) or refuse, for a node that has begun before: its volume is not mounted then.",
+        "What to do if --data is empty: begin (found or join a cluster) or refuse (protects an "
+        "existing node against an unmounted volume).",
     ),
     Setting(
-        "tick", "tick_ms", parse_duration_ms, "2s", "TIME", "Sessions last 2 to 20 times this."
+        "tick", "tick_ms", parse_duration_ms, "2s", "TIME", "Session timeouts are 2 to 20 ticks."
     ),
     Setting(
         "election_timeout",
@@ -167,7 +167,7 @@ SETTINGS: tuple[Setting, ...] = (
         parse_duration_ms,
         "100ms",
         "TIME",
-        "How often an idle leader speaks; at most a third of the election timeout.",
+        "Interval of the leader's heartbeats; at most a third of the election timeout.",
     ),
     Setting(
         "reads",
@@ -175,8 +175,9 @@ SETTINGS: tuple[Setting, ...] = (
         OneOf(*READS),
         "local",
         "MODE",
-        "local: what this node has; linearizable: never stale, one round to a majority for all "
-        "reads that wait; lease: never stale while clocks keep to --clock-drift-bound, no round.",
+        "Read consistency. local: may be stale; linearizable: never stale, waiting reads share "
+        "one quorum round trip; lease: no round trip, never stale while clocks stay within "
+        "--clock-drift-bound.",
     ),
     Setting(
         "clock_drift_bound",
@@ -184,7 +185,7 @@ SETTINGS: tuple[Setting, ...] = (
         _parse_drift_percent,
         "1.1",
         "FACTOR",
-        "How many times as fast the fastest clock runs as the slowest, at most (--reads lease).",
+        "Maximum ratio of the fastest clock rate to the slowest (for --reads lease).",
     ),
     Setting(
         "drain_timeout",
@@ -192,7 +193,7 @@ SETTINGS: tuple[Setting, ...] = (
         parse_duration_ms,
         "5s",
         "TIME",
-        "Longest time that a clean stop may take.",
+        "Timeout for a graceful shutdown.",
     ),
     Setting(
         "snapshot_every",
@@ -200,7 +201,7 @@ SETTINGS: tuple[Setting, ...] = (
         parse_size_bytes,
         "8MiB",
         "SIZE",
-        "No snapshot for less log than this.",
+        "Minimum log growth between snapshots.",
     ),
     Setting(
         "snapshot_rate",
@@ -208,7 +209,7 @@ SETTINGS: tuple[Setting, ...] = (
         parse_size_bytes,
         "32MiB",
         "SIZE",
-        "Most bytes of snapshots that a leader sends in a second (0B: no limit).",
+        "Maximum snapshot bytes that a leader sends per second (0B: no limit).",
     ),
     Setting(
         "log_memory",
@@ -216,7 +217,7 @@ SETTINGS: tuple[Setting, ...] = (
         parse_size_bytes,
         "64MiB",
         "SIZE",
-        "Most of the log in memory; nodes far behind are served from its files.",
+        "Maximum size of the log in memory; older entries are read from disk.",
     ),
     Setting(
         "segment_size",
@@ -224,7 +225,7 @@ SETTINGS: tuple[Setting, ...] = (
         parse_size_bytes,
         "64MiB",
         "SIZE",
-        "Size of one file of the write-ahead log.",
+        "Size of a write-ahead log segment.",
     ),
     Setting(
         "disk_reserve",
@@ -232,7 +233,7 @@ SETTINGS: tuple[Setting, ...] = (
         parse_size_bytes,
         "64MiB",
         "SIZE",
-        "With less space than this left on the disk, clients' writes are refused.",
+        "Refuse client writes when free disk space falls below this.",
     ),
     Setting(
         "scrub_every",
@@ -240,7 +241,7 @@ SETTINGS: tuple[Setting, ...] = (
         parse_duration_ms,
         "1h",
         "TIME",
-        "How often files are read through in search of damage, slowly (0s: never).",
+        "Interval between background scans for disk corruption (0s: never).",
     ),
     *LIMIT_SETTINGS,
     Setting(
@@ -249,7 +250,7 @@ SETTINGS: tuple[Setting, ...] = (
         parse_size_bytes,
         "64MiB",
         "SIZE",
-        "A link to a node that leaves this much unread is dropped and dialled again.",
+        "Maximum unsent data per peer; above it the link is dropped and redialled.",
     ),
     Setting(
         "super_digest",
@@ -257,7 +258,7 @@ SETTINGS: tuple[Setting, ...] = (
         _parse_super_digest,
         "",
         "super:DIGEST",
-        "Who logs in with this digest passes every ACL (default: nobody).",
+        "Digest of the superuser, who bypasses every ACL (default: none).",
     ),
     *ENSEMBLE_SETTINGS,
     Setting(
@@ -266,7 +267,7 @@ SETTINGS: tuple[Setting, ...] = (
         parse_duration_ms,
         "250ms",
         "TIME",
-        "A write of the log that takes longer is logged and counted.",
+        "Log and count WAL writes that take longer than this.",
     ),
     Setting(
         "profile",
@@ -274,8 +275,7 @@ SETTINGS: tuple[Setting, ...] = (
         Path,
         None,
         "FILE",
-        "Where to write, at the end, what this node's CPU time went into (folded stacks, as flame "
-        "graph tools read them).",
+        "Write a CPU profile here at shutdown (folded stacks, for flame graphs).",
     ),
     Setting(
         "log_level",
@@ -283,7 +283,7 @@ SETTINGS: tuple[Setting, ...] = (
         OneOf(*LOG_LEVELS),
         "info",
         "LEVEL",
-        "Least level to log.",
+        "Minimum level to log.",
     ),
     Setting(
         "log_format",
@@ -291,7 +291,7 @@ SETTINGS: tuple[Setting, ...] = (
         OneOf(*LOG_FORMATS),
         "text",
         "text|json",
-        "Lines for people, or one JSON object per line.",
+        "Plain text, or one JSON object per line.",
     ),
     *ACCESS_SETTINGS,
     *TLS_SETTINGS,
@@ -339,7 +339,7 @@ class NodeSettings:
     profile: Path | None
     log_level: str
     log_format: str
-    client_address: str  # as it is told to clients; empty: it is not
+    client_address: str  # advertised to clients; empty: not advertised
     reconfig: str
     read_only: str
     tls: TlsSettings
@@ -357,7 +357,7 @@ _SEPARATORS = {";": "; "}
 
 
 def describe(settings: NodeSettings) -> dict[str, str]:
-    """Every setting in force as text, for logs; what is secret is only said to be set."""
+    """All settings as text, for logs; a secret shows only whether it is set."""
     found = {}
     tls = settings.tls.in_force()
     for setting in SETTINGS:
@@ -384,7 +384,7 @@ def describe(settings: NodeSettings) -> dict[str, str]:
 
 
 def complete(values: Mapping[str, Any]) -> NodeSettings:
-    """Fill in computed defaults and check everything against everything.
+    """Fill in computed defaults and check the settings for consistency.
 
     Args:
         values: parsed values by ``Setting.field``; may lack whatever has no default.
@@ -408,7 +408,7 @@ def complete(values: Mapping[str, Any]) -> NodeSettings:
     if cluster and known["join"]:
         raise SettingsError(
             "--cluster and --join contradict each other: --cluster names the members of a new "
-            "cluster, --join enters one that runs; give one of them"
+            "cluster, --join joins a running one; give one of them"
         )
     if not cluster:
         cluster = {node_id: known.get("peer_listen") or Address("127.0.0.1", 2281)}
@@ -424,17 +424,17 @@ def complete(values: Mapping[str, Any]) -> NodeSettings:
     known["tls"] = take_tls_settings(known)
     known["limits"] = take_client_limits(known, known["tick_ms"])
     listen = known.get("listen") or known["tls"].client_tls_listen
-    told = known.get("client_address") or _told_address(listen)
-    known["client_address"] = "" if told == NOT_TOLD else told
+    told = known.get("client_address") or _advertised_address(listen)
+    known["client_address"] = "" if told == NOT_ADVERTISED else told
     settings = NodeSettings(**known)
     _check(settings)
     return settings
 
 
-def _told_address(listen: tuple[Address, ...]) -> str:
-    """Where clients are told to come: one that other machines reach, if there is any."""
+def _advertised_address(listen: tuple[Address, ...]) -> str:
+    """The client address to advertise; prefers one that other machines can reach."""
     ours = [address for address in listen if not address.is_wildcard and not address.is_loopback]
-    return str([*ours, *listen][0]) if listen else NOT_TOLD
+    return str([*ours, *listen][0]) if listen else NOT_ADVERTISED
 
 
 def _check(settings: NodeSettings) -> None:

@@ -1,4 +1,4 @@
-"""What one setting is: a key, from which flag, variable and file key follow, and how to read it."""
+"""The definition of one setting: key, flag, environment variable, parser and help text."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Setting:
 
     @property
     def separator(self) -> str:
-        """What stands between the items of a list; empty when the setting takes a single value."""
+        """The separator of list items; empty if the setting takes a single value."""
         return self.metavar[-4] if self.metavar.endswith("...") else ""
 
     @property
@@ -55,7 +55,7 @@ _OFF = frozenset({"off", "false", "no", "0"})
 
 
 class OneOf:
-    """A parser that takes one of some words.
+    """A parser for a fixed set of choices.
 
     What is ``on`` or ``off`` may also be written ``true``, ``yes``, ``1`` or ``false``, ``no``,
     ``0``. Without an ``off`` among the words it is not a switch, and ``true`` would be a guess.
@@ -73,7 +73,7 @@ class OneOf:
         return "off" in self.words
 
     def __call__(self, text: str) -> str:
-        """The word that is meant.
+        """Return the normalised choice.
 
         Raises:
             SettingsError: it is none of them.

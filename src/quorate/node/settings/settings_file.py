@@ -1,7 +1,4 @@
-"""Reads a settings file, and says where in it each setting stands.
-
-Refuses to know which settings there are (``sources.py``).
-"""
+"""Parses a TOML settings file and finds each key's line; ``sources.py`` validates the keys."""
 
 from __future__ import annotations
 
@@ -21,7 +18,7 @@ _LOOK_ALIKES = (
 
 
 class SettingsFile(NamedTuple):
-    """What a settings file says.
+    """A parsed settings file.
 
     Attributes:
         path: the file.
@@ -60,7 +57,7 @@ def read_settings_file(path: Path) -> SettingsFile:
 
 
 def _invisible(text: str) -> str:
-    """A hint at what looks right and is not."""
+    """A hint about look-alike characters in the text, if there are any."""
     return next((f" (there is {name} in it)" for sign, name in _LOOK_ALIKES if sign in text), "")
 
 

@@ -1,12 +1,10 @@
-"""Where settings come from: flag > environment > TOML file > default.
+"""Merges settings by precedence: flag > environment > TOML file > default.
 
-Every refusal names the source, so that people do not look in the file for a mistake in the
-environment. Unknown keys are refused with the nearest known one: a misspelt ``electon_timeout``
-that silently does nothing is found in an outage.
+Every error names its source. An unknown key is an error that suggests the nearest known one; an
+ignored ``electon_timeout`` would only be noticed in an outage.
 
-Values are read as people and tools write them: quotes and line ends that an environment file left
-around a value are taken off, and TOML's own numbers, switches and lists mean what the same text
-means.
+Quotes and line endings that an environment file left around a value are stripped. TOML numbers,
+booleans and lists are equivalent to their text form.
 """
 
 from __future__ import annotations
@@ -48,7 +46,7 @@ _QUOTED = re.compile(r"""(["'])(.*)\1""", re.DOTALL)
 
 @dataclass(slots=True)
 class Gathered:
-    """What all sources say together.
+    """The merged values of all sources.
 
     Attributes:
         values: parsed, by ``Setting.field``; the strongest source counts.
@@ -76,7 +74,7 @@ class Gathered:
             self.problems.append(SettingsError(f"{where}: {error}"))
 
     def complete(self) -> NodeSettings:
-        """Check everything against everything.
+        """Validate the values and build the settings.
 
         Raises:
             SettingsError: the first problem, or a contradiction.
@@ -93,7 +91,7 @@ def load_settings(
 
     Args:
         flags: text by setting key, only what was given on the command line.
-        environ: the whole environment; only ``QUORATE_*`` is looked at.
+        environ: the whole environment; only ``QUORATE_*`` is read.
         config: the TOML file; None means ``QUORATE_CONFIG``, or no file.
 
     Raises:
@@ -127,14 +125,14 @@ def gather(
 def service_links(environ: Mapping[str, str]) -> list[str]:
     """Variables that Kubernetes sets for a service whose name begins with ``quorate``.
 
-    Docker does the same for links. They are no settings, and no mistake of whoever starts the node.
+    Docker does the same for links. They are neither settings nor the operator's mistake.
     """
     return [name for name in sorted(environ) if _is_service_link(name, environ[name])]
 
 
 def _is_service_link(name: str, value: str) -> bool:
     found = None if name in BY_VARIABLE else _SERVICE_LINK.fullmatch(name)
-    # QUORATE_PORT=2181 was written by a person, who wants another setting.
+    # QUORATE_PORT=2181, without a URL, is a misnamed setting.
     return found is not None and (found["url"] is None or "://" in value)
 
 
@@ -175,7 +173,7 @@ def _take_file(gathered: Gathered, file: SettingsFile) -> None:
             continue
         hint = suggestion(key, BY_KEY)
         if isinstance(value, dict) and value.keys() & BY_KEY.keys():
-            hint = f"settings stand at the top of the file: leave [{key}] out"
+            hint = f"settings belong at the top of the file: leave [{key}] out"
         gathered.problems.append(SettingsError(f"{where} is not a setting; {hint}"))
 
 
@@ -203,7 +201,7 @@ def _cluster_from_table(table: Mapping[str, object]) -> Any:
     members: Any = {}
     for id_text, address in table.items():
         if id_text.replace("-", "_") in BY_KEY:
-            raise SettingsError(f"{id_text} stands below [cluster]; write it above that line")
+            raise SettingsError(f"{id_text} is below [cluster]; write it above that line")
         if not id_text.isdecimal() or not isinstance(address, str):
             raise SettingsError('write one line per node, as in 1 = "10.0.0.1:2281"')
         add_member(members, int(id_text), parse_address(address))
@@ -211,7 +209,7 @@ def _cluster_from_table(table: Mapping[str, object]) -> Any:
 
 
 def suggestion(unknown: str, known: Collection[str]) -> str:
-    """Half a sentence: the nearest known name, or all of them."""
+    """A hint for an error message: the nearest known name, or all of them."""
     near = difflib.get_close_matches(unknown, known, n=1)
     if near:
         return f"did you mean {near[0]}?"

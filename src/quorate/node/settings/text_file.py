@@ -1,7 +1,6 @@
-"""Text files that people write, however their editors save them.
+"""Reads hand-edited text files as UTF-8.
 
-Byte-order marks and line ends of other systems mean nothing. UTF-16, which some editors call
-Unicode, is refused with that cause, and so is a byte that is not UTF-8.
+A byte-order mark and any line endings are accepted. UTF-16 and invalid bytes get specific errors.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ _WIDE_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)
 
 
 def read_text(path: Path, what: str) -> str:
-    """Read a file, with lines that end as ours do.
+    """Read a file and normalise its line endings.
 
     Args:
         path: the file.

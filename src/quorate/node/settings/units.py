@@ -1,7 +1,6 @@
-"""Times, sizes and addresses as people write them: ``150ms``, ``64MiB``, ``127.0.0.1:2181``.
+"""Parsers for durations, sizes and addresses: ``150ms``, ``64MiB``, ``127.0.0.1:2181``.
 
-Pure text work. A number without a unit is refused: nobody remembers whether ``500`` meant
-milliseconds. Every refusal says what to write instead.
+A duration or size without a unit is ambiguous and refused. Errors say what to write instead.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ class Address(NamedTuple):
 
     @property
     def is_wildcard(self) -> bool:
-        """Whether this names every interface: one can listen there, but nobody can dial it."""
+        """Whether this names every interface, and so can be bound but not dialled."""
         return self.host in ("", "0.0.0.0", "::", "*")
 
     @property
@@ -43,7 +42,7 @@ class Address(NamedTuple):
 
     @property
     def is_ip(self) -> bool:
-        """Whether the host is an IP address, and no name that is looked up."""
+        """Whether the host is an IP address rather than a name."""
         try:
             ip_address(self.host)
         except ValueError:
@@ -89,7 +88,7 @@ def parse_address(text: str) -> Address:
 
     Raises:
         SettingsError: the port is missing or impossible, an IPv6 address has no brackets, or the
-            host is no name that could be looked up.
+            host name is invalid.
     """
     host, colon, port_text = text.strip().rpartition(":")
     if not colon or not host:
@@ -102,15 +101,12 @@ def parse_address(text: str) -> Address:
     if not is_port or not 0 < int(port_text) <= _PORT_MAX:
         raise SettingsError(f"{text!r:.200}: the port must be a number from 1 to {_PORT_MAX}")
     if not _is_name(host):
-        raise SettingsError(f"{text!r:.200}: nothing like that can be the name of a machine")
+        raise SettingsError(f"{text!r:.200}: invalid host name")
     return Address(host, int(port_text))
 
 
 def _is_name(host: str) -> bool:
-    """Whether this can be looked up, with whatever result.
-
-    Who looks up anything else gets a ValueError, not the OSError of a host that is not there.
-    """
+    """Whether the resolver accepts this name; for others it raises ValueError, not OSError."""
     try:
         longest = max(len(host.encode("idna")), len(host.encode()))
     except UnicodeError:  # a label that is empty or too long, or half a character
@@ -146,7 +142,7 @@ def parse_cluster(text: str) -> dict[int, Address]:
 
 
 def add_member(members: dict[int, Address], node_id: int, address: Address) -> None:
-    """Add one member, refusing what cannot be told apart later.
+    """Add one member, refusing duplicates.
 
     Raises:
         SettingsError: the id is below 1, or the id or the address is taken.

@@ -1,1 +1,1 @@
-"""TLS and secrets of a node: certificates, who they are for, and files that may be replaced."""
+"""TLS and secrets: certificates, peer identity, SASL users and reloading of their files."""

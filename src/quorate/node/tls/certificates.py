@@ -1,14 +1,14 @@
-"""Certificate files into contexts of ``ssl``, tried out before anybody depends on them.
+"""Loads certificate files into SSL contexts and tests them before use.
 
-A certificate that is wrong shows when the other side refuses it, perhaps weeks later, in another
-machine's log. So whatever is loaded is first rehearsed in memory: a handshake with itself, checked
-as another node would check it. What fails there is said at once, with the file's name.
+A bad certificate would otherwise surface only when a peer refuses it, perhaps weeks later and in
+another machine's log. So loading runs an in-memory handshake with the checks that a peer would
+make, and reports a failure at once with the file name.
 
 Invariants:
-    * a key that others than owner and group can read is refused
-    * a key with a passphrase is refused; nothing ever asks for one on a terminal
-    * files are bounded before they are read
-    * no session is resumed: every connection's certificates are looked at anew
+    * a world-accessible key is refused
+    * a key with a passphrase is refused; the node never prompts for one
+    * file sizes are checked before reading
+    * sessions are never resumed, so every connection's certificates are verified
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def load_peer_material(files: Files) -> Material:
     server = _context(files, ssl.PROTOCOL_TLS_SERVER, ssl.TLSVersion.TLSv1_3)
     client = _context(files, ssl.PROTOCOL_TLS_CLIENT, ssl.TLSVersion.TLSv1_3)
     try:
-        certificate = _rehearse(server, client)
+        certificate = _test_handshake(server, client)
     except ssl.SSLError as error:
         serving = not isinstance(error, _AtClientError)
         raise SettingsError(
@@ -67,7 +67,7 @@ def load_peer_material(files: Files) -> Material:
 
 
 def load_server_material(files: Files, *, mutual: bool) -> Material:
-    """Load what a door for clients needs.
+    """Load the context for a client or admin listener.
 
     Args:
         files: certificate, key, and with ``mutual`` the authorities of clients.
@@ -78,14 +78,14 @@ def load_server_material(files: Files, *, mutual: bool) -> Material:
     """
     _check_files(files)
     server = _context(files, ssl.PROTOCOL_TLS_SERVER, ssl.TLSVersion.TLSv1_2, mutual=mutual)
-    # Whoever signed it, clients know; here only that it is in date and fit for servers.
+    # Clients verify the issuer; check only the validity period and the key usage here.
     trying = _context(files, ssl.PROTOCOL_TLS_SERVER, ssl.TLSVersion.TLSv1_2, mutual=False)
     client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     client.check_hostname = False
     client.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     client.load_verify_locations(files.cert)
     try:
-        certificate = _rehearse(trying, client)
+        certificate = _test_handshake(trying, client)
     except ssl.SSLError as error:
         raise SettingsError(
             f"{files.names[0]} {files.cert}: clients would refuse this node: "
@@ -95,7 +95,7 @@ def load_server_material(files: Files, *, mutual: bool) -> Material:
 
 
 def signatures(files: Files) -> tuple[Signature | None, ...]:
-    """What the files look like now; None for one that is not there."""
+    """The current signature of each file; None for a missing one."""
     paths = (files.cert, files.key, files.ca)
     return tuple(signature_of(path) if path is not None else None for path in paths)
 
@@ -103,7 +103,7 @@ def signatures(files: Files) -> tuple[Signature | None, ...]:
 def _check_files(files: Files) -> None:
     for path, name in zip((files.cert, files.key, files.ca), files.names, strict=True):
         if path is not None:
-            advice = ", and think about a new key"
+            advice = ", and consider replacing the key"
             check_file(path, name, is_secret=path is files.key, advice=advice)
 
 
@@ -129,8 +129,8 @@ def _context(
             context.verify_mode = ssl.CERT_NONE
     except _PassphraseWantedError:
         raise SettingsError(
-            f"{files.names[1]} {files.key} is protected by a passphrase, and nobody is there to "
-            "type it: give a key without one, readable by this user alone"
+            f"{files.names[1]} {files.key} is protected by a passphrase, which is not supported: "
+            "give a key without one, readable by this user alone"
         ) from None
     except ssl.SSLError as error:
         raise SettingsError(f"{name} {path}: {_file_words(error, files)}") from None
@@ -156,11 +156,11 @@ def _no_passphrase() -> str:
 
 
 class _AtClientError(ssl.SSLError):
-    """The rehearsal failed on the dialling side."""
+    """The test handshake failed on the client side."""
 
 
-def _rehearse(server: ssl.SSLContext, client: ssl.SSLContext) -> Mapping[str, Any]:
-    """Shake hands in memory; return the certificate that the dialling side saw.
+def _test_handshake(server: ssl.SSLContext, client: ssl.SSLContext) -> Mapping[str, Any]:
+    """Run a handshake in memory; return the certificate that the dialling side saw.
 
     Raises:
         ssl.SSLError: one side refuses the other; ``_AtClientError`` with the cause if the dialler.

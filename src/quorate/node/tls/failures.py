@@ -1,7 +1,6 @@
-"""Why TLS failed, in words that say whose fault it is and what to do.
+"""Translates OpenSSL errors into messages that name the side at fault and the remedy.
 
-OpenSSL names reasons for programs (``TLSV13_ALERT_CERTIFICATE_REQUIRED``). People who set up
-certificates need the sentence. What is not in the tables is passed on as OpenSSL says it.
+Reasons that are not in the tables keep OpenSSL's wording.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ _CERTIFICATE: dict[int, str] = {
     # Codes of X509_verify_cert; see openssl-verification-options(1).
     9: "its certificate is not valid yet: check its dates, and the clocks of both hosts",
     10: "its certificate has expired: give it a new one",
-    18: "its certificate is signed by itself and by none of our authorities (--tls-ca)",
+    18: "its certificate is self-signed, not signed by a trusted CA (--tls-ca)",
     19: _WRONG_CA,
     20: _WRONG_CA,
     21: _WRONG_CA,
@@ -28,8 +27,8 @@ _CERTIFICATE: dict[int, str] = {
     64: "its certificate is for another address",
 }
 _REASONS: dict[str, str] = {
-    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "it showed no certificate, and this address wants one",
-    "NO_CERTIFICATE_RETURNED": "it showed no certificate, and this address wants one",
+    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "it showed no certificate, and this address requires one",
+    "NO_CERTIFICATE_RETURNED": "it showed no certificate, and this address requires one",
     "HTTP_REQUEST": PLAINTEXT,
     "WRONG_VERSION_NUMBER": "it does not speak TLS: check the port, or set up TLS there",
     "UNSUPPORTED_PROTOCOL": "it speaks only versions of TLS that are too old",

@@ -1,16 +1,14 @@
-"""For which node a certificate is: pure work on names.
+"""Peer identity: matches a certificate's subject alternative names to a node.
 
-A certificate that our authority signed says *somebody of ours*. Which node, its subject alternative
-names say, in one of two ways:
+A signature of the cluster's CA shows that the holder is one of our nodes. The names say which:
 
-    URI:quorate:node:2           node 2, wherever it is; nodes on one host can be told apart
+    URI:quorate:node:2           node 2 at any address; distinguishes nodes on one host
     DNS:b.example, IP:10.0.0.2   the node whose peer address (``--cluster``) has this host
 
-With a name of the first kind the second does not count: the stronger statement is meant. The
-subject's common name never counts (RFC 6125, section 6.4.4). ``*.example`` stands for one label, as
-RFC 6125 has it, so whoever holds such a certificate can be every node in that domain.
+If a node URI is present, host names are ignored. The common name is never used (RFC 6125, section
+6.4.4). ``*.example`` matches one label, so its holder can act as any node in that domain.
 
-Refuses to know: sockets, files, and whether the certificate is signed and in date; TLS did that.
+Pure; TLS has already verified the signature and the validity period.
 """
 
 from __future__ import annotations
@@ -28,7 +26,7 @@ def node_name(node_id: int) -> str:
 
 
 def names_nodes(certificate: Mapping[str, Any]) -> bool:
-    """Whether a certificate says by number which nodes it is for."""
+    """Whether a certificate names node ids."""
     return any(kind == "URI" and name.startswith(NODE_NAME) for kind, name in _names(certificate))
 
 
@@ -50,7 +48,7 @@ def objection_to(certificate: Mapping[str, Any] | None, node_id: int, host: str)
         return f"its certificate is for {_list(nodes)}, not for {node_name(node_id)}"
     if host and any(_is_host(kind, name, host) for kind, name in names):
         return None
-    who = f"node {node_id}" if node_id else "whoever was dialled"
+    who = f"node {node_id}" if node_id else "the node"
     where = f" at {host}" if host else ""
     shown = [name for kind, name in names if kind in ("DNS", "IP Address")]
     return (
@@ -80,6 +78,6 @@ def _matches(pattern: str, host: str) -> bool:
 
 
 def _list(names: list[str]) -> str:
-    """A few names, bounded: a stranger wrote them."""
+    """Format a few names, truncated because they are untrusted."""
     shown = ", ".join(name[:80] for name in names[:4])
     return (shown + (" ..." if len(names) > 4 else "")) or "no host"

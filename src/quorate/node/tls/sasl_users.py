@@ -7,7 +7,7 @@ One user a line, or ZooKeeper's own JAAS file, of which the section ``Server`` c
     user_eve="hers"                     user_bob="his password";
                                     };
 
-The file is looked at whenever somebody authenticates, which is rare: a new user needs no restart
+The file is checked for changes on each authentication, which is rare: a new user needs no restart
 and no signal. A file that has become unusable changes nothing, and the log says so.
 
 Invariant: passwords are hashed as they are read; no message repeats one.
@@ -55,12 +55,12 @@ class UsersFile:
         return len(self._users)
 
     def become(self, other: UsersFile) -> None:
-        """Take over the users of a file that was just read, here or elsewhere."""
+        """Adopt the path and users of a freshly read file."""
         self._path, self._seen, self._users = other._path, other._seen, other._users
         events.USERS_LOADED.say(file=self._path, count=len(self._users))
 
     def find(self, user: str) -> Secrets | None:
-        """What is kept of this user's password, as the file is now; None: nobody of that name."""
+        """Return the user's password hashes, or None; reload the file first if it changed."""
         seen = signature_of(self._path)
         if seen != self._seen:
             self._seen = seen
@@ -73,7 +73,7 @@ class UsersFile:
 
 
 def _load(path: Path) -> dict[str, Secrets]:
-    check_file(path, _SETTING, is_secret=True, advice=", and think about new passwords")
+    check_file(path, _SETTING, is_secret=True, advice=", and consider changing the passwords")
     try:
         text = read_text(path, f"{_SETTING} {path}")
     except OSError as error:
@@ -88,12 +88,12 @@ def _secrets(users: Iterator[tuple[str, str]]) -> dict[str, Secrets]:
     found: dict[str, Secrets] = {}
     for user, password in users:
         if user in found:
-            raise SettingsError(f"user {user!r} is there twice; keep one of them")
+            raise SettingsError(f"user {user!r} appears twice; keep one of them")
         if not user or not password:
             raise SettingsError(f"user {user!r} has no name or no password")
         found[user] = secrets_of(user, password)
     if not found:
-        raise SettingsError("it names no user; write one a line, as in bob:his password")
+        raise SettingsError("it names no user; write one per line, as in bob:his password")
     return found
 
 

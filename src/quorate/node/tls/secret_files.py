@@ -1,9 +1,4 @@
-"""Files that hold secrets, and files that are replaced while the node runs.
-
-Invariants:
-    * a file is bounded before it is read
-    * a secret that everybody on the machine can read is refused: it is none
-"""
+"""Size and permission checks for secret files, and detection of replaced files."""
 
 from __future__ import annotations
 
@@ -17,7 +12,7 @@ _FILE_BYTES_MAX = 1 << 20
 
 
 class Signature(NamedTuple):
-    """What tells a file from a later one under the same name."""
+    """File metadata that changes when the file is modified or replaced."""
 
     inode: int
     size_bytes: int
@@ -25,7 +20,7 @@ class Signature(NamedTuple):
 
 
 def signature_of(path: Path) -> Signature | None:
-    """What a file looks like now; None when it is not there."""
+    """The file's current signature; None if it is missing."""
     try:
         state = path.stat()
     except OSError:

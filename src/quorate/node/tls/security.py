@@ -1,16 +1,12 @@
-"""The TLS of one node: contexts for its doors, renewed while it runs, and refusals in the log.
+"""A node's TLS contexts, with certificate reloading.
 
-    PeerSecurity    links between nodes: both sides show a certificate, for the node that they say
-                    they are (``identity.py``)
-    ListenerSecurity    one address for clients or for the admin pages
-    Security        all of it: loads the files, watches them, loads them again
+    PeerSecurity        mutual TLS on peer links, checked against the node id (``identity.py``)
+    ListenerSecurity    TLS on a client or admin listener
+    Security            owns both; loads, watches and reloads the files
 
-Files are looked at every few seconds and when told to (SIGHUP). New ones are loaded when they have
-stopped changing, tried out, and used for new connections; connections that stand go on with what
-they began with. Files that cannot be used change nothing: the node goes on with the old ones and
-says so, once.
-
-Refuses to know: what is said over the connections.
+Files are checked every few seconds and on SIGHUP. Changed files are loaded once they are stable,
+tested, and used for new connections only. Invalid files are logged once, and the old certificates
+stay in use.
 """
 
 from __future__ import annotations
@@ -35,15 +31,15 @@ from quorate.node.tls.secret_files import Signature
 from quorate.node.tls.settings import Files, TlsSettings
 from quorate.node.tls.transport import Pacer, TlsOptions, TlsProtocol
 
-_LOOK_SECONDS = 2.0
-_PEER_HANDSHAKE_SECONDS = 1.9  # just less than ``peers/link.py`` gives the whole greeting
-_DOOR_HANDSHAKE_SECONDS = 5.0
+_CHECK_SECONDS = 2.0
+_PEER_HANDSHAKE_SECONDS = 1.9  # just below the handshake timeout of ``peers/link.py``
+_LISTENER_HANDSHAKE_SECONDS = 5.0
 _EXPIRY_WARNING_SECONDS = 14 * 86_400
 _REMIND_SECONDS = 86_400.0
 
 
 class PeerSecurity:
-    """How links between nodes are secured. Made without material it secures nothing.
+    """TLS for peer links; off by default.
 
     Args:
         mode: ``off``, ``accept``, ``dial`` or ``require``, as ``--peer-tls``.
@@ -54,10 +50,10 @@ class PeerSecurity:
         assert (mode == "off") == (material is None)
         self.mode = mode
         self.material = material
-        self.complaints = RefusalLog("the port for nodes")
+        self.refusals = RefusalLog("the port for nodes")
 
     def accepted(self, protocol: asyncio.Protocol) -> asyncio.Protocol:
-        """Secure a connection that came in; what the loop is to talk to."""
+        """Wrap the protocol of an incoming connection."""
         if self.material is None:
             return protocol
         return TlsProtocol(
@@ -66,7 +62,7 @@ class PeerSecurity:
                 self.material.server,
                 is_serving=True,
                 handshake_seconds=_PEER_HANDSHAKE_SECONDS,
-                complain=self.complaints.say,
+                on_refusal=self.refusals.say,
                 takes_plaintext=self.mode != "require",
             ),
         )
@@ -78,7 +74,7 @@ class PeerSecurity:
         address: Address,
         log: Callable[[str], None],
     ) -> asyncio.Protocol:
-        """Secure a connection that we dial; what the loop is to talk to.
+        """Wrap the protocol of an outgoing connection.
 
         Args:
             protocol: speaks over it once the other side has shown that it is the node meant.
@@ -95,13 +91,13 @@ class PeerSecurity:
                 self.material.client,
                 is_serving=False,
                 handshake_seconds=_PEER_HANDSHAKE_SECONDS,
-                complain=lambda _, reason: log(reason),
+                on_refusal=lambda _, reason: log(reason),
                 judge=lambda shaken: objection_to(shaken.getpeercert(), node_id, address.host),
             ),
         )
 
     def asking(self, protocol: asyncio.Protocol, address: Address) -> asyncio.Protocol:
-        """Secure a connection to whichever node of ours listens at an address, to ask it."""
+        """Wrap the protocol of a request connection; any node of the cluster may answer."""
         return self.dialled(
             protocol,
             0,
@@ -112,7 +108,7 @@ class PeerSecurity:
     def objection(
         self, transport: asyncio.BaseTransport, node_id: int, address: Address | None
     ) -> str | None:
-        """Why whoever came in on this connection is not the node that it says it is.
+        """Why this peer is not the node it claims to be; None if it is.
 
         Args:
             transport: a connection made by ``accepted``.
@@ -128,30 +124,25 @@ class PeerSecurity:
 
 
 class ListenerSecurity:
-    """How one address for clients or admin pages is secured.
+    """TLS for a client or admin listener; ``listener`` is its name in the log."""
 
-    Args:
-        door: its name, for people.
-        material: certificates.
-    """
-
-    def __init__(self, door: str, material: Material) -> None:
+    def __init__(self, listener: str, material: Material) -> None:
         self.material = material
-        self.complaints = RefusalLog(door)
+        self.refusals = RefusalLog(listener)
         self._pacer = Pacer()
 
     def secure(self, connect: Callable[[], asyncio.Protocol]) -> Callable[[], asyncio.Protocol]:
         """Turn a protocol factory into one that speaks TLS."""
 
         def connect_secured() -> asyncio.Protocol:
-            manner = TlsOptions(
+            options = TlsOptions(
                 self.material.server,
                 is_serving=True,
-                handshake_seconds=_DOOR_HANDSHAKE_SECONDS,
-                complain=self.complaints.say,
+                handshake_seconds=_LISTENER_HANDSHAKE_SECONDS,
+                on_refusal=self.refusals.say,
                 pacer=self._pacer,
             )
-            return TlsProtocol(connect(), manner)
+            return TlsProtocol(connect(), options)
 
         return connect_secured
 
@@ -160,7 +151,7 @@ class Security:
     """A node's TLS.
 
     Args:
-        settings: which files, which doors.
+        settings: which files, which listeners.
         node_id: this node.
         own_address: where other nodes dial it; None: not known here, so that a certificate for a
             host cannot be checked before they see it.
@@ -173,73 +164,73 @@ class Security:
         self._settings = settings
         self._node_id = node_id
         self._own_address = own_address
-        self._seen = self._look()
+        self._seen = self._signatures()
         self._used = self._seen
         self._timer: asyncio.TimerHandle | None = None
         self._reminded_at = 0.0
         self.peers = PeerSecurity(settings.peer_tls, self._load_peers())
-        clients, admin = self._load_doors()
+        clients, admin = self._load_listeners()
         self.clients = ListenerSecurity("--client-tls-listen", clients) if clients else None
         self.admin = ListenerSecurity("--admin-listen", admin) if admin else None
 
     @property
     def is_used(self) -> bool:
-        """Whether any door speaks TLS."""
+        """Whether any listener speaks TLS."""
         return self._settings.is_used
 
     def start(self) -> None:
-        """Begin to look after the files."""
+        """Start watching the files."""
         if self.is_used:
             if self._settings.peer_tls in ("accept", "dial"):
                 events.PLAINTEXT_TAKEN.say(mode=self._settings.peer_tls)
             self._watch()
 
     def stop(self) -> None:
-        """Look no more."""
+        """Stop watching the files."""
         if self._timer is not None:
             self._timer.cancel()
 
     def status(self) -> dict[str, Any]:
-        """A picture for the status page."""
+        """The TLS section of ``/status``."""
         peers = self.peers.material
-        doors = [door for door in (self.clients, self.admin) if door is not None]
+        listeners = [listener for listener in (self.clients, self.admin) if listener is not None]
         return {
             "peers": self._settings.peer_tls,
             "clients": self._settings.client_tls if self.clients else "off",
             "admin": self._settings.admin_tls,
             "peer_certificate_not_after": _date(peers),
-            "client_certificate_not_after": _date(doors[0].material if doors else None),
+            "client_certificate_not_after": _date(listeners[0].material if listeners else None),
             "certificates_not_after_seconds": {
                 "peers" if material is peers else "clients": material.not_after_seconds
                 for material, _ in self._in_use()
             },
-            "refused": self.peers.complaints.refused
-            + sum(door.complaints.refused for door in doors),
+            "refused": self.peers.refusals.refused
+            + sum(listener.refusals.refused for listener in listeners),
         }
 
     def reload(self, settings: TlsSettings | None = None) -> bool:
-        """Load all files again; False (and a word in the log) when they cannot be used.
+        """Load all files again; log the error and return False if they are invalid.
 
         Args:
-            settings: may name other files for the same doors; None: the same files.
+            settings: may name other files for the same listeners; None: the same files.
         """
         old, self._settings = self._settings, settings or self._settings
-        self._seen = self._used = self._look()
+        self._seen = self._used = self._signatures()
         try:
             peers = self._load_peers()
-            clients, admin = self._load_doors()
+            clients, admin = self._load_listeners()
         # Whatever is wrong with a file must not stop a node that serves. (SSLError is an OSError.)
         except (SettingsError, OSError, ValueError) as error:
             events.CERTIFICATES_UNUSABLE.say(error=error)
             if self._settings != old:
                 self._settings = old
-                self._seen = self._used = self._look()
+                self._seen = self._used = self._signatures()
             return False
         self.peers.material = peers
-        for door, material in ((self.clients, clients), (self.admin, admin)):
-            if door is not None:
+        for listener, material in ((self.clients, clients), (self.admin, admin)):
+            if listener is not None:
                 assert material is not None
-                door.material = material
+                listener.material = material
         events.CERTIFICATES_LOADED.say(until=self.dates())
         self._reminded_at = 0.0
         return True
@@ -249,7 +240,7 @@ class Security:
     def _files(self) -> list[Files]:
         return [f for f in (self._settings.peer_files, self._settings.client_files) if f]
 
-    def _look(self) -> list[tuple[Signature | None, ...]]:
+    def _signatures(self) -> list[tuple[Signature | None, ...]]:
         return [signatures(files) for files in self._files()]
 
     def _load_peers(self) -> Material | None:
@@ -268,7 +259,7 @@ class Security:
             )
         return material
 
-    def _load_doors(self) -> tuple[Material | None, Material | None]:
+    def _load_listeners(self) -> tuple[Material | None, Material | None]:
         settings, files = self._settings, self._settings.client_files
         if files is None:
             return None, None
@@ -280,9 +271,9 @@ class Security:
         return clients, admin
 
     def _watch(self) -> None:
-        self._timer = asyncio.get_running_loop().call_later(_LOOK_SECONDS, self._watch)
-        seen = self._look()
-        # Twice the same: whoever writes certificate and key, one after the other, is done.
+        self._timer = asyncio.get_running_loop().call_later(_CHECK_SECONDS, self._watch)
+        seen = self._signatures()
+        # Unchanged for two checks: both certificate and key have been written.
         if seen == self._seen and seen != self._used:
             self.reload()
         self._seen = seen
@@ -303,13 +294,13 @@ class Security:
         used = []
         if self.peers.material is not None and self._settings.peer_files is not None:
             used.append((self.peers.material, self._settings.peer_files))
-        door = self.clients or self.admin
-        if door is not None and self._settings.client_files is not None:
-            used.append((door.material, self._settings.client_files))
+        listener = self.clients or self.admin
+        if listener is not None and self._settings.client_files is not None:
+            used.append((listener.material, self._settings.client_files))
         return used
 
     def dates(self) -> str:
-        """Until when our certificates are valid."""
+        """The expiry dates of the certificates in use."""
         return ", ".join(sorted({_date(material) or "" for material, _ in self._in_use()}))
 
 

@@ -1,12 +1,11 @@
-"""The settings of TLS: which files, and on which doors.
+"""TLS settings for the peer, client and admin listeners.
 
-A node has three doors: other nodes, clients, the admin pages. One certificate serves all of them;
-clients and the admin pages may have another (``client_tls_*``), from another authority.
+One certificate serves all three; the client and admin listeners may use another (``client_tls_*``),
+from another CA.
 
 Invariants:
-    * what a door needs is there, or the node does not start: TLS that was asked for is never
-      quietly left out, and files that no door uses are an error too
-    * whoever gives a certificate gets mutual TLS between nodes, unless told otherwise
+    * a missing file is an error, never a silent fallback to plaintext; so are unused files
+    * giving a certificate enables mutual TLS between nodes by default
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ TLS_SETTINGS: tuple[Setting, ...] = (
         Path,
         None,
         "FILE",
-        "This node's certificate and what leads to its authority, PEM.",
+        "This node's certificate chain, PEM.",
     ),
     Setting(
         "tls_key", "tls_key", Path, None, "FILE", "The key of --tls-cert, PEM, without passphrase."
@@ -52,7 +51,7 @@ TLS_SETTINGS: tuple[Setting, ...] = (
         Path,
         None,
         "FILE",
-        "Authorities that sign certificates of this cluster, PEM.",
+        "Trusted CA certificates of this cluster, PEM.",
     ),
     Setting(
         "peer_tls",
@@ -60,8 +59,8 @@ TLS_SETTINGS: tuple[Setting, ...] = (
         OneOf(*PEER_MODES),
         None,
         "MODE",
-        "TLS between nodes, certificates on both sides: off, accept (take it, dial without), dial "
-        "(dial with it, take both), require (default: require with --tls-cert, else off).",
+        "Mutual TLS between nodes: off, accept (accept both, dial plaintext), dial (accept both, "
+        "dial TLS), require (default: require with --tls-cert, else off).",
     ),
     Setting(
         "client_tls_listen",
@@ -69,7 +68,7 @@ TLS_SETTINGS: tuple[Setting, ...] = (
         parse_listen,
         None,
         "HOST:PORT,...",
-        "Where clients connect with TLS (default: nowhere).",
+        "Addresses for TLS clients (default: none).",
     ),
     Setting(
         "client_tls",
@@ -77,7 +76,7 @@ TLS_SETTINGS: tuple[Setting, ...] = (
         OneOf(*CLIENT_MODES),
         "mutual",
         "MODE",
-        "Whether clients must show a certificate there: mutual, or on (no certificate).",
+        "TLS on --client-tls-listen: mutual, or on (no client certificate).",
     ),
     Setting(
         "client_tls_cert",
@@ -85,7 +84,7 @@ TLS_SETTINGS: tuple[Setting, ...] = (
         Path,
         None,
         "FILE",
-        "Certificate shown to clients and on the admin address (default: --tls-cert).",
+        "Certificate for the client and admin listeners (default: --tls-cert).",
     ),
     Setting(
         "client_tls_key",
@@ -101,7 +100,7 @@ TLS_SETTINGS: tuple[Setting, ...] = (
         Path,
         None,
         "FILE",
-        "Authorities that sign clients' certificates (default: --tls-ca).",
+        "Trusted CAs for client certificates (default: --tls-ca).",
     ),
     Setting(
         "admin_tls",
@@ -109,7 +108,7 @@ TLS_SETTINGS: tuple[Setting, ...] = (
         OneOf(*ADMIN_MODES),
         "off",
         "MODE",
-        "TLS on --admin-listen: off, on (no certificate asked), mutual.",
+        "TLS on --admin-listen: off, on (no client certificate), mutual.",
     ),
 )
 
@@ -119,7 +118,7 @@ FILE_KEYS = frozenset(setting.key for setting in TLS_SETTINGS if setting.is_path
 
 @dataclass(frozen=True, slots=True)
 class Files:
-    """A certificate, its key and the authorities whose certificates are believed.
+    """A certificate, its key and the trusted CAs.
 
     Attributes:
         names: the settings that gave them, for error messages.
@@ -135,7 +134,7 @@ class Files:
 class TlsSettings:
     """The checked settings of TLS; meanings are in ``TLS_SETTINGS``.
 
-    ``peer_files`` and ``client_files`` are None exactly when no door uses them.
+    ``peer_files`` and ``client_files`` are None exactly when no listener uses them.
     """
 
     peer_tls: str = "off"
@@ -147,7 +146,7 @@ class TlsSettings:
 
     @property
     def is_used(self) -> bool:
-        """Whether any door speaks TLS."""
+        """Whether any listener speaks TLS."""
         return self.peer_files is not None or self.client_files is not None
 
     def in_force(self) -> dict[str, Any]:
@@ -190,11 +189,11 @@ def take_tls_settings(known: dict[str, Any]) -> TlsSettings:
     elif values["client_tls_cert"] or values["client_tls_ca"]:
         raise SettingsError(
             "--client-tls-cert or --client-tls-ca is given, but neither --client-tls-listen nor "
-            "--admin-tls is: clients would find no TLS; say where it is to be spoken"
+            "--admin-tls is: set one of them to enable TLS"
         )
     if is_given and peer_files is None and client_files is None:
         raise SettingsError(
-            "files for TLS are given, but it is spoken nowhere: --peer-tls is off and neither "
+            "TLS files are given, but no listener uses them: --peer-tls is off and neither "
             "--client-tls-listen nor --admin-tls is given"
         )
     return TlsSettings(peer_tls, client_listen, client_tls, admin_tls, peer_files, client_files)
@@ -206,7 +205,7 @@ def _client_files(values: Mapping[str, Any], user: str, is_mutual: bool) -> File
     ca = "client_tls_ca" if values["client_tls_ca"] else "tls_ca"
     _check_there(values, user, own, key)
     if is_mutual:
-        _check_there(values, f"{user} with certificates of clients", ca)
+        _check_there(values, f"{user} with client certificates", ca)
     names = tuple("--" + name.replace("_", "-") for name in (own, key, ca))
     assert len(names) == 3
     return Files(values[own], values[key], values[ca] if is_mutual else None, names)
@@ -216,8 +215,8 @@ def _check_there(values: Mapping[str, Any], user: str, *fields: str) -> None:
     for field in fields:
         if not values[field]:
             raise SettingsError(
-                f"{user} needs --{field.replace('_', '-')}; `quorate certs dev` makes files to "
-                "try it with"
+                f"{user} needs --{field.replace('_', '-')}; `quorate certs dev` creates test "
+                "certificates"
             )
 
 

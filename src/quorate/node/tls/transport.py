@@ -1,23 +1,21 @@
-"""TLS between a socket and a protocol: for the protocol it is a transport like any other.
+"""An asyncio TLS transport over memory BIOs.
 
-asyncio's own TLS cannot be used here for three reasons: it tells nobody why a handshake failed, it
-writes at the end of the loop's round (see ``write_now.py``), and it admits a stranger only after
-the handshake, so that connections under way would need bounds of their own. Here the protocol
-hears ``connection_made`` at once: its own bounds on connections count strangers from the first
-moment. Its data come when the handshake is done; what it writes before that waits.
+asyncio's own TLS does not report why a handshake failed, defers writes to the end of the loop
+iteration (``peers/write_now.py``), and calls ``connection_made`` only after the handshake. Here the
+protocol gets that call at once, so its connection limits cover handshakes too. It receives data
+after the handshake; earlier writes are buffered.
 
     socket -> TlsProtocol -> ssl.MemoryBIO -> SSLObject -> protocol.data_received
     socket <- write_now   <- ssl.MemoryBIO <- SSLObject <- TlsTransport.write
 
-States: FIRST (nothing came yet) -> SHAKING -> OPEN | PLAIN -> DEAD
+States: FIRST (nothing received) -> HANDSHAKING -> OPEN | PLAIN -> DEAD
 
 Invariants:
-    * nothing reaches the protocol, and nothing of it the wire, before the handshake is done and
-      the certificate was judged
-    * bytes held before that are bounded; the handshake has a time limit
-    * handshakes of strangers are done one a loop round (``Pacer``): each costs about a
-      millisecond, and a thousand at once must not keep heartbeats waiting
-    * why a connection was refused is said once, in words
+    * no application data passes before the handshake is done and the certificate is accepted
+    * the bytes buffered until then are limited, and so is the handshake's duration
+    * client handshakes run one per loop iteration (``Pacer``): each costs about a millisecond, and
+      a thousand at once must not delay heartbeats
+    * the reason for a refusal is reported once
 """
 
 from __future__ import annotations
@@ -27,6 +25,7 @@ import enum
 import ssl
 from collections import deque
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Any, NamedTuple, cast
 
 from quorate.node.peers.write_now import socket_of, write_now
@@ -42,14 +41,14 @@ Judge = Callable[[ssl.SSLObject], str | None]
 
 
 class Pacer:
-    """Runs at most one step a round of the loop, in the order in which they were asked for."""
+    """Runs at most one step per loop iteration, in FIFO order."""
 
     def __init__(self) -> None:
         self._steps: deque[Callable[[], None]] = deque()
         self._is_armed = False
 
     def run(self, step: Callable[[], None]) -> None:
-        """Run this when it is its turn."""
+        """Queue a step."""
         self._steps.append(step)
         self._arm()
 
@@ -73,16 +72,16 @@ class TlsOptions(NamedTuple):
         context: for the handshake.
         is_serving: whether we were dialled.
         handshake_seconds: how long it may take.
-        complain: told the other side's host and why it was refused.
-        judge: looks at the finished handshake; gives a reason to refuse, or None.
+        on_refusal: told the other side's host and why it was refused.
+        judge: checks the finished handshake; returns a reason to refuse, or None.
         takes_plaintext: whether the other side may do without TLS.
-        pacer: whose turn it is; None: at once.
+        pacer: schedules handshake steps; None runs them at once.
     """
 
     context: ssl.SSLContext
     is_serving: bool
     handshake_seconds: float
-    complain: Callable[[str, str], None]
+    on_refusal: Callable[[str, str], None]
     judge: Judge | None = None
     takes_plaintext: bool = False
     pacer: Pacer | None = None
@@ -90,28 +89,23 @@ class TlsOptions(NamedTuple):
 
 class _State(enum.Enum):
     FIRST = 0
-    SHAKING = 1
+    HANDSHAKING = 1
     OPEN = 2
     PLAIN = 3
     DEAD = 4
 
 
 class TlsProtocol(asyncio.Protocol):
-    """What the loop sees of a connection with TLS.
+    """The protocol on the raw socket; decrypts for ``inner`` and encrypts what it writes."""
 
-    Args:
-        inner: the protocol that speaks over it.
-        manner: how.
-    """
-
-    def __init__(self, inner: asyncio.Protocol, manner: TlsOptions) -> None:
+    def __init__(self, inner: asyncio.Protocol, options: TlsOptions) -> None:
         self._inner = inner
-        self._manner = manner
+        self._options = options
         self._state = _State.FIRST
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
-        self.ssl_object = manner.context.wrap_bio(
-            self._incoming, self._outgoing, server_side=manner.is_serving
+        self.ssl_object = options.context.wrap_bio(
+            self._incoming, self._outgoing, server_side=options.is_serving
         )
         self._early: list[bytes] = []  # written by ``inner`` before the handshake was done
         self._early_bytes = 0
@@ -127,18 +121,18 @@ class TlsProtocol(asyncio.Protocol):
     # ---- from the loop -------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """TCP stands."""
+        """Connect the inner protocol and, as the client side, start the handshake."""
         self.raw = cast("asyncio.Transport", transport)
         self._descriptor = socket_of(self.raw)
         peer = self.raw.get_extra_info("peername")
         self._host = str(peer[0]) if peer else "unknown"
         loop = asyncio.get_running_loop()
-        self._timeout = loop.call_later(self._manner.handshake_seconds, self._is_late)
+        self._timeout = loop.call_later(self._options.handshake_seconds, self._is_late)
         self._transport = TlsTransport(self)
         self._inner.connection_made(self._transport)
-        if not self._manner.is_serving and not self.raw.is_closing():
-            self._state = _State.SHAKING
-            self._shake()
+        if not self._options.is_serving and not self.raw.is_closing():
+            self._state = _State.HANDSHAKING
+            self._handshake()
 
     def data_received(self, data: bytes) -> None:
         """Bytes from the wire."""
@@ -151,11 +145,11 @@ class TlsProtocol(asyncio.Protocol):
             self._begin(data)
 
     def eof_received(self) -> bool | None:
-        """The other side sends no more."""
+        """Handle EOF from the peer."""
         if self._state in (_State.OPEN, _State.PLAIN):
             return self._end()
-        # Who connects and leaves without a word is a probe of the port, not a mistake.
-        if self._state is not _State.DEAD and not self._is_silent_stranger():
+        # A connection that closes without sending is a port probe, not an error.
+        if self._state is not _State.DEAD and not self._is_port_probe():
             self._refuse("it closed the connection in the middle of the TLS handshake")
         return False
 
@@ -163,21 +157,21 @@ class TlsProtocol(asyncio.Protocol):
         """The connection is gone."""
         if (
             exc is not None
-            and self._state in (_State.FIRST, _State.SHAKING)
-            and not self._is_silent_stranger()
+            and self._state in (_State.FIRST, _State.HANDSHAKING)
+            and not self._is_port_probe()
         ):
-            self._complain(f"it dropped the connection in the TLS handshake ({exc})")
+            self._report_refusal(f"it dropped the connection in the TLS handshake ({exc})")
         self._state = _State.DEAD
         self._early.clear()
         self._stop_clock()
         self._inner.connection_lost(exc)
 
     def pause_writing(self) -> None:
-        """The socket does not take what we write fast enough."""
+        """Pass backpressure on to the inner protocol."""
         self._inner.pause_writing()
 
     def resume_writing(self) -> None:
-        """It does again."""
+        """Release the backpressure."""
         self._inner.resume_writing()
 
     # ---- from the transport --------------------------------------------------------------------
@@ -189,7 +183,7 @@ class TlsProtocol(asyncio.Protocol):
 
     @property
     def waiting_bytes(self) -> int:
-        """What was written and has not left."""
+        """Bytes written but not yet sent."""
         return self._early_bytes + self.raw.get_write_buffer_size()
 
     def write(self, data: bytes) -> None:
@@ -207,42 +201,40 @@ class TlsProtocol(asyncio.Protocol):
             self._early_bytes += len(data)
 
     def close(self) -> None:
-        """Say goodbye and close when everything has left."""
+        """Send close_notify and close once the output is flushed."""
         if self.is_closing:
             return
         self._is_closing = True
         if self._state is _State.OPEN:
-            try:
+            with suppress(ssl.SSLError):  # do not wait for the peer's close_notify
                 self.ssl_object.unwrap()
-            except ssl.SSLError:
-                """Only their goodbye is missing; nobody waits for it."""
             self._flush()
         self.raw.close()
 
     # ---- the handshake -------------------------------------------------------------------------
 
     def _begin(self, data: bytes) -> None:
-        """Bytes of a handshake, or something else."""
+        """Handle bytes that arrive before the handshake is done."""
         if self._state is _State.FIRST:
             if data[0] != TLS_RECORD:
                 self._take_plaintext(data)
                 return
-            self._state = _State.SHAKING
+            self._state = _State.HANDSHAKING
         self._incoming.write(data)
         if self._incoming.pending > _HANDSHAKE_BYTES_MAX:
             self._refuse("its TLS handshake is too long")
-        elif self._manner.pacer is None:
-            self._shake()
+        elif self._options.pacer is None:
+            self._handshake()
         elif not self._is_paced:
             self._is_paced = True
-            self._manner.pacer.run(self._shake_in_turn)
+            self._options.pacer.run(self._paced_handshake)
 
-    def _shake_in_turn(self) -> None:
+    def _paced_handshake(self) -> None:
         self._is_paced = False
-        if self._state is _State.SHAKING and not self.raw.is_closing():
-            self._shake()
+        if self._state is _State.HANDSHAKING and not self.raw.is_closing():
+            self._handshake()
 
-    def _shake(self) -> None:
+    def _handshake(self) -> None:
         try:
             self.ssl_object.do_handshake()
         except ssl.SSLWantReadError:
@@ -250,9 +242,9 @@ class TlsProtocol(asyncio.Protocol):
             return
         except ssl.SSLError as error:
             self._flush()  # the alert that tells the other side
-            self._refuse(why(error, serving=self._manner.is_serving))
+            self._refuse(why(error, serving=self._options.is_serving))
             return
-        reason = self._manner.judge(self.ssl_object) if self._manner.judge is not None else None
+        reason = self._options.judge(self.ssl_object) if self._options.judge is not None else None
         if reason is not None:
             self._flush()
             self._refuse(reason)
@@ -265,7 +257,7 @@ class TlsProtocol(asyncio.Protocol):
             self._decrypt()
 
     def _take_plaintext(self, data: bytes) -> None:
-        if not self._manner.takes_plaintext:
+        if not self._options.takes_plaintext:
             self._refuse(PLAINTEXT)
             return
         self._stop_clock()
@@ -279,22 +271,22 @@ class TlsProtocol(asyncio.Protocol):
             self.write(b"".join(early))
 
     def _is_late(self) -> None:
-        if self._is_silent_stranger():
+        if self._is_port_probe():
             self._state = _State.DEAD
             self.raw.abort()
             return
-        self._refuse(f"its TLS handshake took more than {self._manner.handshake_seconds} s")
+        self._refuse(f"its TLS handshake took more than {self._options.handshake_seconds} s")
 
-    def _is_silent_stranger(self) -> bool:
-        return self._manner.is_serving and self._state is _State.FIRST
+    def _is_port_probe(self) -> bool:
+        return self._options.is_serving and self._state is _State.FIRST
 
     def _refuse(self, reason: str) -> None:
-        self._complain(reason)
+        self._report_refusal(reason)
         self._state = _State.DEAD
         self._is_closing = True
         self._stop_clock()
-        # Closed with bytes unread, the kernel would reset the connection, and the other side would
-        # never see the alert that says why: so end it, read what comes, and forget it.
+        # Closing with unread bytes would reset the connection before the peer sees the alert. So
+        # half-close, discard further input and abort later.
         if not self.raw.is_closing():
             try:
                 self.raw.write_eof()
@@ -303,8 +295,8 @@ class TlsProtocol(asyncio.Protocol):
                 return
             self._timeout = asyncio.get_running_loop().call_later(_LINGER_SECONDS, self.raw.abort)
 
-    def _complain(self, reason: str) -> None:
-        self._manner.complain(self._host, reason)
+    def _report_refusal(self, reason: str) -> None:
+        self._options.on_refusal(self._host, reason)
 
     def _stop_clock(self) -> None:
         if self._timeout is not None:
@@ -314,7 +306,7 @@ class TlsProtocol(asyncio.Protocol):
     # ---- the open connection -------------------------------------------------------------------
 
     def _decrypt(self) -> None:
-        """Hand on what has come, in one piece: a chunk is the unit of work."""
+        """Decrypt all available data and deliver it as one chunk."""
         parts: list[bytes] = []
         ended = False
         try:
@@ -330,7 +322,7 @@ class TlsProtocol(asyncio.Protocol):
             ended = True
         except ssl.SSLError as error:
             self._flush()
-            self._refuse(why(error, serving=self._manner.is_serving))
+            self._refuse(why(error, serving=self._options.is_serving))
             return
         if self._outgoing.pending:
             self._flush()
@@ -340,7 +332,7 @@ class TlsProtocol(asyncio.Protocol):
             self.close()
 
     def _end(self) -> bool:
-        """The other side sends no more; whether it may still wait for an answer."""
+        """Deliver EOF; return whether to keep the connection open for replies."""
         if self._is_ended or self.is_closing:
             return not self.is_closing
         self._is_ended = True
@@ -353,7 +345,7 @@ class TlsProtocol(asyncio.Protocol):
                 rest = rest[self.ssl_object.write(rest[:_WRITE_BYTES]) :]
                 self._flush()
         except ssl.SSLError as error:
-            self._refuse(why(error, serving=self._manner.is_serving))
+            self._refuse(why(error, serving=self._options.is_serving))
 
     def _flush(self) -> None:
         data = self._outgoing.read()
@@ -362,7 +354,7 @@ class TlsProtocol(asyncio.Protocol):
 
 
 class TlsTransport(asyncio.Transport):
-    """What the inner protocol sees. ``ssl_object`` in the extra info says that it is one."""
+    """The inner protocol's transport; recognisable by ``ssl_object`` in its extra info."""
 
     def __init__(self, connection: TlsProtocol) -> None:
         super().__init__()
@@ -401,7 +393,7 @@ class TlsTransport(asyncio.Transport):
         self._connection.raw.abort()
 
     def pause_reading(self) -> None:
-        """Read no more for now; what has been decrypted still comes."""
+        """Pause reading; data that is already decrypted is still delivered."""
         self._connection.raw.pause_reading()
 
     def resume_reading(self) -> None:
@@ -413,7 +405,7 @@ class TlsTransport(asyncio.Transport):
         return self._connection.raw.is_reading()
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """When the protocol is told to pause."""
+        """Set the high-water and low-water marks."""
         self._connection.raw.set_write_buffer_limits(high, low)
 
     def get_write_buffer_size(self) -> int:
@@ -421,9 +413,9 @@ class TlsTransport(asyncio.Transport):
         return self._connection.waiting_bytes
 
     def get_write_buffer_limits(self) -> tuple[int, int]:
-        """As set."""
+        """The low-water and high-water marks."""
         return self._connection.raw.get_write_buffer_limits()
 
     def can_write_eof(self) -> bool:
-        """Half a close is not offered: TLS 1.2 has none."""
+        """False: TLS 1.2 has no half-close."""
         return False
