@@ -17,7 +17,7 @@ PURE := not process and not conformance
 
 help:
 	@echo "make up            a three-node cluster on this machine, until Ctrl-C"
-	@echo "make compiled      compile what every request passes: a third less CPU from the next start on"
+	@echo "make compiled      compile the request path: a third less CPU from the next start on"
 	@echo "make test          lint, types, import contracts and all tests"
 	@echo "make lint          ruff and the import contracts"
 	@echo "make types         mypy"
@@ -43,7 +43,7 @@ $(VENV)/.test: pyproject.toml | $(VENV)/.run
 	  $(PIP) -e '.[test]'; }
 	@touch $@
 
-# What every request passes, compiled. Nodes use it as long as it fits the sources: sources.py.
+# The modules on the request path. Nodes use them as long as they match the sources: sources.py.
 compiled: $(VENV)/.run
 	@$(BIN)/python deploy/compile_modules.py
 

@@ -96,9 +96,9 @@ def _note_commit(source: Path, place: Path) -> list[Path]:
 
 def _note_sources(source: Path, place: Path) -> Path:
     """Write the manifest of sources before compiling, so that concurrent edits are detected."""
-    from quorate.sources import MADE_OF, describe_source  # noqa: PLC0415 - not installed yet
+    from quorate.sources import MANIFEST, describe_source  # noqa: PLC0415 - not installed yet
 
-    note = place / "lib" / "quorate" / MADE_OF
+    note = place / "lib" / "quorate" / MANIFEST
     note.parent.mkdir(parents=True, exist_ok=True)
     names = [module.removeprefix("quorate/") for module in _modules(source)]
     note.write_text("".join(map(describe_source, names)))

@@ -23,7 +23,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from quorate.sources import COMPILED, MADE_OF, fits
+from quorate.sources import COMPILED, MANIFEST, fits
 
 ROOT = Path(__file__).resolve().parents[1]
 RESULT = Path(COMPILED)
@@ -43,7 +43,7 @@ Compiling needs gcc and Python's headers (Debian: apt install gcc python3-dev); 
 
 def is_current() -> bool:
     """Whether the build is up to date with the sources and the build hook."""
-    made_of = RESULT / "quorate" / MADE_OF
+    made_of = RESULT / "quorate" / MANIFEST
     return fits() and made_of.stat().st_mtime > (ROOT / "hatch_build.py").stat().st_mtime
 
 

@@ -109,13 +109,13 @@ class QuorateCluster:
         """
         __tracebackhide__ = True
         from quorate.simulation.farm import Job  # noqa: PLC0415 - lazy, see the module head
-        from quorate.simulation.plan import Wishes, parse_kinds  # noqa: PLC0415
+        from quorate.simulation.plan import ScenarioOptions, parse_kinds  # noqa: PLC0415
         from quorate.simulation.trial import Failure, attempt, workload_of_machine  # noqa: PLC0415
         from quorate.simulation.units import parse_duration_us  # noqa: PLC0415
 
         with _usage_errors_are_short():
             tested = _machine_test(machine, test)
-            wishes = Wishes(
+            wishes = ScenarioOptions(
                 tested.name, nodes, clients, _duration(parse_duration_us, duration),
                 parse_kinds(faults),
             )  # fmt: skip
@@ -245,10 +245,10 @@ def _essence(scenario: Scenario) -> list[str]:
 
 def _timeline(scenario: Scenario, tested: MachineTest) -> list[str]:
     """The trace of a scenario; only its end if it is long."""
-    from quorate.simulation.timeline import Happening, Timeline  # noqa: PLC0415 - see check
+    from quorate.simulation.timeline import Timeline, TraceLine  # noqa: PLC0415 - see check
     from quorate.simulation.trial import attempt, workload_of_machine  # noqa: PLC0415
 
-    happenings: list[Happening] = []
+    happenings: list[TraceLine] = []
     attempt(
         scenario,
         workload_of=workload_of_machine(tested),

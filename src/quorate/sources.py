@@ -28,7 +28,7 @@ from types import ModuleType
 VARIABLE = "QUORATE_PURE"
 LIBRARY = "quorate__mypyc"
 """The shared library with all compiled code; the individual modules are shims."""
-MADE_OF = "made-of.txt"
+MANIFEST = "made-of.txt"
 """Manifest beside the compiled modules: size, mtime and name of each source."""
 
 _HERE = os.path.dirname(__file__)
@@ -56,7 +56,7 @@ def is_compiled() -> bool:
     return not str(entry.__file__).endswith(".py")
 
 
-def insist_on_sources() -> None:
+def reexec_with_sources() -> None:
     """Re-execute this process with the sources if it runs compiled modules."""
     if is_compiled():
         os.environ[VARIABLE] = "1"
@@ -64,7 +64,7 @@ def insist_on_sources() -> None:
 
 
 def describe_source(name: str) -> str:
-    """A line of ``MADE_OF`` for the module in this file of the package."""
+    """A line of ``MANIFEST`` for the module in this file of the package."""
     now = os.stat(f"{_HERE}/{name}")
     return f"{now.st_size} {now.st_mtime_ns} {name}\n"
 
@@ -72,7 +72,7 @@ def describe_source(name: str) -> str:
 def fits() -> bool:
     """Whether this checkout has compiled modules that match the current sources."""
     try:
-        with open(os.path.join(COMPILED, "quorate", MADE_OF), encoding="utf-8") as lines:
+        with open(os.path.join(COMPILED, "quorate", MANIFEST), encoding="utf-8") as lines:
             return all(line == describe_source(line.split(" ", 2)[2].rstrip()) for line in lines)
     except (OSError, IndexError):
         return False

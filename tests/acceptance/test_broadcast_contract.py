@@ -21,7 +21,7 @@ from quorate.errors import InvariantBroken
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get
 from quorate.simulation.host import WrapEngine
-from quorate.simulation.plan import Wishes, draw_scenario
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
 
@@ -99,7 +99,7 @@ class PrimaryIntegrity:
 
 def run(seed: int, wrap: WrapEngine = PrimaryIntegrity) -> None:
     """One run under drawn faults with every engine watched."""
-    wishes = Wishes(duration_us=15_000_000)
+    wishes = ScenarioOptions(duration_us=15_000_000)
     Run(draw_scenario(seed, wishes, workload_named), wrap_engine=wrap).run()
 
 

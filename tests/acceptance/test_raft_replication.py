@@ -104,7 +104,7 @@ def sequence_over_leader_crashes(seed: int) -> int:
         reply = client.call(get(OpCode.GET_DATA, names[number]))
         assert reply.data() == b"%d" % number
     assert len(client.call(get(OpCode.GET_CHILDREN, b"/q")).names()) == 90
-    return sum(h.core.replica.statistics().intake_dropped for h in ensemble.hosts.values())
+    return sum(h.core.replica.statistics().batches_dropped for h in ensemble.hosts.values())
 
 
 def test_ra_7_command_sent_again_after_a_leader_crash_is_applied_once() -> None:

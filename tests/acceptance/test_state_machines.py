@@ -15,7 +15,7 @@ from virtual_client import RoamingClient
 
 from quorate.protocol import zookeeper_client as wire
 from quorate.replication.state_machine import ApplyContext
-from quorate.simulation.plan import Wishes, draw_scenario
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Violation
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
@@ -76,7 +76,7 @@ class ClockedWorkload(CellsWorkload):
 
 def calm_run(workload: CellsWorkload) -> Run:
     """Five seconds without any fault."""
-    wishes = Wishes(workload="cells", duration_us=5_000_000, faults=(), nodes=3)
+    wishes = ScenarioOptions(workload="cells", duration_us=5_000_000, faults=(), nodes=3)
     return Run(draw_scenario(1, wishes, workload_named), workload=workload)
 
 
@@ -225,7 +225,7 @@ class RememberingWorkload(CellsWorkload):
 def test_th_11_replay_of_the_whole_log_is_snapshot_and_tail(seed: int) -> None:
     """TH-11, ZB-8: nodes restored from snapshots hold what the whole log gives from nothing."""
     workload = RememberingWorkload()
-    wishes = Wishes(workload="cells", duration_us=10_000_000)
+    wishes = ScenarioOptions(workload="cells", duration_us=10_000_000)
     run = Run(draw_scenario(seed, wishes, workload_named), workload=workload)
     run.run()
     fresh = Cells()

@@ -16,7 +16,7 @@ from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import check, create, delete, get, multi, set_data
 from quorate.replication.origins import AppliedBatches
 from quorate.simulation.ensemble import SimulatedEnsemble
-from quorate.simulation.plan import Wishes, draw_scenario
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.tree import multi as tree_multi
@@ -123,7 +123,7 @@ def test_kb_65_a_forwarded_write_takes_effect_once() -> None:
 
 def test_kb_65_fail_over_under_faults_loses_and_repeats_nothing() -> None:
     """Drawn faults of all kinds: what was acknowledged is there, exactly once."""
-    wishes = Wishes(duration_us=10_000_000)
+    wishes = ScenarioOptions(duration_us=10_000_000)
     for seed in (65, 66, 67):
         outcome = Run(draw_scenario(seed, wishes, workload_named)).run()
         assert outcome.figures["acknowledged"] > 50

@@ -13,14 +13,14 @@ import pytest
 from harness import is_alive, wait_until
 
 from quorate.simulation.farm import Farm, FarmFailed, Job
-from quorate.simulation.plan import Wishes
+from quorate.simulation.plan import ScenarioOptions
 from quorate.simulation.trial import Failure, attempt
 from quorate.simulation.workloads.catalogue import workload_named
 
 pytestmark = pytest.mark.process
 
 ROOT = Path(__file__).resolve().parents[2]
-SHORT = Job(Wishes(duration_us=1_000_000, nodes=3))
+SHORT = Job(ScenarioOptions(duration_us=1_000_000, nodes=3))
 BANK = str(ROOT / "examples" / "bank" / "test_bank.py")
 WAIT_SECONDS = 20
 
@@ -87,7 +87,7 @@ def test_a_worker_that_dies_is_an_error():
 
 def test_a_run_that_takes_too_long_is_broken_off():
     """A run of hours is reported after a second."""
-    job = Job(Wishes(duration_us=3_600_000_000, nodes=3), seconds_max=1)
+    job = Job(ScenarioOptions(duration_us=3_600_000_000, nodes=3), seconds_max=1)
     with Farm(job, jobs=1) as farm:
         (failure,) = farm.run([1])
     assert isinstance(failure, Failure)

@@ -216,7 +216,7 @@ def _settings() -> Iterator[tuple[str, Facts]]:
                 key = name.removeprefix("--").replace("-", "_")
                 file.write_text(f'{key} = "?"')
                 said = _refusal({}, file), _refusal({f"QUORATE_{key.upper()}": "?"}, None)
-                if not any("no setting" in words for words in said) and key != "config":
+                if not any("not a setting" in words for words in said) and key != "config":
                     yield key, _setting(key, option.help or "", said[0])
 
 

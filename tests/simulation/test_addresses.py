@@ -33,7 +33,7 @@ def test_a_cluster_founds_itself_and_agrees_on_its_id(nodes):
     outcome = run.run()
     identities = [load_identity(host.disk) for host in run.cluster.hosts.values()]
     assert len({identity.cluster_id for identity in identities}) == 1
-    assert all(identity.has_begun for identity in identities)
+    assert all(identity.is_founded for identity in identities)
     assert outcome.figures["acknowledged"] >= 3
 
 

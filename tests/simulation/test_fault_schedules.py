@@ -7,11 +7,11 @@ contract, durability, exactly-once and what clients saw. A failing seed is named
 import pytest
 from seeded_runs import run_seed
 
-from quorate.simulation.plan import Wishes
+from quorate.simulation.plan import ScenarioOptions
 
 SEEDS = 120
 GROUP = 6
-WISHES = Wishes(duration_us=15_000_000)
+WISHES = ScenarioOptions(duration_us=15_000_000)
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, GROUP))
@@ -39,7 +39,7 @@ def test_pl_9_same_seed_same_run():
 
 def test_calm_cluster_elects_once_and_answers_everything():
     """Without faults there is one election and every request is answered."""
-    outcome = run_seed(1, Wishes(duration_us=5_000_000, faults=(), nodes=3))
+    outcome = run_seed(1, ScenarioOptions(duration_us=5_000_000, faults=(), nodes=3))
     assert outcome.elections == 1
     assert outcome.figures["unknown"] == 0
     assert outcome.figures["acknowledged"] > 20

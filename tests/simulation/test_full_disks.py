@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from quorate.simulation.actions import Action
-from quorate.simulation.plan import Wishes, draw_scenario
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
 
@@ -14,7 +14,7 @@ SECOND = 1_000_000
 
 def story(seed, workload, nodes, *actions):
     """A calm run of three nodes, but for these actions."""
-    wishes = Wishes(duration_us=12 * SECOND, faults=(), nodes=3, workload=workload)
+    wishes = ScenarioOptions(duration_us=12 * SECOND, faults=(), nodes=3, workload=workload)
     scenario = draw_scenario(seed, wishes, workload_named)
     filled = [Action(2 * SECOND + 1_000 * node, "fill", (node,)) for node in nodes]
     healed = [Action(7 * SECOND + 1_000 * node, "heal-disk", (node,)) for node in nodes]

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.simulation.plan import Wishes, draw_scenario
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.storage.store import Store
@@ -28,7 +28,7 @@ def test_ra_6_nothing_is_lost_with_next_to_no_log_in_memory(workload, monkeypatc
 
     monkeypatch.setattr(Store, "read_log", note)
     for seed in range(8):
-        wishes = Wishes(duration_us=12 * SECOND, faults=FAULTS, workload=workload)
+        wishes = ScenarioOptions(duration_us=12 * SECOND, faults=FAULTS, workload=workload)
         run = Run(draw_scenario(seed, wishes, workload_named))
         made = run.workload
         if workload == "cells":

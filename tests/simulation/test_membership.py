@@ -7,7 +7,7 @@ import pytest
 from quorate.consensus.change import Change
 from quorate.simulation.actions import Action
 from quorate.simulation.ensemble import SimulatedEnsemble
-from quorate.simulation.plan import Wishes, draw_scenario
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Violation
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
@@ -15,12 +15,14 @@ from quorate.simulation.workloads.catalogue import workload_named
 SECOND = 1_000_000
 SEEDS = 18
 GROUP = 3
-WISHES = Wishes(duration_us=15 * SECOND, faults=("membership", "crash", "partition", "unrest"))
+WISHES = ScenarioOptions(
+    duration_us=15 * SECOND, faults=("membership", "crash", "partition", "unrest")
+)
 
 
 def calm_scenario(workload, *actions):
     """Three nodes and three spare machines, clients at work, and nothing else but ``actions``."""
-    wishes = Wishes(workload=workload, nodes=3, duration_us=12 * SECOND, faults=())
+    wishes = ScenarioOptions(workload=workload, nodes=3, duration_us=12 * SECOND, faults=())
     return replace(draw_scenario(1, wishes, workload_named), spares=3, actions=actions)
 
 
@@ -78,8 +80,10 @@ def test_changes_of_members_leave_the_other_draws_alone():
     """A seed's other faults and clients are the same with and without them."""
     others = ("crash", "partition", "links", "disk")
     for seed in range(20):
-        without = draw_scenario(seed, Wishes(faults=others), workload_named)
-        with_them = draw_scenario(seed, Wishes(faults=(*others, "membership")), workload_named)
+        without = draw_scenario(seed, ScenarioOptions(faults=others), workload_named)
+        with_them = draw_scenario(
+            seed, ScenarioOptions(faults=(*others, "membership")), workload_named
+        )
         kept = [action for action in with_them.actions if action in without.actions]
         assert kept == list(without.actions)
         assert with_them.steps == without.steps

@@ -14,7 +14,7 @@ from quorate.simulation.links import LinkQuality
 SECOND = 1_000_000
 GREEDY, WINDOW = 16, 12
 VALUE = bytes(20_000)
-PIPELINE_BYTES_MAX = ServiceSettings().crowd_bytes * PIPELINE_CROWDS_MAX
+PIPELINE_BYTES_MAX = ServiceSettings().overload_bytes * PIPELINE_CROWDS_MAX
 
 
 class Greedy(Client):

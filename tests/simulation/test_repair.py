@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.simulation.plan import Wishes, draw_scenario
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Violation
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
@@ -10,7 +10,7 @@ from quorate.simulation.workloads.catalogue import workload_named
 SECOND = 1_000_000
 SEEDS = 12
 GROUP = 3
-WISHES = Wishes(duration_us=15 * SECOND, faults=("repair",))
+WISHES = ScenarioOptions(duration_us=15 * SECOND, faults=("repair",))
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, GROUP))

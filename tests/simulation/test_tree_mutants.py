@@ -18,7 +18,7 @@ from quorate.service import (
 )
 from quorate.service.batch import FRAMES
 from quorate.simulation.judges.sessions import SessionJudge
-from quorate.simulation.plan import Wishes, draw_scenario
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
@@ -65,7 +65,7 @@ def cut_off():
 
 def drawn(first, *faults):
     """The scenarios of some seeds."""
-    wishes = Wishes(workload="tree", duration_us=DURATION_US, faults=faults or None)
+    wishes = ScenarioOptions(workload="tree", duration_us=DURATION_US, faults=faults or None)
     for seed in range(first, first + SEEDS):
         yield draw_scenario(seed, wishes, workload_named)
 

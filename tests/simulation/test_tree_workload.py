@@ -8,14 +8,14 @@ import pytest
 from seeded_runs import run_seed
 
 from quorate.errors import BadInput
-from quorate.simulation.plan import Wishes, draw_scenario
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import format_scenario, parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
 
 SEEDS = 60
 GROUP = 6
-WISHES = Wishes(workload="tree", duration_us=15_000_000)
+WISHES = ScenarioOptions(workload="tree", duration_us=15_000_000)
 
 
 def story(lines, nodes=3, clients=2):
@@ -62,7 +62,9 @@ def test_pl_9_same_seed_same_run_and_same_text():
 
 def test_calm_ensemble_loses_nothing():
     """Without faults every request is answered, and only clients end sessions."""
-    outcome = run_seed(2, Wishes(workload="tree", duration_us=8_000_000, faults=(), nodes=3))
+    outcome = run_seed(
+        2, ScenarioOptions(workload="tree", duration_us=8_000_000, faults=(), nodes=3)
+    )
     assert outcome.elections == 1
     assert outcome.figures["acknowledged"] > 20
 

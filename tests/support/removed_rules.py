@@ -87,13 +87,13 @@ def keeps_a_log_that_disagrees_with_the_snapshot(patch: pytest.MonkeyPatch) -> N
 
 
 def changes_before_its_term_is_committed(patch: pytest.MonkeyPatch) -> None:
-    why_not_now = membership.why_not_now
+    refusal_reason = membership.refusal_reason
 
     def early(state: RaftState) -> str:
-        reason = why_not_now(state)
+        reason = refusal_reason(state)
         return "" if "committed nothing yet" in reason else reason
 
-    patch.setattr(membership, "why_not_now", early)
+    patch.setattr(membership, "refusal_reason", early)
 
 
 def leaves_the_joint_state_at_every_commit(patch: pytest.MonkeyPatch) -> None:

@@ -6,14 +6,14 @@ So the judges of the simulator are put before such a system, and must refuse it.
 
 import pytest
 
-from quorate.simulation.plan import Wishes, draw_scenario
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Kind, Violation
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.simulation.workloads.cells import Cells, CellsWorkload
 
-CALM = Wishes(workload="cells", nodes=3, duration_us=5_000_000, faults=())
-FAULTY = Wishes(workload="cells", nodes=3, duration_us=10_000_000)
+CALM = ScenarioOptions(workload="cells", nodes=3, duration_us=5_000_000, faults=())
+FAULTY = ScenarioOptions(workload="cells", nodes=3, duration_us=10_000_000)
 
 
 class Always42(Cells):

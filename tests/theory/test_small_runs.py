@@ -21,7 +21,7 @@ from quorate.errors import DiskFailed, QuorateError
 from quorate.simulation.disk import VirtualDisk
 from quorate.simulation.mutants.catalogue import mutants
 from quorate.simulation.mutants.hunt import Caught, hunt
-from quorate.simulation.plan import Wishes
+from quorate.simulation.plan import ScenarioOptions
 
 TESTS = Path(__file__).parents[1]
 PLANTED = (
@@ -56,7 +56,7 @@ def test_th_14_small_runs_find_what_was_planted():
     found = {}
     for mutant in mutants():
         if mutant.name in PLANTED:
-            wishes = Wishes(mutant.workload, nodes=3, clients=2, duration_us=SMALL_US)
+            wishes = ScenarioOptions(mutant.workload, nodes=3, clients=2, duration_us=SMALL_US)
             found[mutant.name] = hunt(mutant, wishes, 1, SEEDS_MAX)
     assert sorted(found) == sorted(PLANTED)
     missed = [name for name, verdict in found.items() if not isinstance(verdict, Caught)]

@@ -14,7 +14,7 @@ import ssl
 from typing import Any
 
 from quorate.node.settings.units import Address
-from quorate.node.tls.identity import objection_to
+from quorate.node.tls.identity import certificate_error
 
 _ANSWER_BYTES_MAX = 1 << 20
 """Also the size of a snapshot chunk (``node/admin/snapshot_pages.py``)."""
@@ -46,7 +46,7 @@ def connect(
         return sock
     try:
         secured = context.wrap_socket(sock)
-        objection = objection_to(secured.getpeercert(), 0, address.host)
+        objection = certificate_error(secured.getpeercert(), 0, address.host)
         if objection is not None:
             secured.close()
             raise ssl.SSLError(objection)

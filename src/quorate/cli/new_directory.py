@@ -14,7 +14,7 @@ from quorate.errors import SettingsError, UsageError
 from quorate.node.settings.node_settings import cluster_text
 from quorate.node.settings.units import parse_cluster
 from quorate.storage.real_disk import RealDisk
-from quorate.storage.transplant import NewDirectory, Source, refuse_filled, transplant
+from quorate.storage.transplant import NewDirectory, Source, require_empty, transplant
 
 
 def member_options(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -59,7 +59,7 @@ def make_directory(path: Path, new: NewDirectory, source: Source) -> int:
         UsageError: the directory is not empty.
         StorageError: it could not be written, or the source is damaged.
     """
-    disk = RealDisk(path, refuse_filled)
+    disk = RealDisk(path, require_empty)
     try:
         return transplant(disk, new, source)
     finally:

@@ -15,7 +15,7 @@ import click
 
 from quorate.errors import UsageError
 from quorate.node.settings.node_settings import SETTINGS, NodeSettings
-from quorate.sources import insist_on_sources
+from quorate.sources import reexec_with_sources
 
 _HELP = """Run one node in the foreground until SIGTERM.
 
@@ -64,7 +64,7 @@ def _run(
 
     settings = load()
     if settings.profile is not None:
-        insist_on_sources()  # compiled functions do not appear in stack samples
+        reexec_with_sources()  # compiled functions do not appear in stack samples
     raise SystemExit(run_node(settings, stop_with_stdin=stop_with_stdin, load_again=load))
 
 

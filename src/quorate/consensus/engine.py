@@ -63,7 +63,7 @@ Draw: TypeAlias = Callable[[int], int]
 Message: TypeAlias = Any
 """An engine-specific message, opaque to the driver, which uses ``encode`` and ``decode``.
 
-A message that reports data loss on its sender's disk has ``tells_of_loss = True``; until then, the
+A message that reports data loss on its sender's disk has ``reports_data_loss = True``; until then, the
 simulator's checkers count what that node once stored.
 """
 
@@ -386,7 +386,7 @@ class MembershipStatistics:
     index: int  # of the entry that the configuration in force comes from; 0: bootstrap
     is_committed: bool
     standing: str  # of this node: "voter", "witness", "learner", "joining", "removed"
-    under_way: str  # description of the change in progress; empty: none
+    in_progress: str  # description of the change in progress; empty: none
     catching_up: tuple[CatchUp, ...]  # empty unless leading
     last_failure: str  # why this leader last aborted a change; empty: never
 

@@ -117,14 +117,14 @@ class Found(NamedTuple):
     Attributes:
         node_id: the member.
         address: where it was dialled.
-        standing_ms: how long the link has been up.
+        uptime_ms: how long the link has been up.
         began_with: ``fingerprint`` of the address that its log had for it when it started, as its
             hello reports; 0 if not reported.
     """
 
     node_id: int
     address: str
-    standing_ms: int
+    uptime_ms: int
     began_with: int
 
 
@@ -147,9 +147,9 @@ def outdated(
         worked_ms_min: how long a link must have been up.
     """
     moved = {}
-    for node, address, standing_ms, began_with in found:
+    for node, address, uptime_ms, began_with in found:
         known = logged.get(node, "")
-        if address == known or standing_ms < worked_ms_min or began_with != fingerprint(known):
+        if address == known or uptime_ms < worked_ms_min or began_with != fingerprint(known):
             continue
         others = [each for other, each in logged.items() if other != node]
         if is_loopback(address) and not all(map(is_loopback, others)):

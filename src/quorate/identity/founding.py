@@ -94,7 +94,7 @@ class Votes:
         )
 
 
-class Begun(NamedTuple):
+class Founded(NamedTuple):
     """The result of founding.
 
     Attributes:
@@ -129,7 +129,7 @@ class Founding:
         assert node_id in founders
         self.node_id = node_id
         self.votes = votes or Votes()
-        self.begun: Begun | None = None
+        self.begun: Founded | None = None
         self.refusal = ""
         """Why this directory must not found or join the cluster; empty if it may."""
         self._directory_id = directory_id
@@ -154,7 +154,7 @@ class Founding:
 
     # ---- proposing -----------------------------------------------------------------------------
 
-    def look(self) -> Message:
+    def probe(self) -> Message:
         """A request that asks the others whether the cluster exists; pass replies to ``learn``."""
         return self._message("look")
 
@@ -292,7 +292,7 @@ class Founding:
 
     def _begin(self, cluster_id: bytes, directories: Mapping[int, bytes]) -> None:
         peers = {node: directories[node] for node in directories if node != self.node_id}
-        self.begun = Begun(cluster_id, peers)
+        self.begun = Founded(cluster_id, peers)
 
     def _of_this_ballot(self, answers: Mapping[int, Message], state: str) -> dict[int, Message]:
         return {
@@ -333,7 +333,7 @@ class Founding:
         }
 
 
-def answer_begun(identity: Identity, request: Message) -> Message:
+def answer_founded(identity: Identity, request: Message) -> Message:
     """The reply to any founding request, from a node that already belongs to a cluster."""
     node = request.get("node_id")
     known = {**dict(identity.peers), identity.node_id: identity.directory_id}

@@ -50,7 +50,7 @@ class Refusal(NamedTuple):
     is_final: bool
 
 
-class Answered(Enum):
+class DialOutcome(Enum):
     """The outcome of dialling a node."""
 
     LINKED = "linked"
@@ -154,7 +154,7 @@ class PeerChecks:
 
     def judge_answer(
         self, node_id: int, hello: Hello, refusal: Refusal | None, linked: Hello | None
-    ) -> tuple[Answered, str]:
+    ) -> tuple[DialOutcome, str]:
         """Classify the reply of a dialled node; return the outcome and its reason.
 
         Args:
@@ -167,23 +167,23 @@ class PeerChecks:
             RemoteProtocolError: the hello is malformed.
         """
         if hello.node_id != node_id:
-            return Answered.ANOTHER, f"{_WRONG_NODE}: it is node {hello.node_id}, not {node_id}"
+            return DialOutcome.ANOTHER, f"{_WRONG_NODE}: it is node {hello.node_id}, not {node_id}"
         if refusal is not None and not hello.cluster_id:  # it has no cluster yet
-            return Answered.ANOTHER, f"{_REFUSES}: {refusal.reason}"
+            return DialOutcome.ANOTHER, f"{_REFUSES}: {refusal.reason}"
         objection = self._judge_who(hello, linked)
         if objection is not None and (
             objection.is_final or hello.cluster_id != self.own.cluster_id
         ):
-            return Answered.ANOTHER, f"{_WRONG_NODE}: {objection.reason}"
+            return DialOutcome.ANOTHER, f"{_WRONG_NODE}: {objection.reason}"
         if refusal is not None:
             is_believed = refusal.is_final and objection is None
-            answered = Answered.STOP if is_believed else Answered.REFUSED
+            answered = DialOutcome.STOP if is_believed else DialOutcome.REFUSED
             return answered, f"{_REFUSES}: {refusal.reason}"
         if objection is not None:
-            return Answered.REFUSED, objection.reason
+            return DialOutcome.REFUSED, objection.reason
         if words := self._why_not(hello.level, f"node {node_id}"):
-            return Answered.REFUSED, words
-        return Answered.LINKED, ""
+            return DialOutcome.REFUSED, words
+        return DialOutcome.LINKED, ""
 
     def _judge_directory(self, hello: Hello) -> Refusal | None:
         try:

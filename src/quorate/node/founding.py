@@ -114,7 +114,7 @@ class _Founder:
             if self._may_propose(loop.time() - begun_at):
                 tell = await self._propose(own)
             else:
-                self._heard = await self._ask(own, founding.look())
+                self._heard = await self._ask(own, founding.probe())
                 founding.learn(self._heard)
             if founding.refusal:
                 raise WrongDirectory(founding.refusal)
@@ -187,7 +187,7 @@ class _Founder:
     def _save(self) -> None:
         """Persist the votes, or the cluster id once it is chosen."""
         founding = self._founding
-        if founding.begun is not None and not self._identity.has_begun:
+        if founding.begun is not None and not self._identity.is_founded:
             self._identity = self._identity.begun(
                 founding.begun.cluster_id, founding.begun.peers.items()
             )
@@ -280,7 +280,7 @@ async def _asked(address: Address, own: Hello, request: Message, secured: Secure
 
 def _hello(identity: Identity, bootstrap: Bootstrap) -> Hello:
     return Hello(
-        cluster_id=identity.cluster_id.hex() if identity.has_begun else "",
+        cluster_id=identity.cluster_id.hex() if identity.is_founded else "",
         node_id=identity.node_id,
         directory_id=identity.directory_id.hex(),
         incarnation=identity.incarnation,

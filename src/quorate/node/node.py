@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 from quorate import __version__, build_info
 from quorate.consensus.entry import Recovered
 from quorate.errors import CorruptData, DiskFull, QuorateError
-from quorate.identity.founding import answer_begun
+from quorate.identity.founding import answer_founded
 from quorate.identity.incarnations import start_of
 from quorate.identity.peer_checks import OLD_COPY, PeerChecks
 from quorate.node import events, exit_codes
@@ -483,7 +483,7 @@ class Node:
     async def _answer(self, request: Request) -> Request:
         """Dispatch a request from the peer port."""
         if request.get("ask") == "found":
-            return answer_begun(self._store.identity, request)
+            return answer_founded(self._store.identity, request)
         if request.get("ask") == ASKED:
             return peer_addresses(self._peers.members_linked())
         return await self._api.answer(request)

@@ -103,7 +103,7 @@ def _run(
     check_not_retired(disk)
     identity = load_identity(disk)
     try:
-        if identity is None or not identity.has_begun:
+        if identity is None or not identity.is_founded:
             identity = _begin(settings, disk, identity, security, stop_with_stdin)
         bootstrap = begin_again(settings, identity, load_members(disk))
         memory.begin_loading()

@@ -111,7 +111,7 @@ class _Steps:
             refuse_foreign([file.name for file in path.iterdir() if file.name != LOCK_NAME])
             check_not_retired(disk)
             identity = load_identity(disk)
-        if identity is not None and identity.has_begun:
+        if identity is not None and identity.is_founded:
             self._bootstrap = begin_again(settings, identity)
             starts, cluster = start_of(identity.incarnation), identity.cluster_id.hex()
             return (

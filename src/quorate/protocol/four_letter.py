@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias
 
 from quorate.protocol import four_letter_lists as lists
-from quorate.protocol.holdings import EmptyListings, Listings
+from quorate.protocol.listings import EmptyListings, Listings
 
 COMPATIBLE_WITH = "3.8.0"
 """The ZooKeeper version reported to clients, which enable features based on it."""

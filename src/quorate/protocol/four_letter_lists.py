@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from itertools import chain
 
-from quorate.protocol.holdings import ConnectionRow, Listings, first, path_text
+from quorate.protocol.listings import ConnectionRow, Listings, first, path_text
 
 
 def connections_text(listings: Listings, list_max: int, clock_offset_ms: int) -> str:

@@ -35,9 +35,9 @@ from quorate.errors import RemoteProtocolError
 HELLO_CHANNEL = 0
 PEER_FRAME_BYTES_MAX = 64 << 20
 HELLO_BYTES_MAX = 1024
-ASKER_FRAME_BYTES_MAX = 64 << 10
+REQUEST_FRAME_BYTES_MAX = 64 << 10
 PEER_PROTOCOL_VERSION = 2
-"""The newest version that this release speaks. History: docs/compatibility.md."""
+"""The newest version that this release speaks. See docs/compatibility.md."""
 PEER_PROTOCOL_VERSION_MIN = 2
 """The oldest one."""
 
@@ -296,4 +296,4 @@ class PeerConnection:
         self.hello = Hello.decode(payload)
         self._limit = self.frame_bytes_max
         if not self.hello.cluster_id:
-            self._limit = min(self._limit, ASKER_FRAME_BYTES_MAX)
+            self._limit = min(self._limit, REQUEST_FRAME_BYTES_MAX)

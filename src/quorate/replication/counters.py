@@ -28,7 +28,7 @@ class ReplicaStatistics(NamedTuple):
     time_ms: int
     batches_pending: int
     bytes_pending: int
-    intake_dropped: int
+    batches_dropped: int
     duplicates_refused: int
     digest_agreed_index: int
     snapshot_running: bool
@@ -77,7 +77,7 @@ class ReplicaCounters:
         engine: EngineStatistics,
         applied_index: int,
         time_ms: int,
-        intake_dropped: int,
+        batches_dropped: int,
         digest_agreed_index: int,
         outbox: Outbox,
         snapshots: SnapshotPolicy,
@@ -89,7 +89,7 @@ class ReplicaCounters:
             time_ms=time_ms,
             batches_pending=len(outbox),
             bytes_pending=outbox.bytes_pending,
-            intake_dropped=intake_dropped,
+            batches_dropped=batches_dropped,
             duplicates_refused=self.duplicates_refused,
             digest_agreed_index=digest_agreed_index,
             snapshot_running=snapshots.is_running,

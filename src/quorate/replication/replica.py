@@ -99,7 +99,7 @@ class Replica(Replicated):
         self.applied_index = 0
         self.leadership = Leadership(0, NO_LEADER, established=False)
         self._outbox = Outbox(node_id, incarnation, settings.resend_ms)
-        self._proposer = Proposer(settings.intake_bytes_max, settings.entry_bytes_max)
+        self._proposer = Proposer(settings.queued_bytes_max, settings.entry_bytes_max)
         self._digests = DigestAgreement(node_id, settings.digest_interval, may_compare)
         self._snapshots = SnapshotPolicy(
             settings.snapshot_bytes_min, settings.snapshot_factor, node_id
@@ -334,7 +334,7 @@ class Replica(Replicated):
             engine=self.engine.statistics(),
             applied_index=self.applied_index,
             time_ms=self.log_state.time_ms,
-            intake_dropped=self._proposer.dropped,
+            batches_dropped=self._proposer.dropped,
             digest_agreed_index=self._digests.agreed_index,
             outbox=self._outbox,
             snapshots=self._snapshots,

@@ -117,7 +117,7 @@ class ReplicaSettings:
 
     Attributes:
         entry_bytes_max: approximate maximum payload of an entry; a single sub-batch may exceed it.
-        intake_bytes_max: maximum size of the leader's proposal queue.
+        queued_bytes_max: maximum size of the leader's proposal queue.
         forward_bytes_max: approximate maximum size of a FORWARD message.
         resend_ms: time without progress before the oldest unapplied batch is resent. Matters only
             for lost messages; a new leader or link triggers a resend at once.
@@ -133,7 +133,7 @@ class ReplicaSettings:
     """
 
     entry_bytes_max: int = 1 << 20
-    intake_bytes_max: int = 64 << 20
+    queued_bytes_max: int = 64 << 20
     forward_bytes_max: int = 4 << 20
     resend_ms: int = 500
     digest_interval: int = 256
@@ -144,7 +144,7 @@ class ReplicaSettings:
     release: str = ""
 
     def __post_init__(self) -> None:
-        if self.intake_bytes_max < self.entry_bytes_max:
-            raise SettingsError("intake_bytes_max must be at least entry_bytes_max")
+        if self.queued_bytes_max < self.entry_bytes_max:
+            raise SettingsError("queued_bytes_max must be at least entry_bytes_max")
         if self.snapshot_bytes_min < 1 or self.snapshot_factor < 0:
             raise SettingsError("snapshot_bytes_min must be positive, snapshot_factor not negative")

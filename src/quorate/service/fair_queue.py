@@ -34,7 +34,7 @@ PIPELINE_REQUESTS_MAX: Final = 4_096
 """Requests in the pipeline: about 40 ms of work per node, several times the disk latency."""
 
 PIPELINE_CROWDS_MAX: Final = 8
-"""Bytes in the pipeline, in multiples of ``crowd_bytes``."""
+"""Bytes in the pipeline, in multiples of ``overload_bytes``."""
 
 TURN_BYTES: Final = 16 << 10
 """Approximate bytes that a connection sends in its turn; at least one run."""
@@ -50,7 +50,7 @@ class FairQueue:
     """Runs that wait for capacity in the log's pipeline.
 
     Args:
-        crowd_bytes: overload threshold; with fewer unanswered bytes, writes bypass the queue.
+        overload_bytes: overload threshold; with fewer unanswered bytes, writes bypass the queue.
 
     Attributes:
         is_overloaded: whether new writes must go through this queue.
@@ -72,7 +72,7 @@ class FairQueue:
         "size_bytes",
     )
 
-    def __init__(self, crowd_bytes: int) -> None:
+    def __init__(self, overload_bytes: int) -> None:
         self.is_overloaded = False
         self.count = 0
         self.size_bytes = 0
@@ -81,7 +81,7 @@ class FairQueue:
         self._sent: dict[int, int] = {}  # when idle connections would be due
         self._time = 0  # virtual: bytes that each connection could have sent
         self._number = 0
-        self._crowd_bytes = self._pipeline_bytes = crowd_bytes
+        self._crowd_bytes = self._pipeline_bytes = overload_bytes
         self._has_sent_batch = False  # in this turn
 
     def next_batch(self, runs: list[tuple[bytes, bytes]], unanswered_bytes: int) -> bytes | None:
@@ -142,9 +142,9 @@ class FairQueue:
         self.size_bytes -= size
         if requests:
             enough = size * PIPELINE_REQUESTS_MAX // requests
-            crowd_bytes = self._crowd_bytes
+            overload_bytes = self._crowd_bytes
             self._pipeline_bytes = min(
-                max(enough, crowd_bytes // 4), crowd_bytes * PIPELINE_CROWDS_MAX
+                max(enough, overload_bytes // 4), overload_bytes * PIPELINE_CROWDS_MAX
             )
         if len(self._sent) > 2 * len(self._order) + _IDLE_MAX:
             self._drop_idle()

@@ -15,7 +15,7 @@ from quorate.protocol.four_letter import (
     View,
     answer_word,
 )
-from quorate.protocol.holdings import Listings
+from quorate.protocol.listings import Listings
 from quorate.service.client import Client
 from quorate.service.counters import Counters, Traffic
 from quorate.service.settings import ServiceSettings

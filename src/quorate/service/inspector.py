@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from quorate.protocol.holdings import ConnectionRow, WatchSummary
+from quorate.protocol.listings import ConnectionRow, WatchSummary
 from quorate.service.client import Client
 from quorate.tree.tree import Tree
 from quorate.tree.watches import ClientWatches

@@ -130,7 +130,7 @@ class ClientService:
         self._is_catching_up = False  # the digest is being rebuilt after a restore
         # Towards the log.
         self._parts: list[tuple[bytes, bytes]] = []  # head and frames of each run
-        self._queue = FairQueue(settings.crowd_bytes)  # runs that wait for capacity in the log
+        self._queue = FairQueue(settings.overload_bytes)  # runs that wait for capacity in the log
         self._in_log_bytes = 0  # including queued runs
         self._in_log_runs = 0
         self._token = 0  # of the newest read point
@@ -322,7 +322,9 @@ class ClientService:
     def take_batch(self) -> bytes | None:
         """The next payload for the log; call until it returns None."""
         parts = self._parts
-        if self._queue.is_overloaded or (parts and self._in_log_bytes > self.settings.crowd_bytes):
+        if self._queue.is_overloaded or (
+            parts and self._in_log_bytes > self.settings.overload_bytes
+        ):
             return self._queue.next_batch(parts, self._in_log_bytes)
         if not parts:
             return None

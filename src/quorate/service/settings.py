@@ -35,7 +35,7 @@ class ServiceSettings:
         connection_outstanding_bytes_max: unanswered bytes above which a connection is paused.
         connection_requests_max: held requests above which a connection is paused.
         outstanding_bytes_max: limit on unanswered bytes of all connections together.
-        crowd_bytes: unanswered write bytes above which fair queueing starts; the log's pipeline
+        overload_bytes: unanswered write bytes above which fair queueing starts; the log's pipeline
             then holds up to eight times as much (``fair_queue.py``).
         output_bytes_max: answers to reads queued on one connection before others wait.
         watches_per_connection_max: a connection that asks for more is closed.
@@ -63,7 +63,7 @@ class ServiceSettings:
     connection_outstanding_bytes_max: int = 4 << 20
     connection_requests_max: int = 10_000
     outstanding_bytes_max: int = 64 << 20
-    crowd_bytes: int = 256 << 10
+    overload_bytes: int = 256 << 10
     output_bytes_max: int = OUTPUT_BYTES_MAX
     watches_per_connection_max: int = WATCHES_PER_CONNECTION_MAX
     watches_max: int = WATCHES_MAX

@@ -31,7 +31,7 @@ from quorate.simulation.network import LinkQuality, VirtualNetwork
 from quorate.simulation.operator import Operator
 from quorate.simulation.outsiders import Outsiders, is_led
 from quorate.simulation.world import World
-from quorate.storage.gaps import Wanted
+from quorate.storage.gaps import EntryRange
 
 FILLED_SLACK_BYTES = 2_000
 
@@ -602,7 +602,7 @@ class VirtualCluster:
         can ask only the nodes on its own list.
         """
         members = [host for host in self.hosts.values() if host.life and host.retired is None]
-        begun = [host for host in members if host.has_begun]
+        begun = [host for host in members if host.is_founded]
         addresses = {host.node_id: host.address for host in members}
         wrong = [host for host in members if host not in begun]
         leaders = self.checkers.engine.leaders
@@ -612,7 +612,7 @@ class VirtualCluster:
         wrong += [self.world.rng("settings").pick(begun)] if begun else []
         for host in wrong:
             current = {node: addresses.get(node, host.listed[node]) for node in host.listed}
-            if host.has_begun:
+            if host.is_founded:
                 current |= addresses
             host.listed = current
             if host.alive or host.is_starting:
@@ -644,7 +644,7 @@ class VirtualCluster:
         self.world.mark(payload)
         self.links.deliver(sender, receiver, channel, payload)
 
-    def _ask_for_entries(self, node: int, wanted: Wanted) -> list[Entry] | None:
+    def _ask_for_entries(self, node: int, wanted: EntryRange) -> list[Entry] | None:
         """Fetch entries for a damaged log from any reachable node."""
         is_cut = self.network.is_cut
         for other, host in self.hosts.items():

@@ -21,8 +21,8 @@ from typing import Protocol
 from quorate.consensus.change import Change
 from quorate.consensus.membership import Configuration
 from quorate.identity.addresses import AddressBook, Source, fingerprint
-from quorate.identity.founding import Message, answer_begun
-from quorate.identity.peer_checks import Answered, PeerChecks, Refusal
+from quorate.identity.founding import Message, answer_founded
+from quorate.identity.peer_checks import DialOutcome, PeerChecks, Refusal
 from quorate.protocol.peer import Hello
 from quorate.replication.eras import newest_in_log
 from quorate.simulation.direct_links import closed, opened
@@ -352,7 +352,7 @@ class Process:
     def answer(self, request: Message) -> Message:
         """Tell a founder that the cluster has begun."""
         if request.get("ask") == "found":
-            return answer_begun(self.host.identity, request)
+            return answer_founded(self.host.identity, request)
         return {"code": 400, "words": "an unknown request"}
 
     def _judge(self, hello: Hello) -> Refusal | None:
@@ -364,7 +364,7 @@ class Process:
 
     def judge_answer(
         self, node: int, hello: Hello, refusal: Refusal | None
-    ) -> tuple[Answered, str]:
+    ) -> tuple[DialOutcome, str]:
         """Classify the reply to the hello sent to ``node``."""
         return self.checks.judge_answer(node, hello, refusal, self._linked(hello.node_id))
 
@@ -488,27 +488,29 @@ class Link:
         self._is_dialling = False
         listener = self._exchange.listener_at(process.host, self.address)
         try:
-            answered = self._exchange_hellos(listener) if listener is not None else Answered.ANOTHER
+            answered = (
+                self._exchange_hellos(listener) if listener is not None else DialOutcome.ANOTHER
+            )
         except Gone:
-            answered = Answered.ANOTHER
+            answered = DialOutcome.ANOTHER
         self._go_on(answered)
 
-    def _go_on(self, answered: Answered) -> None:
+    def _go_on(self, answered: DialOutcome) -> None:
         if self._process.is_gone:
             return
-        if answered is Answered.ANOTHER:
+        if answered is DialOutcome.ANOTHER:
             if self.book.failed(self.address):
                 self._dial_later()
             else:
                 self._dial()
-        elif answered is Answered.REFUSED:
+        elif answered is DialOutcome.REFUSED:
             self._dial_later()
 
-    def _exchange_hellos(self, listener: Listener) -> Answered:
+    def _exchange_hellos(self, listener: Listener) -> DialOutcome:
         process = self._process
         hello, refusal = listener.greet(process, process.hello._replace(meant=self.node))
         answered, reason = process.judge_answer(self.node, hello, refusal)
-        if answered is Answered.LINKED:
+        if answered is DialOutcome.LINKED:
             assert isinstance(listener, Process)
             self._exchange.judge.outsiders_are_never_linked(
                 process.host.node_id, self.node, process.host.outsider, listener.host.outsider
@@ -520,6 +522,6 @@ class Link:
             return answered
         if refusal is None and isinstance(listener, Process):
             listener.forget(process)  # it had accepted us
-        if answered is Answered.STOP:
+        if answered is DialOutcome.STOP:
             process.host.obey(f"node {self.node} {reason}")
         return answered

@@ -29,7 +29,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from quorate.errors import QuorateError, UsageError
-from quorate.simulation.plan import Wishes, draw_scenario
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Outcome
 from quorate.simulation.scenario import Scenario
 from quorate.simulation.trial import Verdict, WorkloadOf, failure_of, workload_of_machine
@@ -60,7 +60,7 @@ class Job:
         seconds_max: a run that takes longer in real time counts as one that never ends.
     """
 
-    wishes: Wishes = field(default_factory=Wishes)
+    wishes: ScenarioOptions = field(default_factory=ScenarioOptions)
     machine: str = ""
     around: str = ""
     seconds_max: int = SECONDS_MAX
@@ -97,7 +97,7 @@ class Job:
         wishes = fields.pop("wishes")
         if wishes["faults"] is not None:
             wishes["faults"] = tuple(wishes["faults"])
-        return cls(wishes=Wishes(**wishes), **fields)
+        return cls(wishes=ScenarioOptions(**wishes), **fields)
 
 
 def cores() -> int:

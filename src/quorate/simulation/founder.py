@@ -79,7 +79,7 @@ class Founder:
         host, disk = self._host, self._host.disk
         check_not_retired(disk)
         identity = load_identity(disk)
-        if identity is not None and identity.has_begun:
+        if identity is not None and identity.is_founded:
             return False
         self._attempt += 1
         self._is_called = self._is_asking = self._is_woken = False
@@ -154,7 +154,7 @@ class Founder:
             self._save()
             self._ask(request, self._propose)
         else:
-            self._ask(founding.look(), self._learn)
+            self._ask(founding.probe(), self._learn)
 
     def _propose(self, answers: Answers) -> None:
         request = self._founding.propose(answers)
@@ -217,7 +217,7 @@ class Founder:
     def _save(self) -> None:
         """Make durable what was promised, and that the cluster has begun."""
         founding, disk = self._founding, self._host.disk
-        if founding.begun is not None and not self._identity.has_begun:
+        if founding.begun is not None and not self._identity.is_founded:
             peers = founding.begun.peers.items()
             self._identity = self._identity.begun(founding.begun.cluster_id, peers)
             save_identity(disk, self._identity)

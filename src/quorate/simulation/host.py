@@ -43,7 +43,7 @@ from quorate.simulation.disk import VirtualDisk
 from quorate.simulation.judges.checkers import Checkers
 from quorate.simulation.log_backfill import VirtualBackfill
 from quorate.simulation.world import World
-from quorate.storage.gaps import Wanted
+from quorate.storage.gaps import EntryRange
 from quorate.storage.identity import Identity, load_identity
 from quorate.storage.notes import REMOVED_NAME
 from quorate.storage.repair import MARKER_NAME
@@ -327,12 +327,12 @@ class Host:
         return self._run(store, recovered)
 
     def _go_on(
-        self, open_it: Callable[..., tuple[Store, Recovered]], put_back: Callable[[], None]
+        self, open_it: Callable[..., tuple[Store, Recovered]], fill_gaps: Callable[[], None]
     ) -> None:
         """Continue start-up after a backfill, successful or not."""
 
         def begin() -> bool:
-            put_back()
+            fill_gaps()
             return self._run(*open_it(may_repair=True))
 
         if self._begin(begin):
@@ -359,7 +359,7 @@ class Host:
         self.core = self._build(self, store, recovered, make_engine)
         return True
 
-    def entries_between(self, wanted: Wanted) -> list[Entry] | None:
+    def entries_between(self, wanted: EntryRange) -> list[Entry] | None:
         """Entries for a peer's damaged log; also served while this node is backfilling."""
         is_silent = self.paused or self.disk.is_dead
         return self.backfill.tell(wanted, None if is_silent else self._store)
@@ -462,13 +462,13 @@ class Host:
         return self.identity.directory_id
 
     @property
-    def has_begun(self) -> bool:
+    def is_founded(self) -> bool:
         """Whether the directory belongs to a cluster; a damaged one does."""
         try:
             identity = load_identity(self.disk)
         except StorageError:
             return True
-        return identity is not None and identity.has_begun
+        return identity is not None and identity.is_founded
 
     def configuration(self) -> Configuration:
         """The members, as this node knows them."""
@@ -597,7 +597,7 @@ class Host:
     def _tick_once(self) -> None:
         core = self.core
         if core is not None:
-            if not self.disk.is_dead and self.gauge.look(self.disk.free_bytes()):
+            if not self.disk.is_dead and self.gauge.update(self.disk.free_bytes()):
                 core.disk_space(is_full=self.gauge.is_full)
             core.tick(self.clock.now_ms(), self.clock.wall_ms())
             if not core.is_quiet():

@@ -16,7 +16,7 @@ from quorate.consensus.entry import Entry
 from quorate.consensus.membership import Configuration
 from quorate.simulation.world import World
 from quorate.storage.disk import Disk
-from quorate.storage.gaps import Wanted
+from quorate.storage.gaps import EntryRange
 from quorate.storage.identity import load_identity
 from quorate.storage.log_backfill import LogBackfill
 from quorate.storage.store import Store
@@ -34,7 +34,7 @@ class VirtualBackfill:
     """
 
     def __init__(self, node_id: int, world: World) -> None:
-        self.ask: Callable[[int, Wanted], list[Entry] | None] = lambda _node, _wanted: None
+        self.ask: Callable[[int, EntryRange], list[Entry] | None] = lambda _node, _wanted: None
         self.patience_us = PATIENCE_US
         self.completed = 0
         self._node_id = node_id
@@ -51,7 +51,7 @@ class VirtualBackfill:
         """Abort the attempt."""
         self._backfill = None
 
-    def tell(self, wanted: Wanted, store: Store | None) -> list[Entry] | None:
+    def tell(self, wanted: EntryRange, store: Store | None) -> list[Entry] | None:
         """Entries for a peer's log, from this node's damaged log or its open store."""
         if self._backfill is not None:
             return self._backfill.entries(wanted)
@@ -85,7 +85,7 @@ class VirtualBackfill:
     ) -> None:
         if self._backfill is not backfill:
             return
-        found: dict[Wanted, list[Entry]] = {}
+        found: dict[EntryRange, list[Entry]] = {}
         for wanted in backfill.wanted:
             entries = self.ask(self._node_id, wanted)
             if entries is not None:
@@ -96,8 +96,8 @@ class VirtualBackfill:
             return
         self._backfill = None
 
-        def put_back() -> None:
-            if is_complete and backfill.put_back(found):
+        def fill_gaps() -> None:
+            if is_complete and backfill.fill_gaps(found):
                 self.completed += 1
 
-        go_on(put_back)
+        go_on(fill_gaps)

@@ -105,7 +105,7 @@ class Outsiders:
             is_known = self._is_expected(host)
         else:
             is_known = self.has_other_founder(host)
-        if not (host.has_begun and is_known):
+        if not (host.is_founded and is_known):
             return False
         self._displace(host, VirtualDisk(), "an empty directory")
         return True
@@ -113,7 +113,7 @@ class Outsiders:
     def has_other_founder(self, host: Host) -> bool:
         """Whether the directory of another founder says that the cluster has begun."""
         return any(
-            other.has_begun and not other.joins and not self.is_displaced(other.number)
+            other.is_founded and not other.joins and not self.is_displaced(other.number)
             for other in self._hosts.values()
             if other is not host
         )

@@ -44,7 +44,7 @@ AMBUSH_SHARE = 0.4
 
 
 @dataclass(frozen=True, slots=True)
-class Wishes:
+class ScenarioOptions:
     """Constraints on generated scenarios; the seed decides the rest.
 
     Attributes:
@@ -367,7 +367,9 @@ def parse_kinds(text: str) -> tuple[str, ...] | None:
     return None if parts == ["all"] else tuple(chosen)
 
 
-def draw_scenario(seed: int, wishes: Wishes, workload_of: Callable[[str], Workload]) -> Scenario:
+def draw_scenario(
+    seed: int, wishes: ScenarioOptions, workload_of: Callable[[str], Workload]
+) -> Scenario:
     """Turn a seed into a scenario.
 
     Args:
@@ -413,7 +415,7 @@ def draw_scenario(seed: int, wishes: Wishes, workload_of: Callable[[str], Worklo
     return replace(scenario, actions=tuple(actions), steps=tuple(steps))
 
 
-def _draw_reads(seed: int, wishes: Wishes, settings: RunSettings) -> RunSettings:
+def _draw_reads(seed: int, wishes: ScenarioOptions, settings: RunSettings) -> RunSettings:
     """Choose read mode and retries from the seed number, consuming no random draw."""
     place = seed % READS_EVERY
     by_lease = place == READS_EVERY - 1 if wishes.leases is None else wishes.leases

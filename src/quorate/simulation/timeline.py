@@ -18,7 +18,7 @@ from quorate.simulation.scenario import Step
 from quorate.simulation.workloads.replicas import ReplicaWorkload
 
 
-class Happening(NamedTuple):
+class TraceLine(NamedTuple):
     """One line of the trace.
 
     Attributes:
@@ -43,7 +43,7 @@ class Timeline:
         tell: called with each line.
     """
 
-    def __init__(self, run: Run, tell: Callable[[Happening], None]) -> None:
+    def __init__(self, run: Run, tell: Callable[[TraceLine], None]) -> None:
         self._world = run.world
         self._tell = tell
         self._cluster: Any = run.cluster  # Any, because its methods are replaced
@@ -67,7 +67,7 @@ class Timeline:
         setattr(owner, name, partial(around, getattr(owner, name)))
 
     def _say(self, who: str, what: str) -> None:
-        self._tell(Happening(self._world.now_us, who, what))
+        self._tell(TraceLine(self._world.now_us, who, what))
 
     # ---- hooks -----------------------------------------------------------------------------------
 

@@ -49,7 +49,7 @@ class Place:
     epoch: int | None
 
 
-class Wanted(NamedTuple):
+class EntryRange(NamedTuple):
     """A request for the entries, possibly none, strictly between two entries of one log."""
 
     after: Place
@@ -96,7 +96,7 @@ class Gap:
     following_chain: int
     removal: Record | None
     hard_states: tuple[bytes, ...]
-    wanted: Wanted | None
+    wanted: EntryRange | None
 
     def close(self, entries: Sequence[Entry]) -> bytes | None:
         """Encode the bytes that fill this gap; None if they do not fit."""
@@ -277,7 +277,7 @@ def _gap(
 
 def _step_over(
     image: LogImage, next_record: Record, snapshot: SnapshotMeta | None
-) -> tuple[Record | None, Wanted | None]:
+) -> tuple[Record | None, EntryRange | None]:
     """Advance the image to where the log resumes; return the removal record and what to fetch."""
     kind, _, epoch, index, _ = next_record
     if kind == RecordKind.RESET:
@@ -298,10 +298,10 @@ def _step_over(
         return removal, None
     missing = range(after + 1, index)
     image.add([(RecordKind.ENTRY, EntryKind.NOOP, 0, lost, b"") for lost in missing])
-    return removal, Wanted(Place(after, before_epoch), Place(index, epoch))
+    return removal, EntryRange(Place(after, before_epoch), Place(index, epoch))
 
 
-def entries_between(held: Sequence[Entry], first: int, wanted: Wanted) -> list[Entry] | None:
+def entries_between(held: Sequence[Entry], first: int, wanted: EntryRange) -> list[Entry] | None:
     """The entries between the two ends of ``wanted``; None if the log lacks any of them.
 
     Args:

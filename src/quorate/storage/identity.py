@@ -82,7 +82,7 @@ class Identity:
         assert self.node_id >= 1
 
     @property
-    def has_begun(self) -> bool:
+    def is_founded(self) -> bool:
         """Whether this directory's cluster has been founded."""
         return self.cluster_id != NOT_BEGUN
 
@@ -98,7 +98,7 @@ class Identity:
             cluster_id: of the cluster.
             peers: node and directory ids of the other founders, as far as they are known.
         """
-        assert not self.has_begun
+        assert not self.is_founded
         assert cluster_id != NOT_BEGUN
         files_id = self.files_id if self.is_made else cluster_id
         return replace(self, cluster_id=cluster_id, files_id=files_id, peers=tuple(sorted(peers)))
@@ -110,7 +110,7 @@ class Identity:
 
     def is_same_directory(self, other: Identity) -> bool:
         """Whether the other identity may be an earlier or later one of this very directory."""
-        if self.has_begun and other.has_begun:
+        if self.is_founded and other.is_founded:
             return self.owner == other.owner
         return (self.node_id, self.directory_id) == (other.node_id, other.directory_id)
 
@@ -162,7 +162,7 @@ class Identity:
     def encode(self) -> bytes:
         """Encode in a stable format, with a trailing CRC."""
         founding = self.founding.encode()
-        has_files_id = self.is_made or not self.has_begun
+        has_files_id = self.is_made or not self.is_founded
         parts = [
             _HEAD.pack(
                 _MAGIC,
@@ -261,7 +261,7 @@ def find_identity(disk: Disk) -> IdentityFound | None:
             f"{IDENTITY_NAME} and {COPY_NAME} are of different data directories: one of them was "
             "copied here by hand; put back the file that belongs here"
         )
-    newest = max(good.values(), key=lambda identity: (identity.has_begun, identity.incarnation))
+    newest = max(good.values(), key=lambda identity: (identity.is_founded, identity.incarnation))
     return IdentityFound(newest, problem)
 
 

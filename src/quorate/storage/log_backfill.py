@@ -18,7 +18,7 @@ from collections.abc import Mapping, Sequence
 
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
 from quorate.storage.disk import Disk, read_around_holes
-from quorate.storage.gaps import Gap, Wanted, describe_gaps, entries_between, find_gaps
+from quorate.storage.gaps import EntryRange, Gap, describe_gaps, entries_between, find_gaps
 from quorate.storage.identity import Identity
 from quorate.storage.record import Stamp
 from quorate.storage.recovery import LogImage, segment_name
@@ -66,7 +66,7 @@ class LogBackfill:
         return None if found is None else cls(disk, *found, snapshot)
 
     @property
-    def wanted(self) -> list[Wanted]:
+    def wanted(self) -> list[EntryRange]:
         """The ranges to fetch from peers."""
         return [gap.wanted for gap in self._gaps if gap.wanted is not None]
 
@@ -74,11 +74,11 @@ class LogBackfill:
         """Describe what is missing."""
         return describe_gaps(self._gaps)
 
-    def entries(self, wanted: Wanted) -> list[Entry] | None:
+    def entries(self, wanted: EntryRange) -> list[Entry] | None:
         """The entries that a peer requests; None unless all are readable here."""
         return entries_between(self._image.entries, self._image.first, wanted)
 
-    def put_back(self, found: Mapping[Wanted, Sequence[Entry]]) -> bool:
+    def fill_gaps(self, found: Mapping[EntryRange, Sequence[Entry]]) -> bool:
         """Fill all gaps; return False, with nothing changed, if the entries do not fit.
 
         Args:

@@ -164,13 +164,15 @@ class SnapshotFile:
             CorruptData: while iterating; earlier pieces were valid.
         """
         blocks = self.blocks(file)
-        return blocks if self.version == PLAIN else unfold(blocks, self._damaged)
+        return blocks if self.version == PLAIN else decompress(blocks, self._damaged)
 
     def _damaged(self, offset: int, words: str) -> CorruptData:
         return CorruptData(snapshot_name(self.meta), self.start + offset, f"{words}; {ADVICE}")
 
 
-def unfold(stored: Iterable[bytes], damaged: Callable[[int, str], QuorateError]) -> Iterator[bytes]:
+def decompress(
+    stored: Iterable[bytes], damaged: Callable[[int, str], QuorateError]
+) -> Iterator[bytes]:
     """Decompress a version 2 payload, given in pieces of any size.
 
     Args:

@@ -57,7 +57,7 @@ class SpaceGauge:
         self.is_full = False
         self.free_bytes = 0
 
-    def look(self, free_bytes: int) -> bool:
+    def update(self, free_bytes: int) -> bool:
         """Record a measurement; return whether ``is_full`` changed."""
         was_full, self.free_bytes = self.is_full, free_bytes
         enough = self._reserve_bytes

@@ -38,7 +38,7 @@ from quorate.errors import (
     WrongDirectory,
 )
 from quorate.storage.disk import Disk
-from quorate.storage.gaps import Wanted, entries_between
+from quorate.storage.gaps import EntryRange, entries_between
 from quorate.storage.identity import (
     Identity,
     load_identity,
@@ -298,7 +298,7 @@ class Store:
         last = min(last, wal.state.next_index - 1)
         return read_entries(self._disk, self._stamp, wal.marks, first, last, bytes_max)
 
-    def entries_between(self, wanted: Wanted) -> list[Entry] | None:
+    def entries_between(self, wanted: EntryRange) -> list[Entry] | None:
         """The entries that a peer's damaged log lacks; None if unavailable. Any thread.
 
         Raises:

@@ -64,7 +64,7 @@ class Survivor:
             incarnation: higher than any incarnation in the survivor's data.
         """
         identity = self.identity
-        cluster_id = identity.cluster_id if identity.has_begun else identity.files_id
+        cluster_id = identity.cluster_id if identity.is_founded else identity.files_id
         return Source(
             cluster_id, self.snapshot, self.pieces(), self.entries, self.hard_state, incarnation
         )

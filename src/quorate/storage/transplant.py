@@ -78,7 +78,7 @@ class Source:
         return sha256(text.encode() + configuration).digest()[:16]
 
 
-def refuse_filled(names: Sequence[str]) -> None:
+def require_empty(names: Sequence[str]) -> None:
     """Refuse a target directory that is not empty.
 
     Raises:
@@ -102,7 +102,7 @@ def transplant(disk: Disk, new: NewDirectory, source: Source) -> int:
         CorruptData: the source turned out to be damaged; throw the new directory away.
         DiskFailed: the same.
     """
-    refuse_filled(disk.names())
+    require_empty(disk.names())
     files_id = source.digest(new.configuration)
     store, _ = Store.open(
         disk,

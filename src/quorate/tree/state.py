@@ -28,7 +28,7 @@ from quorate.tree.paths import parent_of
 from quorate.tree.quotas import BELOW_QUOTA, QUOTA, Excess, Quotas
 from quorate.tree.sessions import Session
 from quorate.tree.snapshot import Capture
-from quorate.tree.watching import Audience
+from quorate.tree.watching import EventSink
 from quorate.tree.znode import Stored, Znode, has_ttl, next_version, unpack
 
 ROOT: Final = b"/"
@@ -204,7 +204,7 @@ class Transaction:
 
     __slots__ = ("session", "time_ms", "watches", "zxid")
 
-    def __init__(self, session: Session, zxid: int, time_ms: int, watches: Audience) -> None:
+    def __init__(self, session: Session, zxid: int, time_ms: int, watches: EventSink) -> None:
         self.session = session
         self.zxid = zxid
         self.time_ms = time_ms

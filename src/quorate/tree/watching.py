@@ -20,7 +20,7 @@ from quorate.protocol.zookeeper import EventType
 from quorate.tree.acl import Acl
 
 
-class Audience(Protocol):
+class EventSink(Protocol):
     """The watch tables as writes see them: they receive events.
 
     Attributes:
@@ -49,7 +49,7 @@ class Audience(Protocol):
         """
 
 
-class Watches(Audience, Protocol):
+class Watches(EventSink, Protocol):
     """The watch tables as reads see them: watches can be armed, too."""
 
     def add(self, table: Mapping[bytes, Any], path: bytes, watcher: Any) -> None:
@@ -80,7 +80,7 @@ class DeferredWatches:
 
     __slots__ = ("_fired", "_watches", "children", "data", "recursive")
 
-    def __init__(self, watches: Audience) -> None:
+    def __init__(self, watches: EventSink) -> None:
         self._watches = watches
         self._fired: list[tuple[Mapping[bytes, Any], int, bytes, int, Acl]] = []
         self.data = watches.data
@@ -106,7 +106,7 @@ _CHILDREN_CHANGED: Final = int(EventType.CHILDREN_CHANGED)
 
 
 def fire_created(
-    watches: Audience, path: bytes, parent_path: bytes, zxid: int, acl: Acl, parent_acl: Acl
+    watches: EventSink, path: bytes, parent_path: bytes, zxid: int, acl: Acl, parent_acl: Acl
 ) -> None:
     """Report that ``path`` was created."""
     if path in watches.data or watches.recursive:
@@ -116,7 +116,7 @@ def fire_created(
 
 
 def fire_deleted(
-    watches: Audience, path: bytes, parent_path: bytes, zxid: int, acl: Acl, parent_acl: Acl
+    watches: EventSink, path: bytes, parent_path: bytes, zxid: int, acl: Acl, parent_acl: Acl
 ) -> None:
     """Report that ``path`` was deleted."""
     if path in watches.data or watches.recursive:

@@ -24,7 +24,7 @@ from quorate.tree.paths import is_valid_name, is_valid_path
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
 from quorate.tree.state import ROOT, UNDELETABLE, State, Transaction, count_child_change
-from quorate.tree.watching import Audience, fire_created, fire_deleted
+from quorate.tree.watching import EventSink, fire_created, fire_deleted
 from quorate.tree.znode import (
     VERSION_MAX,
     VERSION_MIN,
@@ -206,7 +206,7 @@ def delete(state: State, txn: Transaction, path: bytes, version: int) -> None:
     remove(state, txn.watches, txn.zxid, path, znode)
 
 
-def remove(state: State, watches: Audience, zxid: int, path: bytes, znode: Stored) -> None:
+def remove(state: State, watches: EventSink, zxid: int, path: bytes, znode: Stored) -> None:
     """Remove a childless znode; shared by delete, session expiry and reaping."""
     parent_path = path[: path.rfind(b"/")] or ROOT
     parent = state.znodes[parent_path]
@@ -258,7 +258,7 @@ def check(state: State, txn: Transaction, path: bytes, version: int) -> None:
         raise Refused(ErrorCode.BAD_VERSION)
 
 
-def end_session(state: State, watches: Audience, zxid: int, session: Session) -> None:
+def end_session(state: State, watches: EventSink, zxid: int, session: Session) -> None:
     """Close or expire a session: it and its ephemerals go in one transaction."""
     assert state.sessions[session.session_id] is session
     for path in sorted(session.ephemerals):

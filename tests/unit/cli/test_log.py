@@ -104,7 +104,7 @@ def test_a_directory_that_nobody_can_use_is_told_apart(directory: Path) -> None:
     flip(directory / "identity.q", 20)
     result = run("verify", directory)
     assert result.exit_code == 0
-    assert "it has a second copy, which is whole" in result.output
+    assert "it has a second copy, which is intact" in result.output
     flip(directory / "identity-copy.q", 20)
     assert run("verify", directory).exit_code == 2
     (directory / "identity.q").unlink()

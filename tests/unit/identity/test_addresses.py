@@ -123,8 +123,8 @@ def test_addresses_are_bounded() -> None:
 LOGGED = {1: "10.0.0.1:1", 2: "10.0.0.2:1", 3: "10.0.0.3:1"}
 
 
-def at(address: str, standing_ms: int = WORKED_MS_MIN, began_with: str = LOGGED[2]) -> Found:
-    return Found(2, address, standing_ms, fingerprint(began_with))
+def at(address: str, uptime_ms: int = WORKED_MS_MIN, began_with: str = LOGGED[2]) -> Found:
+    return Found(2, address, uptime_ms, fingerprint(began_with))
 
 
 @pytest.mark.parametrize(
@@ -132,7 +132,7 @@ def at(address: str, standing_ms: int = WORKED_MS_MIN, began_with: str = LOGGED[
     [
         (at("10.0.9.2:1"), True),
         (at(LOGGED[2]), False),
-        (at("10.0.9.2:1", standing_ms=WORKED_MS_MIN - 1), False),
+        (at("10.0.9.2:1", uptime_ms=WORKED_MS_MIN - 1), False),
         (at("10.0.9.2:1", began_with="10.0.8.2:1"), False),  # the log changed since it began
         (at("10.0.9.2:1")._replace(began_with=0), False),  # an earlier release
         (at("127.0.0.1:1"), False),

@@ -8,7 +8,7 @@ import random
 import pytest
 
 from quorate.errors import CorruptData, RemoteProtocolError
-from quorate.identity.founding import Begun, Founding, Votes, answer_begun
+from quorate.identity.founding import Founded, Founding, Votes, answer_founded
 from quorate.storage.identity import NOT_BEGUN, Identity
 
 ADDRESSES = {1: "a:1", 2: "b:1", 3: "c:1", 4: "d:1", 5: "e:1"}
@@ -44,14 +44,14 @@ class Founder:
     def save(self) -> None:
         self.votes = self.founding.votes
         begun = self.founding.begun
-        if begun is not None and not self.identity.has_begun:
+        if begun is not None and not self.identity.is_founded:
             self.identity = self.identity.begun(begun.cluster_id, begun.peers.items())
             self.world.note(begun.cluster_id)
         self.refusal = self.founding.refusal
 
     def answer(self, request):
-        if self.identity.has_begun:
-            return answer_begun(self.identity, request)
+        if self.identity.is_founded:
+            return answer_founded(self.identity, request)
         found = self.founding.answer(request)
         self.save()
         return found
@@ -73,7 +73,7 @@ class World:
 
     def note(self, cluster_id: bytes) -> None:
         """A founder has begun: no directory in its place may belong to another cluster."""
-        in_place = {n.identity.cluster_id for n in self.nodes.values() if n.identity.has_begun}
+        in_place = {n.identity.cluster_id for n in self.nodes.values() if n.identity.is_founded}
         assert in_place | {cluster_id} == {cluster_id}, "two clusters with the same founders"
         self.begun.append(cluster_id)
 
@@ -108,12 +108,12 @@ class World:
         """Faults, for those who override it."""
 
     def is_over(self) -> bool:
-        return all(node.identity.has_begun or node.refusal for node in self.nodes.values())
+        return all(node.identity.is_founded or node.refusal for node in self.nodes.values())
 
     def run(self, attempts: int) -> None:
         for _ in range(attempts):
             open_ones = [
-                n for n in self.nodes.values() if not n.identity.has_begun and not n.refusal
+                n for n in self.nodes.values() if not n.identity.is_founded and not n.refusal
             ]
             if not open_ones:
                 return
@@ -158,7 +158,7 @@ def test_directories_of_one_source_begin_with_a_majority_and_the_last_one_comes_
     world.nodes[2].answer(told)
     assert len(world.begun) == 2
     world.nodes[3] = away
-    look = away.founding.look()
+    look = away.founding.probe()
     away.founding.learn({1: world.nodes[1].answer(look)})
     assert away.founding.begun is None, "node 2 may have met another directory of node 3"
     away.founding.learn({n: world.nodes[n].answer(look) for n in (1, 2)})
@@ -173,7 +173,7 @@ def test_a_founder_whose_disk_was_lost_is_refused():
     world.nodes[2].wipe()
     world.attempt(world.nodes[2])
     assert "begun with another data directory of node 2" in world.nodes[2].refusal
-    assert not world.nodes[2].identity.has_begun
+    assert not world.nodes[2].identity.is_founded
 
 
 def test_a_founder_that_missed_the_end_takes_part():
@@ -197,11 +197,11 @@ def test_founders_with_other_lists_or_sources_do_not_begin_together():
     """The answer says what differs."""
     one = World(1, 3).nodes[1]
     other = World(1, 2).nodes[2]
-    assert "give all founders the same list" in other.answer(one.founding.look())["words"]
+    assert "give all founders the same list" in other.answer(one.founding.probe())["words"]
     made = World(1, 3, SOURCE).nodes[2]
-    assert "made from another source" in made.answer(one.founding.look())["words"]
+    assert "made from another source" in made.answer(one.founding.probe())["words"]
     twin = World(1, 3).nodes[1]
-    assert "check --id" in twin.answer(one.founding.look())["words"]
+    assert "check --id" in twin.answer(one.founding.probe())["words"]
 
 
 class Disturbed(World):
@@ -214,7 +214,7 @@ class Disturbed(World):
         if self.random.random() < 0.2:
             node.start()
         elif self.random.random() < 0.2 and self.wipes:
-            begun = [n for n in self.nodes.values() if n.identity.has_begun]
+            begun = [n for n in self.nodes.values() if n.identity.is_founded]
             if begun != [node]:  # of all that have begun, one directory stays in its place
                 self.wipes -= 1
                 node.wipe()
@@ -301,6 +301,6 @@ def test_begun_names_the_founders_asked_for_only():
     """A cluster may have replaced thousands of nodes; an answer stays small."""
     peers = tuple((node, bytes(16)) for node in range(2, 5000))
     identity = Identity(b"c" * 16, 1, b"d" * 16, peers=peers)
-    answer = answer_begun(identity, {"node_id": 2, "founders": "1=a:1,2=b:1"})
+    answer = answer_founded(identity, {"node_id": 2, "founders": "1=a:1,2=b:1"})
     assert sorted(answer["directories"]) == ["1", "2"]
-    assert Begun(b"c" * 16, {}).cluster_id.hex() == answer["cluster_id"]
+    assert Founded(b"c" * 16, {}).cluster_id.hex() == answer["cluster_id"]

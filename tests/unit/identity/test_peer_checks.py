@@ -4,7 +4,7 @@ import pytest
 
 from quorate.errors import WrongDirectory
 from quorate.identity.incarnations import closing_incarnation
-from quorate.identity.peer_checks import Answered, PeerChecks, Refusal
+from quorate.identity.peer_checks import DialOutcome, PeerChecks, Refusal
 from quorate.protocol.peer import Hello
 
 OWN = Hello("cluster", 1, "11" * 16, incarnation=5, boot_nonce=1)
@@ -26,9 +26,11 @@ def checks() -> PeerChecks:
 
 @pytest.mark.parametrize(
     ("refusal", "answered"),
-    [(None, Answered.LINKED), (LATER, Answered.REFUSED), (FOR_EVER, Answered.STOP)],
+    [(None, DialOutcome.LINKED), (LATER, DialOutcome.REFUSED), (FOR_EVER, DialOutcome.STOP)],
 )
-def test_the_node_that_was_meant_is_believed(refusal: Refusal | None, answered: Answered) -> None:
+def test_the_node_that_was_meant_is_believed(
+    refusal: Refusal | None, answered: DialOutcome
+) -> None:
     """It welcomes this node, refuses it for now, or says that its directory is the wrong one."""
     found, words = checks().judge_answer(2, TWO, refusal, None)
     assert found is answered
@@ -51,9 +53,9 @@ def test_the_node_that_was_meant_is_believed(refusal: Refusal | None, answered: 
 def test_words_of_a_node_that_is_refused_itself_stop_nobody(hello: Hello) -> None:
     """Whatever it says: the node that was meant must be at another address."""
     for refusal in (LATER, FOR_EVER):
-        assert checks().judge_answer(2, hello, refusal, None)[0] is Answered.ANOTHER
+        assert checks().judge_answer(2, hello, refusal, None)[0] is DialOutcome.ANOTHER
     if hello.cluster_id:
-        assert checks().judge_answer(2, hello, None, None)[0] is Answered.ANOTHER
+        assert checks().judge_answer(2, hello, None, None)[0] is DialOutcome.ANOTHER
 
 
 def test_who_cannot_be_linked_for_now_is_at_the_right_address() -> None:
@@ -61,7 +63,7 @@ def test_who_cannot_be_linked_for_now_is_at_the_right_address() -> None:
     restarted = TWO._replace(incarnation=10, boot_nonce=3)
     for hello, linked in ((restarted, TWO), (TWO._replace(version=900, version_min=900), None)):
         for refusal in (None, FOR_EVER):
-            assert checks().judge_answer(2, hello, refusal, linked)[0] is Answered.REFUSED
+            assert checks().judge_answer(2, hello, refusal, linked)[0] is DialOutcome.REFUSED
 
 
 def test_the_log_knows_an_old_copy_that_nobody_here_met() -> None:
@@ -88,7 +90,7 @@ def test_a_node_whose_release_is_too_old_is_told_to_stop_and_is_at_the_right_add
         OWN, lambda *_: None, why_not=lambda level, who: "" if level else f"{who}: too old"
     )
     assert made.judge(TWO, None) == Refusal("node 2: too old", is_final=True)
-    assert made.judge_answer(2, TWO, None, None) == (Answered.REFUSED, "node 2: too old")
+    assert made.judge_answer(2, TWO, None, None) == (DialOutcome.REFUSED, "node 2: too old")
     newer = TWO._replace(level=1)
     assert made.judge(newer, None) is None
-    assert made.judge_answer(2, newer, None, None) == (Answered.LINKED, "")
+    assert made.judge_answer(2, newer, None, None) == (DialOutcome.LINKED, "")

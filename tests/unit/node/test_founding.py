@@ -23,12 +23,12 @@ def test_only_a_founder_that_was_missing_ends_the_pause() -> None:
             directory_id=bytes(15) + b"3",
             founders={node: str(address) for node, address in FOUNDERS.items()},
         )
-        answer = await founder.answer(other.look())
+        answer = await founder.answer(other.probe())
         assert answer["state"] == "new"
         assert founder._woken.is_set()
         founder._woken.clear()
-        founder._heard = {1: {"words": "no answer"}, 3: other.answer(founder._founding.look())}
-        await founder.answer(other.look())
+        founder._heard = {1: {"words": "no answer"}, 3: other.answer(founder._founding.probe())}
+        await founder.answer(other.probe())
         assert not founder._woken.is_set()
 
     asyncio.run(story())

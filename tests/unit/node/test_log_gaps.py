@@ -14,10 +14,10 @@ from quorate.node.peers.log_gaps import LogGapServer, decode_entries, encode_ent
 from quorate.node.peers.requests import in_the_clear
 from quorate.node.settings.units import Address
 from quorate.protocol.peer import Hello
-from quorate.storage.gaps import Place, Wanted, entries_between
+from quorate.storage.gaps import EntryRange, Place, entries_between
 
 LOG = [Entry(index, 1, 1, bytes([index]) * 40_000 * index) for index in range(1, 7)]
-WANTED = Wanted(Place(1, 1), Place(6, 1))
+WANTED = EntryRange(Place(1, 1), Place(6, 1))
 OWN = Hello("c1", 1, "d1", 1, 1)
 ANYWHERE = Address("127.0.0.1", 1)
 
@@ -30,7 +30,7 @@ def desk(**options: bool) -> LogGapServer:
     return LogGapServer("c1", lambda wanted: entries_between(LOG, 1, wanted), otherwise, **options)
 
 
-def fetch(monkeypatch, answer, wanted: Wanted = WANTED):
+def fetch(monkeypatch, answer, wanted: EntryRange = WANTED):
     """Ask, with these answers in place of another node's."""
 
     async def ask(_address, own, request, _seconds, _secured):
@@ -56,7 +56,7 @@ def test_two_nodes_that_ask_in_turn_cost_two_readings():
     """Each reading may be of 64 MiB, and each piece is 45 kB."""
     read = []
 
-    def entries(wanted: Wanted) -> list[Entry] | None:
+    def entries(wanted: EntryRange) -> list[Entry] | None:
         read.append(wanted)
         return entries_between(LOG, 1, wanted)
 
@@ -74,7 +74,7 @@ def test_two_nodes_that_ask_in_turn_cost_two_readings():
 
 def test_what_is_not_there_may_come_later_or_never(monkeypatch):
     """A node that is damaged itself may have it in a moment."""
-    nowhere = Wanted(Place(1, 1), Place(6, 2))
+    nowhere = EntryRange(Place(1, 1), Place(6, 2))
     assert fetch(monkeypatch, desk().answer, nowhere) == (None, False)
     assert fetch(monkeypatch, desk(is_final=False).answer, nowhere) == (None, True)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.node.tls.identity import node_name, objection_to
+from quorate.node.tls.identity import certificate_error, node_name
 
 
 def certificate(*names: tuple[str, str]) -> dict[str, object]:
@@ -27,7 +27,7 @@ def test_a_certificate_is_good_for_its_node(
     names: list[tuple[str, str]], node_id: int, host: str
 ) -> None:
     """A node's name, or its host as DNS name or address, makes the certificate its own."""
-    assert objection_to(certificate(*names), node_id, host) is None
+    assert certificate_error(certificate(*names), node_id, host) is None
 
 
 @pytest.mark.parametrize(
@@ -51,7 +51,7 @@ def test_a_certificate_of_somebody_else_is_not(
     names: list[tuple[str, str]], node_id: int, host: str, words: str
 ) -> None:
     """Another node, another host, a wildcard too wide, the common name alone: refused in words."""
-    objection = objection_to(certificate(*names), node_id, host)
+    objection = certificate_error(certificate(*names), node_id, host)
     assert objection is not None
     assert words in objection
     assert len(objection) < 700
@@ -59,6 +59,6 @@ def test_a_certificate_of_somebody_else_is_not(
 
 def test_no_certificate_is_nobodys() -> None:
     """Without a certificate there is not an identity, whatever is asked."""
-    assert objection_to(None, 2, "b.example") == "it showed no certificate"
-    assert objection_to({}, 0, "b.example") == "it showed no certificate"
+    assert certificate_error(None, 2, "b.example") == "it showed no certificate"
+    assert certificate_error({}, 0, "b.example") == "it showed no certificate"
     assert node_name(2) == "quorate:node:2"

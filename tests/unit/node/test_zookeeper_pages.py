@@ -10,7 +10,7 @@ from quorate.node.admin.measures import Measures
 from quorate.node.admin.zookeeper_commands import Sources, answer_command
 from quorate.node.admin.zookeeper_metrics import render_for_zookeeper
 from quorate.protocol.four_letter import ServerInfo, ServiceStatistics, View
-from quorate.protocol.holdings import ConnectionRow, EmptyListings
+from quorate.protocol.listings import ConnectionRow, EmptyListings
 
 SHAPES = {
     "configuration": "client_port data_dir data_log_dir tick_time max_client_cnxns "

@@ -13,7 +13,7 @@ from quorate.protocol.four_letter import (
     View,
     answer_word,
 )
-from quorate.protocol.holdings import (
+from quorate.protocol.listings import (
     PATH_CHARACTERS_MAX,
     ConnectionRow,
     EmptyListings,

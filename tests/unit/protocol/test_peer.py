@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.peer import (
-    ASKER_FRAME_BYTES_MAX,
     HELLO_BYTES_MAX,
     HELLO_CHANNEL,
+    REQUEST_FRAME_BYTES_MAX,
     Hello,
     PeerConnection,
     common_version,
@@ -90,8 +90,8 @@ def test_whoever_only_asks_may_say_little():
     connection = PeerConnection()
     assert connection.receive(frame(HELLO_CHANNEL, asker.encode())) == []
     assert connection.hello == asker
-    with pytest.raises(RemoteProtocolError, match=f"at most {ASKER_FRAME_BYTES_MAX}"):
-        connection.receive(frame(1, bytes(ASKER_FRAME_BYTES_MAX))[:12])
+    with pytest.raises(RemoteProtocolError, match=f"at most {REQUEST_FRAME_BYTES_MAX}"):
+        connection.receive(frame(1, bytes(REQUEST_FRAME_BYTES_MAX))[:12])
 
 
 def test_only_one_hello_opens_a_link():

@@ -5,7 +5,7 @@ import pytest
 from quorate.service.fair_queue import PIPELINE_CROWDS_MAX, PIPELINE_REQUESTS_MAX
 from quorate.service.settings import ServiceSettings
 
-CROWD_BYTES = ServiceSettings().crowd_bytes
+CROWD_BYTES = ServiceSettings().overload_bytes
 PIPELINE_BYTES_MAX = CROWD_BYTES * PIPELINE_CROWDS_MAX
 GREEDY = 24
 CHUNKS, WRITES = 12, 100

@@ -14,15 +14,15 @@ from quorate.errors import InvariantBroken, UsageError
 from quorate.replication import outbox
 from quorate.simulation.farm import Job, cores, verdict_of
 from quorate.simulation.farm_worker import Worker, around_named, work
-from quorate.simulation.plan import Wishes
+from quorate.simulation.plan import ScenarioOptions
 from quorate.simulation.trial import Failure, Overdue, attempt
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.simulation.workloads.cells import Cells
 from quorate.simulation.workloads.machines import MachineTest
 from quorate.simulation.world import World
 
-SHORT = Job(Wishes(duration_us=1_000_000, nodes=3))
-LOSING = Job(Wishes(duration_us=5_000_000, nodes=3), around=f"{__name__}:losing")
+SHORT = Job(ScenarioOptions(duration_us=1_000_000, nodes=3))
+LOSING = Job(ScenarioOptions(duration_us=5_000_000, nodes=3), around=f"{__name__}:losing")
 
 
 @contextmanager
@@ -80,7 +80,7 @@ def _this():
 def test_a_job_travels():
     """Everything in it comes back, faults as they were."""
     for faults in (None, (), ("crash", "disk")):
-        job = Job(Wishes("cells", 5, 2, 7, faults), "m:N", "a:b", 9)
+        job = Job(ScenarioOptions("cells", 5, 2, 7, faults), "m:N", "a:b", 9)
         assert Job.from_json(job.to_json()) == job
 
 
@@ -137,7 +137,7 @@ def test_a_run_that_never_ends_is_a_failure(monkeypatch):
 def test_commands_that_never_end_are_a_failure_of_their_seed():
     """The worker lives and takes the next seed; what hangs is named."""
     where = f"{__name__}:HANGING"
-    found = [verdict_of(answer) for answer in answers(Job(Wishes(where), where), 3, 4)]
+    found = [verdict_of(answer) for answer in answers(Job(ScenarioOptions(where), where), 3, 4)]
     assert [failure.seed for failure in found] == [3, 4]
     assert {failure.broken.name for failure in found} == {"runs come to an end"}
     assert "before it began, in " in found[0].detail

@@ -9,7 +9,7 @@ import pytest
 
 from quorate.checking.models.register import Register
 from quorate.errors import UsageError
-from quorate.simulation.plan import Wishes, draw_scenario
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.scenario import format_scenario, parse_scenario
 from quorate.simulation.trial import Failure, attempt, workload_of_machine
 from quorate.simulation.workloads.machines import (
@@ -52,7 +52,9 @@ def tried(test, seeds=SEEDS, duration_us=3_000_000, **wishes):
     workload_of = workload_of_machine(test)
     outcomes = []
     for seed in seeds:
-        scenario = draw_scenario(seed, Wishes("x:Y", 3, 4, duration_us, **wishes), workload_of)
+        scenario = draw_scenario(
+            seed, ScenarioOptions("x:Y", 3, 4, duration_us, **wishes), workload_of
+        )
         verdict = attempt(scenario, workload_of=workload_of)
         if isinstance(verdict, Failure):
             return verdict
@@ -251,7 +253,7 @@ def test_scenarios_of_machines_round_trip():
     """Binary and large commands are written, read back and carried out."""
     test = MachineTest(Counters, lambda rng: rng.pick((b"x" * 3_000, b"a b", b"a#b")))
     workload_of = workload_of_machine(test)
-    scenario = draw_scenario(2, Wishes("x:Y", 3, 2, 2_000_000, ()), workload_of)
+    scenario = draw_scenario(2, ScenarioOptions("x:Y", 3, 2, 2_000_000, ()), workload_of)
     assert parse_scenario(format_scenario(scenario), "file") == scenario
     outcome = attempt(scenario, workload_of=workload_of)
     assert not isinstance(outcome, Failure)

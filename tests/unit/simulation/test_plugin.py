@@ -12,7 +12,7 @@ import pytest
 import quorate.simulation.farm
 import quorate.simulation.shrink
 import quorate.simulation.timeline  # noqa: F401
-from quorate.simulation.plan import Wishes, draw_scenario
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.trial import Failure, attempt, workload_of_machine
 from quorate.simulation.workloads.machines import load_machine_test
 
@@ -80,7 +80,7 @@ def unlucky_seed():
     """The first seed in which the forgetful bank is found out; another one when plans change."""
     test = load_machine_test(f"{BANK}:FORGETFUL")
     workload_of = workload_of_machine(test)
-    wishes = Wishes(test.name, duration_us=10_000_000)
+    wishes = ScenarioOptions(test.name, duration_us=10_000_000)
     for seed in range(200):
         scenario = draw_scenario(seed, wishes, workload_of)
         if isinstance(attempt(scenario, workload_of=workload_of), Failure):

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from quorate.errors import BadInput, SettingsError
 from quorate.simulation.actions import ACTIONS, usage
-from quorate.simulation.plan import KINDS, PLOT_KINDS, Wishes, draw_scenario, parse_kinds
+from quorate.simulation.plan import KINDS, PLOT_KINDS, ScenarioOptions, draw_scenario, parse_kinds
 from quorate.simulation.plots import PLOTS, claim
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import FORMAT, Scenario, format_scenario, parse_scenario
@@ -19,7 +19,7 @@ HEAD = f"{FORMAT}\nseed 1\nworkload cells\n"
 
 
 def drawn(seed, **wishes):
-    return draw_scenario(seed, Wishes(duration_us=20_000_000, **wishes), workload_named)
+    return draw_scenario(seed, ScenarioOptions(duration_us=20_000_000, **wishes), workload_named)
 
 
 @pytest.mark.parametrize("seed", range(12))
@@ -192,8 +192,8 @@ def test_stories_of_repair_leave_the_other_draws_alone_and_keep_the_budget():
     harm = {"rot", "misdirect-write", "lose-write", "wipe"}
     told = 0
     for seed in range(60):
-        without = draw_scenario(seed, Wishes(faults=others), workload_named)
-        both = draw_scenario(seed, Wishes(faults=(*others, "repair")), workload_named)
+        without = draw_scenario(seed, ScenarioOptions(faults=others), workload_named)
+        both = draw_scenario(seed, ScenarioOptions(faults=(*others, "repair")), workload_named)
         assert [action for action in both.actions if action in without.actions] == list(
             without.actions
         )

@@ -10,7 +10,7 @@ from quorate.errors import UsageError
 from quorate.replication import outbox
 from quorate.simulation.actions import Action
 from quorate.simulation.network import LinkQuality
-from quorate.simulation.plan import Wishes, draw_scenario
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Kind, Property
 from quorate.simulation.scenario import (
     RunSettings,
@@ -28,7 +28,9 @@ OTHER = Property("another rule", Kind.SAFETY, "it holds", "nobody")
 
 
 def drawn(seed=3, seconds=20):
-    return draw_scenario(seed, Wishes(duration_us=seconds * 1_000_000, nodes=5), workload_named)
+    return draw_scenario(
+        seed, ScenarioOptions(duration_us=seconds * 1_000_000, nodes=5), workload_named
+    )
 
 
 def when(condition, other=lambda _: False):
@@ -168,7 +170,7 @@ def test_links_become_milder_and_numbers_rounder():
 def first_failing():
     """The first drawn minute, full of faults and requests, that fails without resending."""
     for seed in range(40):
-        scenario = draw_scenario(seed, Wishes(workload="cells"), workload_named)
+        scenario = draw_scenario(seed, ScenarioOptions(workload="cells"), workload_named)
         if len(scenario.actions) > 100 and len(scenario.steps) > 400:
             found = real_failure(scenario)
             if found is not None and found.broken.name == "replicas come to agree":

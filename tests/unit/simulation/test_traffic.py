@@ -8,7 +8,7 @@ import pytest
 from quorate.replication.batch import encode_sub_batch
 from quorate.replication.turn import Channel
 from quorate.simulation.judges.traffic import TrafficJudge
-from quorate.simulation.plan import Wishes, draw_scenario
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Violation
 from quorate.simulation.scenario import RunSettings, Scenario, parse_scenario
 from quorate.simulation.trial import Failure, attempt
@@ -81,7 +81,9 @@ def test_a_follower_with_a_full_disk_is_no_reason_to_report_its_leader():
 
 def test_nodes_that_are_busy_for_too_long_elect_nobody():
     """A message may cost a node more time than it has: then the cluster never comes to rest."""
-    scenario = draw_scenario(1, Wishes("cells", 3, 1, 2 * SECOND, faults=()), workload_named)
+    scenario = draw_scenario(
+        1, ScenarioOptions("cells", 3, 1, 2 * SECOND, faults=()), workload_named
+    )
     settings = replace(scenario.settings, message_us=300)
     assert not isinstance(attempt(replace(scenario, settings=settings)), Failure)
     settings = replace(settings, message_us=400_000)

@@ -66,7 +66,7 @@ def open_store(disk: VirtualDisk) -> tuple[Store, object]:
     """As at the first start, once the founders have agreed on a cluster id."""
     identity = load_identity(disk)
     assert identity is not None
-    assert not identity.has_begun
+    assert not identity.is_founded
     save_identity(disk, identity.begun(CLUSTER, [(1, b"p" * 16)]))
     return Store.open(
         disk,

@@ -12,7 +12,7 @@ from small_log import CLUSTER, DIRECTORY, open_store, payload
 from quorate.consensus.entry import Entry, EntryKind, Persist, Recovered, SnapshotMeta
 from quorate.errors import CorruptData, DiskFailed
 from quorate.simulation.disk import VirtualDisk
-from quorate.storage.gaps import Wanted, entries_between
+from quorate.storage.gaps import EntryRange, entries_between
 from quorate.storage.identity import load_identity
 from quorate.storage.inspection import Verdict, inspect_directory
 from quorate.storage.log_backfill import LogBackfill
@@ -52,7 +52,7 @@ def mending_of(disk: VirtualDisk) -> LogBackfill | None:
 
 def answers(
     mending: LogBackfill, held: Sequence[Entry] = ENTRIES
-) -> dict[Wanted, list[Entry]] | None:
+) -> dict[EntryRange, list[Entry]] | None:
     """What a node with these entries, from the first on, says."""
     found = {wanted: entries_between(held, 1, wanted) for wanted in mending.wanted}
     return None if None in found.values() else found  # type: ignore[return-value]
@@ -67,7 +67,7 @@ def mend(disk: VirtualDisk) -> bool:
     """Whether the log could be put together."""
     mending = mending_of(disk)
     found = answers(mending) if mending is not None else None
-    return mending is not None and found is not None and mending.put_back(found)
+    return mending is not None and found is not None and mending.fill_gaps(found)
 
 
 def start(disk: VirtualDisk) -> Recovered:
@@ -169,7 +169,7 @@ def test_nodes_that_are_damaged_at_different_places_mend_each_other() -> None:
         for wanted in mending.wanted:
             told = [other.entries(wanted) for other in mendings if other not in (mending, None)]
             found[wanted] = next(entries for entries in told if entries is not None)
-        assert mending.put_back(found)
+        assert mending.fill_gaps(found)
     assert [contents(disk) for disk in disks] == [before] * 3
 
 
@@ -227,7 +227,7 @@ def test_damage_below_a_whole_snapshot_needs_nobody() -> None:
     mending = mending_of(disk)
     assert mending is not None
     assert mending.wanted == []
-    assert mending.put_back({})
+    assert mending.fill_gaps({})
     recovered = start(disk)
     assert recovered.damage is None
     assert recovered.snapshot is not None

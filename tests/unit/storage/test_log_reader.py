@@ -10,7 +10,7 @@ from small_log import open_store
 from quorate.consensus.entry import Entry, Persist, SnapshotChunk, SnapshotMeta
 from quorate.simulation.disk import VirtualDisk
 from quorate.storage import marks
-from quorate.storage.gaps import Place, Wanted
+from quorate.storage.gaps import EntryRange, Place
 
 
 def entry(index: int, epoch: int) -> Entry:
@@ -78,7 +78,7 @@ def test_pieces_of_two_logs_are_never_handed_out_as_one(monkeypatch):
     monkeypatch.setattr("quorate.storage.store._READ_BYTES", 1)
     store, _ = open_store(VirtualDisk())
     store.persist([Persist(1, b"vote", entries=[entry(1, 1), entry(2, 1), entry(3, 2)])])
-    wanted = Wanted(Place(1, 1), Place(5, 3))
+    wanted = EntryRange(Place(1, 1), Place(5, 3))
     cut = Persist(2, None, 3, [entry(3, 3), entry(4, 3), entry(5, 3)])
     read = store.read_log
 

@@ -27,11 +27,11 @@ MARGIN = SETTINGS.reserve_bytes // 8
 def test_a_disk_is_full_below_the_reserve_and_has_space_a_quarter_above_it() -> None:
     """So it does not change its mind with every file that somebody writes."""
     gauge = SpaceGauge(1_000)
-    assert not gauge.look(1_000)
-    assert gauge.look(999)
+    assert not gauge.update(1_000)
+    assert gauge.update(999)
     assert gauge.is_full
-    assert not gauge.look(1_249), "somebody removed a small file"
-    assert gauge.look(1_250)
+    assert not gauge.update(1_249), "somebody removed a small file"
+    assert gauge.update(1_250)
     assert not gauge.is_full
 
 

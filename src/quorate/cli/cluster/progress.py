@@ -17,10 +17,10 @@ _POLL_SECONDS = 0.1
 _SILENCE_SECONDS_MAX = 30.0
 _STEP_PERCENT = 10
 
-Wanted: TypeAlias = dict[str, Any]
+EntryRange: TypeAlias = dict[str, Any]
 
 
-def watch(cluster: Cluster, wanted: Wanted, *, quiet: bool) -> ClusterView:
+def watch(cluster: Cluster, wanted: EntryRange, *, quiet: bool) -> ClusterView:
     """Poll until the change ``wanted`` has finished; show progress unless ``quiet``.
 
     Raises:
@@ -47,7 +47,7 @@ def watch(cluster: Cluster, wanted: Wanted, *, quiet: bool) -> ClusterView:
     return view
 
 
-def is_applied(wanted: Wanted, view: ClusterView) -> bool:
+def is_applied(wanted: EntryRange, view: ClusterView) -> bool:
     """Whether the membership reflects the requested change."""
     roles = {member.node_id: member.role for member in view.members}
     priorities = {str(member.node_id): member.priority for member in view.members}
@@ -62,7 +62,7 @@ def is_applied(wanted: Wanted, view: ClusterView) -> bool:
     )
 
 
-def is_already_requested(wanted: Wanted, view: ClusterView) -> bool:
+def is_already_requested(wanted: EntryRange, view: ClusterView) -> bool:
     """Whether these new members were already requested, as a joining node does for itself."""
     members = {member.node_id: member for member in view.members}
     new = wanted.get("add", [])

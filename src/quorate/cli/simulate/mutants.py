@@ -11,11 +11,11 @@ from quorate.cli.simulate import options as given
 from quorate.cli.simulate.progress import Line
 from quorate.cli.simulate.report import show_table
 from quorate.errors import SettingsError, UsageError
-from quorate.simulation.mutants.campaign import Campaign, Effort, Standing
+from quorate.simulation.mutants.campaign import Campaign, CampaignBudget, CampaignProgress
 from quorate.simulation.mutants.catalogue import mutant_named, mutants
 from quorate.simulation.mutants.hunt import UNMUTATED, Caught, Found
 from quorate.simulation.mutants.mutant import Mutant
-from quorate.sources import insist_on_sources
+from quorate.sources import reexec_with_sources
 
 
 @click.command("mutants", short_help="Check that removing any safety rule is detected.")
@@ -47,12 +47,12 @@ def command(
     Each mutant runs seeds until a property is violated. Then the unmodified code runs the same
     seeds. Exits with 0 only if every mutant was caught and the unmodified code passed.
     """
-    insist_on_sources()  # compiled modules cannot be patched
+    reexec_with_sources()  # compiled modules cannot be patched
     chosen = _chosen(only)
-    effort = Effort(duration, seeds, first_seed, jobs or 0)
+    effort = CampaignBudget(duration, seeds, first_seed, jobs or 0)
     with Line(quiet=as_json) as line:
 
-        def show(now: Standing) -> None:
+        def show(now: CampaignProgress) -> None:
             done = f"{len(now.found)} of {len(chosen)} mutants"
             line.say(f"{done}, {now.runs} runs, {len(now.survivors)} survived")
 
@@ -72,7 +72,7 @@ def _chosen(only: str) -> list[Mutant]:
         raise UsageError(f"--only: {error}") from None
 
 
-def _as_dict(chosen: list[Mutant], standing: Standing) -> dict[str, Any]:
+def _as_dict(chosen: list[Mutant], standing: CampaignProgress) -> dict[str, Any]:
     assert standing.unmutated is not None
     return {
         "good": standing.is_good,
@@ -95,7 +95,7 @@ def _found_as_dict(found: Found) -> dict[str, Any]:
     return {**found._asdict(), "caught": isinstance(found, Caught)}
 
 
-def _show(chosen: list[Mutant], standing: Standing) -> None:
+def _show(chosen: list[Mutant], standing: CampaignProgress) -> None:
     assert standing.unmutated is not None
     rows = [_row(mutant, standing.found[mutant.name]) for mutant in chosen]
     rows.append(_row(None, standing.unmutated))

@@ -11,7 +11,7 @@ import click
 
 from quorate.errors import SettingsError, UsageError
 from quorate.simulation.farm import Job
-from quorate.simulation.plan import Wishes, parse_kinds
+from quorate.simulation.plan import ScenarioOptions, parse_kinds
 from quorate.simulation.scenario import CLIENTS_MAX, NODES_MAX, Scenario, parse_scenario
 from quorate.simulation.trial import WorkloadOf
 from quorate.simulation.units import format_duration, parse_duration_us
@@ -98,7 +98,7 @@ def job_of(options: dict[str, Any]) -> Job:
     where = options["machine"] or ""
     if where and options["workload"]:
         raise UsageError("--machine is a workload of its own: leave --workload out")
-    wishes = Wishes(
+    wishes = ScenarioOptions(
         workload=where or options["workload"] or "",
         nodes=options["nodes"] or 0,
         clients=options["clients"],

@@ -22,7 +22,7 @@ from quorate.errors import UsageError
 from quorate.simulation import shrink as shrinking
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import Scenario, format_scenario
-from quorate.simulation.timeline import Happening, Timeline
+from quorate.simulation.timeline import Timeline, TraceLine
 from quorate.simulation.trial import Failure, attempt
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
@@ -45,7 +45,7 @@ def replay(file: Path, trace: bool, machine: str | None, as_json: bool) -> None:
     scenario = given.read_scenario(file, machine)
     identity = Identity(["replay", str(file), *_machine_arguments(machine)])
     facts = (f"seed {scenario.seed}", scenario.summary())
-    happenings: list[Happening] = []
+    happenings: list[TraceLine] = []
 
     def watch(run: Run) -> None:
         Timeline(run, happenings.append)

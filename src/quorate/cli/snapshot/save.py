@@ -23,7 +23,7 @@ from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import DidNotHappen, UsageError
 from quorate.node.settings.units import Address
 from quorate.storage.backup import BackupHead, write_backup
-from quorate.storage.snapshot_file import unfold
+from quorate.storage.snapshot_file import decompress
 
 _TIMEOUT_SECONDS = 30.0
 _POLL_SECONDS = 0.1
@@ -171,7 +171,7 @@ def _fetch(node: _Node, page: dict[str, Any], part: Path) -> int:
 
 def _unfold(pieces: Iterator[bytes]) -> Iterator[bytes]:
     """Decompress a snapshot, so that a backup does not depend on how nodes store snapshots."""
-    return unfold(pieces, _damaged)
+    return decompress(pieces, _damaged)
 
 
 def _damaged(offset: int, words: str) -> DidNotHappen:

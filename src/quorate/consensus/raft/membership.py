@@ -58,7 +58,7 @@ def on_change(state: RaftState, event: ChangeMembership) -> None:
         give_up(state, f"node {gone} was removed before it had caught up")
         _accept(state, token)
         return
-    reason = why_not_now(state)
+    reason = refusal_reason(state)
     if reason:
         _refuse(state, token, reason)
         return
@@ -73,7 +73,7 @@ def on_change(state: RaftState, event: ChangeMembership) -> None:
     _accept(state, token)
 
 
-def why_not_now(state: RaftState) -> str:
+def refusal_reason(state: RaftState) -> str:
     """Why this node cannot start a change now; empty if it can."""
     if state.role is not Role.LEADER:
         return (
@@ -377,7 +377,7 @@ def statistics(state: RaftState) -> MembershipStatistics:
         index=state.configurations[-1][0],
         is_committed=is_committed(state),
         standing=standing(state),
-        under_way=describe(state),
+        in_progress=describe(state),
         catching_up=tuple(
             CatchUp(node, turn.number, turn.target_index, turn.started_ms)
             for node, turn in sorted(state.change.catching_up.items())

@@ -168,7 +168,7 @@ class RepairQuery:
     last_index: int
 
     @property
-    def tells_of_loss(self) -> bool:
+    def reports_data_loss(self) -> bool:
         """Marks this message as a report of data loss, for engine-neutral checkers."""
         return True
 

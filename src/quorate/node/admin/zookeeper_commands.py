@@ -25,7 +25,7 @@ from quorate.protocol.four_letter import (
     monitor,
     zookeeper_version,
 )
-from quorate.protocol.holdings import ConnectionRow, first, path_text
+from quorate.protocol.listings import ConnectionRow, first, path_text
 
 Content: TypeAlias = dict[str, Any]
 

@@ -48,7 +48,7 @@ class SpaceWatch:
         except DiskFailed as error:
             self._failed(error)
             return
-        if not gauge.look(free):
+        if not gauge.update(free):
             return
         if gauge.is_full:
             DISK_FULL.say(free_bytes=free, reserve_bytes=self._reserve_bytes)

@@ -26,7 +26,7 @@ from quorate.errors import RemoteProtocolError
 from quorate.identity.addresses import AddressBook
 from quorate.identity.peer_checks import (
     CONTROL_CHANNEL,
-    Answered,
+    DialOutcome,
     PeerChecks,
     Refusal,
     decode_verdict,
@@ -60,7 +60,7 @@ class LinkContext(NamedTuple):
     checks: PeerChecks
     security: PeerSecurity
     buffer_bytes_max: int
-    judge_answer: Callable[[int, Hello, Refusal | None], tuple[Answered, str]]
+    judge_answer: Callable[[int, Hello, Refusal | None], tuple[DialOutcome, str]]
     wrong_directory: Callable[[str], None]
 
 
@@ -268,12 +268,12 @@ class OutgoingConnection(asyncio.Protocol):
             self.transport.abort()
             return
         answered, reason = link.context.judge_answer(link.node_id, hello, refusal)
-        self.is_right = answered is not Answered.ANOTHER
-        if answered is Answered.LINKED:
+        self.is_right = answered is not DialOutcome.ANOTHER
+        if answered is DialOutcome.LINKED:
             link.establish(hello)
             return
         link.log(reason)
-        if answered is Answered.STOP:
+        if answered is DialOutcome.STOP:
             link.context.wrong_directory(f"node {link.node_id} {reason}")
         self.transport.abort()
 

@@ -27,7 +27,7 @@ from quorate.node.peers.requests import Request
 from quorate.node.tls.security import PeerSecurity
 from quorate.protocol.peer import Hello
 from quorate.storage.disk import Disk
-from quorate.storage.gaps import Wanted
+from quorate.storage.gaps import EntryRange
 from quorate.storage.identity import Identity
 from quorate.storage.log_backfill import LogBackfill
 
@@ -79,7 +79,7 @@ async def backfill_log(
         found, why = await _gather(backfill, own, members, security)
     if found is None:
         LOG_NOT_MENDED.say(reason=why)
-    elif backfill.put_back(found):
+    elif backfill.fill_gaps(found):
         LOG_MENDED.say(count=sum(len(entries) for entries in found.values()))
     else:
         LOG_NOT_MENDED.say(reason="the peers' entries do not fit")
@@ -106,10 +106,10 @@ def _members(backfill: LogBackfill, node_id: int, bootstrap: Bootstrap) -> dict[
 
 async def _gather(
     backfill: LogBackfill, own: Hello, members: Mapping[int, AddressBook], security: PeerSecurity
-) -> tuple[dict[Wanted, list[Entry]] | None, str]:
+) -> tuple[dict[EntryRange, list[Entry]] | None, str]:
     """Poll the peers until all gaps are filled; return the entries, or None and the reason."""
     clock = asyncio.get_running_loop().time
-    found: dict[Wanted, list[Entry]] = {}
+    found: dict[EntryRange, list[Entry]] = {}
     deadline, is_answered = clock() + NO_ANSWER_SECONDS, False
     while missing := [wanted for wanted in backfill.wanted if wanted not in found]:
         hopeless = {wanted: len(members) for wanted in missing}

@@ -28,7 +28,7 @@ from quorate.errors import RemoteProtocolError
 from quorate.node.peers.requests import Answer, Request, Secured, ask
 from quorate.node.settings.units import Address
 from quorate.protocol.peer import Hello
-from quorate.storage.gaps import Place, Wanted
+from quorate.storage.gaps import EntryRange, Place
 from quorate.storage.store import GAP_BYTES_MAX
 
 ENTRIES_BYTES_MAX = 2 * GAP_BYTES_MAX
@@ -81,7 +81,7 @@ class LogGapServer:
     def __init__(
         self,
         cluster_id: str,
-        read: Callable[[Wanted], Sequence[Entry] | None],
+        read: Callable[[EntryRange], Sequence[Entry] | None],
         otherwise: Answer,
         *,
         is_final: bool = True,
@@ -90,7 +90,7 @@ class LogGapServer:
         self._read = read
         self._otherwise = otherwise
         self._is_final = is_final
-        self._kept: dict[Wanted, bytes] = {}  # transfers in progress
+        self._kept: dict[EntryRange, bytes] = {}  # transfers in progress
         self._forget: asyncio.TimerHandle | None = None
 
     async def answer(self, request: Request) -> Request:
@@ -112,7 +112,7 @@ class LogGapServer:
         text = base64.b64encode(piece).decode()
         return {"code": 200, "words": "", "size": len(data), "data": text}
 
-    def _keep(self, wanted: Wanted, data: bytes, *, is_last: bool) -> None:
+    def _keep(self, wanted: EntryRange, data: bytes, *, is_last: bool) -> None:
         """Cache the data of an unfinished transfer for a while."""
         if self._forget is not None:
             self._forget.cancel()
@@ -124,7 +124,7 @@ class LogGapServer:
         self._forget = asyncio.get_running_loop().call_later(_KEEP_SECONDS, self._kept.clear)
 
 
-def _parse(request: Request) -> tuple[Wanted | None, int]:
+def _parse(request: Request) -> tuple[EntryRange | None, int]:
     """Return the requested range and byte offset; None if malformed."""
     places: list[Place] = []
     for key in ("after", "before"):
@@ -136,11 +136,11 @@ def _parse(request: Request) -> tuple[Wanted | None, int]:
     offset = request.get("offset")
     if not isinstance(offset, int) or places[1].epoch is None:
         return None, 0
-    return Wanted(*places), offset
+    return EntryRange(*places), offset
 
 
 async def fetch_entries(
-    address: Address, own: Hello, cluster_id: str, wanted: Wanted, secured: Secured
+    address: Address, own: Hello, cluster_id: str, wanted: EntryRange, secured: Secured
 ) -> tuple[list[Entry] | None, bool]:
     """Fetch entries from one node; return them, or None and whether a retry may help.
 

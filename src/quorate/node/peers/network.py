@@ -26,7 +26,7 @@ from quorate.errors import RemoteProtocolError, SettingsError
 from quorate.identity.addresses import AddressBook, Source
 from quorate.identity.peer_checks import (
     CONTROL_CHANNEL,
-    Answered,
+    DialOutcome,
     PeerChecks,
     Refusal,
     encode_verdict,
@@ -230,7 +230,7 @@ class PeerNetwork:
 
     def judge_answer(
         self, node_id: int, hello: Hello, refusal: Refusal | None
-    ) -> tuple[Answered, str]:
+    ) -> tuple[DialOutcome, str]:
         """Validate the handshake reply on an outgoing link."""
         standing = self._incoming.get(hello.node_id)
         linked = standing.hello if standing is not None else None

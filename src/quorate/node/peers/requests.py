@@ -23,8 +23,8 @@ from typing import Any, TypeAlias, cast
 from quorate.errors import NoQuorum, OutcomeUnknown, RemoteProtocolError
 from quorate.node.settings.units import Address
 from quorate.protocol.peer import (
-    ASKER_FRAME_BYTES_MAX,
     HELLO_CHANNEL,
+    REQUEST_FRAME_BYTES_MAX,
     Hello,
     PeerConnection,
     encode_frame,
@@ -63,7 +63,7 @@ def decode_object(payload: bytes) -> Request:
 
 def _encode(content: Request) -> list[bytes]:
     payload = json.dumps(content, separators=(",", ":")).encode()
-    if len(payload) >= ASKER_FRAME_BYTES_MAX:
+    if len(payload) >= REQUEST_FRAME_BYTES_MAX:
         payload = b'{"code":500,"words":"the answer is too long to be sent"}'
     return encode_frame(REQUEST_CHANNEL, payload)
 
@@ -159,7 +159,7 @@ class _AskingSide(asyncio.Protocol):
     def __init__(self, own: Hello, request: Request) -> None:
         self._own = own
         self._request = request
-        self._receiver = PeerConnection(ASKER_FRAME_BYTES_MAX)
+        self._receiver = PeerConnection(REQUEST_FRAME_BYTES_MAX)
         self.answer: asyncio.Future[tuple[Hello, Request]] = (
             asyncio.get_running_loop().create_future()
         )

@@ -30,7 +30,7 @@ def names_nodes(certificate: Mapping[str, Any]) -> bool:
     return any(kind == "URI" and name.startswith(NODE_NAME) for kind, name in _names(certificate))
 
 
-def objection_to(certificate: Mapping[str, Any] | None, node_id: int, host: str) -> str | None:
+def certificate_error(certificate: Mapping[str, Any] | None, node_id: int, host: str) -> str | None:
     """Why this is not a certificate of that node; None when it is.
 
     Args:

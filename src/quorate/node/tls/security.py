@@ -26,7 +26,7 @@ from quorate.node.tls.certificates import (
     load_server_material,
     signatures,
 )
-from quorate.node.tls.identity import names_nodes, objection_to
+from quorate.node.tls.identity import certificate_error, names_nodes
 from quorate.node.tls.secret_files import Signature
 from quorate.node.tls.settings import Files, TlsSettings
 from quorate.node.tls.transport import Pacer, TlsOptions, TlsProtocol
@@ -92,7 +92,7 @@ class PeerSecurity:
                 is_serving=False,
                 handshake_seconds=_PEER_HANDSHAKE_SECONDS,
                 on_refusal=lambda _, reason: log(reason),
-                judge=lambda shaken: objection_to(shaken.getpeercert(), node_id, address.host),
+                judge=lambda shaken: certificate_error(shaken.getpeercert(), node_id, address.host),
             ),
         )
 
@@ -120,7 +120,7 @@ class PeerSecurity:
         certificate = transport.get_extra_info("peercert")
         if certificate is None and self.mode != "require":
             return None  # plaintext, which is taken while a cluster moves to TLS
-        return objection_to(certificate, node_id, address.host if address is not None else "")
+        return certificate_error(certificate, node_id, address.host if address is not None else "")
 
 
 class ListenerSecurity:
@@ -252,7 +252,7 @@ class Security:
         if own is None and not names_nodes(material.certificate):
             return material
         host = own.host if own is not None else ""
-        objection = objection_to(material.certificate, self._node_id, host)
+        objection = certificate_error(material.certificate, self._node_id, host)
         if objection is not None:
             raise SettingsError(
                 f"{files.names[0]} {files.cert}: other nodes would refuse this node: {objection}"

@@ -362,7 +362,7 @@ class ObservedEngine:
         judge = self._judge
         if self._established and type(event) is Propose:
             judge.on_propose(self._node_id, self._epoch, event.payload, self._delivered)
-        elif type(event) is Received and getattr(event.message, "tells_of_loss", False):
+        elif type(event) is Received and getattr(event.message, "reports_data_loss", False):
             if judge.membership is not None:
                 judge.membership.on_told(self._node_id, event.sender)
         elif type(event) is ReadBarrier and not self._leads:

@@ -19,13 +19,13 @@ from quorate.simulation.farm import Farm, Job, cores
 from quorate.simulation.mutants.around import path_of
 from quorate.simulation.mutants.hunt import UNMUTATED, Caught, Found, Survived, caught
 from quorate.simulation.mutants.mutant import Mutant
-from quorate.simulation.plan import Wishes
+from quorate.simulation.plan import ScenarioOptions
 from quorate.simulation.trial import Failure
 
 SECONDS_MAX = 60
 
 
-class Effort(NamedTuple):
+class CampaignBudget(NamedTuple):
     """The budget of a campaign.
 
     Attributes:
@@ -42,7 +42,7 @@ class Effort(NamedTuple):
 
 
 @dataclass(slots=True)
-class Standing:
+class CampaignProgress:
     """Progress of a campaign.
 
     Attributes:
@@ -80,16 +80,19 @@ class Campaign:
     """
 
     def __init__(
-        self, mutants: Sequence[Mutant], effort: Effort, watch: Callable[[Standing], None]
+        self,
+        mutants: Sequence[Mutant],
+        effort: CampaignBudget,
+        watch: Callable[[CampaignProgress], None],
     ) -> None:
         self._mutants = mutants
         self._effort = effort
         self._watch = watch
         self._lock = Lock()
         self._is_aborted = False
-        self.standing = Standing()
+        self.standing = CampaignProgress()
 
-    def run(self) -> Standing:
+    def run(self) -> CampaignProgress:
         """Run the mutants, then the unmutated code.
 
         Raises:
@@ -116,7 +119,7 @@ class Campaign:
             self._watch(self.standing)
 
     def _run_unmutated(self) -> Found:
-        seeds: dict[Wishes, int] = {}
+        seeds: dict[ScenarioOptions, int] = {}
         for mutant in self._mutants:
             wishes = mutant.wishes(self._effort.duration_us)
             needed = self.standing.found[mutant.name].seeds

@@ -189,10 +189,10 @@ def writes_without_asking_for_room(patches: Patches) -> None:
 def never_notices_that_there_is_space_again(patches: Patches) -> None:
     """A node rechecks a full disk and resumes by itself when there is space."""
 
-    def look(self: SpaceGauge, free_bytes: int) -> bool:
+    def update(self: SpaceGauge, free_bytes: int) -> bool:
         return not self.is_full and original(self, free_bytes)
 
-    original: Callable[[SpaceGauge, int], bool] = patches.put(SpaceGauge, "look", look)
+    original: Callable[[SpaceGauge, int], bool] = patches.put(SpaceGauge, "update", update)
 
 
 @GROUP.mutant("docs/disks.md", _SPACE)

@@ -15,7 +15,7 @@ from contextlib import nullcontext
 from typing import NamedTuple, TypeAlias
 
 from quorate.simulation.mutants.mutant import Mutant
-from quorate.simulation.plan import Wishes, draw_scenario
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.trial import Failure, attempt
 from quorate.simulation.workloads.catalogue import workload_named
 
@@ -53,7 +53,7 @@ class Survived(NamedTuple):
 Found: TypeAlias = Caught | Survived
 
 
-def hunt(mutant: Mutant | None, wishes: Wishes, first_seed: int, seeds_max: int) -> Found:
+def hunt(mutant: Mutant | None, wishes: ScenarioOptions, first_seed: int, seeds_max: int) -> Found:
     """Run seeds with a rule removed until one shows it, in this process.
 
     Args:

@@ -85,10 +85,10 @@ def changes_members_before_its_term_is_committed(patches: Patches) -> None:
     """A leader commits an entry of its own term before it changes members."""
 
     def early(state: RaftState) -> str:
-        reason: str = why_not_now(state)
+        reason: str = refusal_reason(state)
         return "" if "committed nothing yet" in reason else reason
 
-    why_not_now = patches.put(membership, "why_not_now", early)
+    refusal_reason = patches.put(membership, "refusal_reason", early)
 
 
 @GROUP.mutant("dissertation §4.1")

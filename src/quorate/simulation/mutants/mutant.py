@@ -20,7 +20,7 @@ from inspect import getattr_static
 from types import TracebackType
 from typing import Any, NamedTuple, Self
 
-from quorate.simulation.plan import DRAWN_APART, KINDS, Wishes
+from quorate.simulation.plan import DRAWN_APART, KINDS, ScenarioOptions
 
 _ABSENT = object()
 
@@ -96,10 +96,10 @@ class Mutant(NamedTuple):
     leases: bool | None = None
     once: bool | None = None
 
-    def wishes(self, duration_us: int) -> Wishes:
+    def wishes(self, duration_us: int) -> ScenarioOptions:
         """The scenario constraints for its runs."""
         faults = self.faults or tuple(kind for kind in KINDS if kind not in DRAWN_APART)
-        return Wishes(
+        return ScenarioOptions(
             workload=self.workload,
             duration_us=duration_us,
             faults=faults,

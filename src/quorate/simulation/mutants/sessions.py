@@ -25,7 +25,7 @@ from quorate.tree.snapshot import Capture
 from quorate.tree.state import State
 from quorate.tree.tree import Tree
 from quorate.tree.watches import ClientWatches
-from quorate.tree.watching import Audience, DeferredWatches
+from quorate.tree.watching import DeferredWatches, EventSink
 from quorate.tree.znode import Znode
 
 GROUP = Group("sessions", workload="tree")
@@ -73,7 +73,7 @@ def keeps_old_deadlines_when_it_leads(patches: Patches) -> None:
 def leaves_ephemerals_behind(patches: Patches) -> None:
     """A session's ephemeral znodes go in the transaction that ends it."""
 
-    def end_session(state: State, _watches: Audience, _zxid: int, session: Session) -> None:
+    def end_session(state: State, _watches: EventSink, _zxid: int, session: Session) -> None:
         state.digest_notes.forget_session(session)
         del state.sessions[session.session_id]
 
@@ -125,7 +125,7 @@ def syncs_without_a_quorum(patches: Patches) -> None:
 def gives_sequence_numbers_again(patches: Patches) -> None:
     """The number of a sequential znode is never given twice below one parent."""
 
-    def remove(state: State, watches: Audience, zxid: int, path: bytes, znode: Znode) -> None:
+    def remove(state: State, watches: EventSink, zxid: int, path: bytes, znode: Znode) -> None:
         original(state, watches, zxid, path, znode)
         parent = state.find(path[: path.rfind(b"/")] or b"/")
         assert parent is not None

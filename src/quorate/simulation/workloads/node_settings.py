@@ -35,7 +35,7 @@ def replica_settings(settings: RunSettings) -> ReplicaSettings:
     """Replica settings."""
     return ReplicaSettings(
         entry_bytes_max=1_000,
-        intake_bytes_max=100_000,
+        queued_bytes_max=100_000,
         resend_ms=settings.election_timeout_ms,
         digest_interval=16,
         snapshot_bytes_min=settings.snapshot_bytes_min,

@@ -306,7 +306,7 @@ def _settings(scenario: Scenario) -> ServerSettings:
             session_timeout_min_ms=500,
             session_timeout_max_ms=10_000,
             handshake_timeout_ms=2_000,
-            crowd_bytes=1_500,
+            overload_bytes=1_500,
             fresh_reads=bool(settings.fresh_reads),
         ),
     )
