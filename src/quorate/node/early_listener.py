@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
-from typing import cast
 
 from quorate.identity.peer_checks import PeerChecks, Refusal
 from quorate.node.listening import bind, serve
@@ -18,7 +17,6 @@ from quorate.node.peers.requests import Answer
 from quorate.node.settings.units import Address
 from quorate.node.tls.security import PeerSecurity
 from quorate.protocol.peer import Hello
-from quorate.service.server import CoordinationServer
 
 
 def _nothing(*_: object) -> None:
@@ -36,12 +34,6 @@ class _NoLinks(PeerChecks):
     def judge(self, hello: Hello, linked: Hello | None) -> Refusal | None:  # noqa: ARG002
         self._dialled(hello)
         return Refusal(f"node {self.own.node_id} {self._words}", is_final=False)
-
-
-class _NoServer:
-    """Placeholder for the server; never called, because no link is accepted."""
-
-    peer_received = None
 
 
 @asynccontextmanager
@@ -70,7 +62,7 @@ async def answering(
         yield
         return
     network = PeerNetwork(
-        server=cast("CoordinationServer", _NoServer()),
+        server=None,
         wake=_nothing,
         checks=_NoLinks(own, words, dialled),
         addresses={},

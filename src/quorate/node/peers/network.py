@@ -54,7 +54,7 @@ class PeerNetwork:
     """Sends to and receives from the other nodes.
 
     Args:
-        server: receives link events and messages.
+        server: receives link events and messages; None before the node runs.
         wake: schedules a turn.
         checks: validates hellos.
         addresses: the other members' initial addresses from the log, by node id.
@@ -69,7 +69,7 @@ class PeerNetwork:
     def __init__(
         self,
         *,
-        server: CoordinationServer,
+        server: CoordinationServer | None,
         wake: Callable[[], None],
         checks: PeerChecks,
         addresses: Mapping[int, Address],
@@ -79,19 +79,12 @@ class PeerNetwork:
         answer: Answer | None = None,
         security: PeerSecurity | None = None,
     ) -> None:
-        self.server = server
+        self._server = server
         self.wake = wake
         self.checks = checks
         self.security = security or PeerSecurity()
-        self._context = LinkContext(
-            server,
-            wake,
-            checks,
-            self.security,
-            buffer_bytes_max,
-            self.judge_answer,
-            wrong_directory,
-        )
+        self._buffer_bytes_max = buffer_bytes_max
+        self._wrong_directory = wrong_directory
         self.is_closing = False
         self._listed = dict(listed or {})
         self._answer = answer
@@ -101,6 +94,12 @@ class PeerNetwork:
         self._incoming: dict[int, IncomingConnection] = {}
         self._unidentified: dict[IncomingConnection, None] = {}
         self.set_members(addresses)
+
+    @property
+    def server(self) -> CoordinationServer:
+        """The server; a network without one has no members and must refuse every link."""
+        assert self._server is not None
+        return self._server
 
     def start(self) -> None:
         """Dial all members."""
@@ -127,7 +126,16 @@ class PeerNetwork:
                 link.start()
 
     def _open(self, node: int) -> PeerLink:
-        link = self._links[node] = PeerLink(self._context, node, AddressBook())
+        context = LinkContext(
+            self.server,
+            self.wake,
+            self.checks,
+            self.security,
+            self._buffer_bytes_max,
+            self.judge_answer,
+            self._wrong_directory,
+        )
+        link = self._links[node] = PeerLink(context, node, AddressBook())
         return link
 
     def close(self) -> None:
