@@ -10,11 +10,14 @@ files aside, and the node does not vote until the leader has restored its log.
 Invariants:
     * nothing is written before all entries have arrived and fit
     * readable data is preserved byte for byte
+    * a file that was damaged further since it was analysed is not rewritten: newly unreadable
+      sectors would become zeros, which recovery takes for the end of the log
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from zlib import crc32
 
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
 from quorate.storage.disk import Disk, read_around_holes
@@ -39,10 +42,16 @@ class LogBackfill:
     """
 
     def __init__(
-        self, disk: Disk, gaps: Sequence[Gap], image: LogImage, snapshot: SnapshotMeta | None
+        self,
+        disk: Disk,
+        checksums: Mapping[int, int],
+        gaps: Sequence[Gap],
+        image: LogImage,
+        snapshot: SnapshotMeta | None,
     ) -> None:
         """Use ``LogBackfill.find``."""
         self._disk = disk
+        self._checksums = checksums  # by segment
         self._gaps = gaps
         self._image = image
         self.configurations = [snapshot.configuration] if snapshot is not None else []
@@ -62,8 +71,10 @@ class LogBackfill:
         stamp = Stamp(identity.files_id, identity.directory_id, identity.node_id)
         snapshot_store = SnapshotStore(disk, identity.files_id, StorageSettings())
         snapshot = next(snapshot_store.good(), None)
-        found = find_gaps(survey_log(disk, stamp), stamp, snapshot)
-        return None if found is None else cls(disk, *found, snapshot)
+        segments = survey_log(disk, stamp)
+        checksums = {segment.number: segment.checksum for segment in segments}
+        found = find_gaps(segments, stamp, snapshot)
+        return None if found is None else cls(disk, checksums, *found, snapshot)
 
     @property
     def wanted(self) -> list[EntryRange]:
@@ -79,7 +90,7 @@ class LogBackfill:
         return entries_between(self._image.entries, self._image.first, wanted)
 
     def fill_gaps(self, found: Mapping[EntryRange, Sequence[Entry]]) -> bool:
-        """Fill all gaps; return False, with nothing changed, if the entries do not fit.
+        """Fill all gaps; return False if the entries do not fit or the damage has grown.
 
         Args:
             found: the entries for each range of ``wanted``.
@@ -99,6 +110,8 @@ class LogBackfill:
             file = self._disk.open(name)
             content = bytearray(read_around_holes(file).data)
             file.close()
+            if crc32(content) != self._checksums[number]:
+                return False
             for gap, data in pieces:
                 end = max(len(content), gap.begin + len(data)) if gap.end is None else gap.end
                 content[gap.begin : end] = data.ljust(end - gap.begin, b"\0")

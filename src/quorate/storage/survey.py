@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
+from zlib import crc32
 
 from quorate.storage.disk import Disk, read_around_holes
 from quorate.storage.record import (
@@ -48,7 +49,8 @@ class GroupFound(NamedTuple):
 class SegmentFound(NamedTuple):
     """One file of the log. ``header`` is None when it has none of its own.
 
-    ``hole_end`` is the end of the last unreadable range; 0: all can be read.
+    ``hole_end`` is the end of the last unreadable range; 0: all can be read. ``checksum`` is the
+    CRC of the file as it was read, with zeros for unreadable ranges.
     """
 
     number: int
@@ -56,6 +58,7 @@ class SegmentFound(NamedTuple):
     header: DecodedHeader | None
     groups: list[GroupFound]
     hole_end: int = 0
+    checksum: int = 0
 
 
 def survey_log(disk: Disk, stamp: Stamp) -> list[SegmentFound]:
@@ -75,7 +78,8 @@ def _survey(disk: Disk, stamp: Stamp, number: int) -> SegmentFound:
     if decoded is not None and (decoded.stamp != stamp or decoded.header.number != number):
         decoded = None  # a recycled file that still carries its old header
     hole_end = holes[-1][1] if holes else 0
-    return SegmentFound(number, len(data), decoded, list(_groups(data, stamp, number)), hole_end)
+    groups = list(_groups(data, stamp, number))
+    return SegmentFound(number, len(data), decoded, groups, hole_end, crc32(data))
 
 
 def _groups(data: bytes, stamp: Stamp, number: int) -> Iterator[GroupFound]:

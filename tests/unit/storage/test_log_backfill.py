@@ -263,3 +263,15 @@ def test_damage_outside_of_the_log_is_not_mended() -> None:
     with pytest.raises(CorruptData):
         start(disk)
     assert mending_of(disk) is None
+
+
+def test_sectors_that_fail_while_peers_are_asked_are_not_overwritten_with_zeros() -> None:
+    """They hold acknowledged entries and votes, and may be readable again later."""
+    disk = a_log()
+    overwrite(disk, 3, 4)
+    before = contents(disk)
+    backfill = mending_of(disk)
+    disk.fail_reads()
+    assert not backfill.fill_gaps(answers(backfill))
+    disk.calm()
+    assert contents(disk) == before

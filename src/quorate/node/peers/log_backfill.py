@@ -82,7 +82,7 @@ async def backfill_log(
     elif backfill.fill_gaps(found):
         LOG_MENDED.say(count=sum(len(entries) for entries in found.values()))
     else:
-        LOG_NOT_MENDED.say(reason="the peers' entries do not fit")
+        LOG_NOT_MENDED.say(reason="the peers' entries do not fit, or the damage has grown")
 
 
 def _members(backfill: LogBackfill, node_id: int, bootstrap: Bootstrap) -> dict[int, AddressBook]:
