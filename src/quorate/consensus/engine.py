@@ -63,7 +63,7 @@ Draw: TypeAlias = Callable[[int], int]
 Message: TypeAlias = Any
 """An engine-specific message, opaque to the driver, which uses ``encode`` and ``decode``.
 
-A message that reports data loss on its sender's disk has ``reports_data_loss = True``; until then, the
+A message about data loss on its sender's disk has ``reports_data_loss = True``; until then, the
 simulator's checkers count what that node once stored.
 """
 

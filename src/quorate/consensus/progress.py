@@ -52,6 +52,7 @@ class Progress:
         "_stall_mark",
         "awaited",
         "is_paused",
+        "is_reading",
         "is_witness",
         "match_index",
         "next_index",
@@ -69,6 +70,9 @@ class Progress:
         self.match_index = 0
         self.next_index = next_index
         self.is_paused = False  # PROBE: a probe is in flight
+        # SNAPSHOT and DISK: a chunk was requested from our disk. A stalled disk is asked again
+        # after each timeout and then answers all requests at once; only the first answer is sent.
+        self.is_reading = False
         self.is_witness = False  # it keeps no data, so it is sent none
         self.sent_commit = 0  # the highest commit index we told it
         self.snapshot: SnapshotMeta | None = None

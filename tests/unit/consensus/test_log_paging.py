@@ -8,9 +8,11 @@ from dataclasses import replace
 import pytest
 from raft_cluster import RaftCluster
 
+from quorate.consensus.engine import LogRead, SnapshotRead
 from quorate.consensus.entry import Entry
 from quorate.consensus.progress import ProgressState
-from quorate.consensus.raft.messages import InstallChunk
+from quorate.consensus.raft.engine import RaftEngine
+from quorate.consensus.raft.messages import Append, InstallChunk
 from quorate.consensus.settings import EngineSettings
 
 SMALL = EngineSettings(log_memory_bytes=60, append_bytes_max=20, log_keep_entries=2)
@@ -109,3 +111,25 @@ def test_a_member_catches_up_where_one_entry_uses_up_the_budget() -> None:
     cluster.heal()
     cluster.run(2000)
     assert cluster.nodes[3].applied == cluster.nodes[1].applied
+
+
+@pytest.mark.parametrize("read", [LogRead, SnapshotRead])
+def test_a_chunk_that_a_stalled_disk_returns_many_times_is_sent_once(read, monkeypatch) -> None:
+    """The leader repeats its request after each timeout, and the disk answers all at once."""
+
+    def chunks_sent(answers: int) -> int:
+        def step(engine, event):
+            for _ in range(answers if isinstance(event, read) else 1):
+                real_step(engine, event)
+
+        cluster, leader, late = lagging()
+        if read is SnapshotRead:
+            cluster.take_snapshot(leader)
+        monkeypatch.setattr(RaftEngine, "step", step)
+        cluster.heal()
+        cluster.run(300)
+        assert cluster.nodes[late].applied == cluster.nodes[leader].applied
+        return sum(isinstance(message, Append | InstallChunk) for message in cluster.delivered)
+
+    real_step = RaftEngine.step
+    assert chunks_sent(1) == chunks_sent(3)

@@ -65,7 +65,8 @@ def on_read(state: RaftState, event: LogRead) -> Append | None:
     """Build the Append for entries read from disk; None if there is nothing to send."""
     peer = state.progress.get(event.peer)
     previous = peer.next_index - 1 if peer is not None else 0
-    if peer is None or peer.state is not DISK or event.first not in (previous, previous + 1):
+    is_next = event.first in (previous, previous + 1)
+    if peer is None or peer.state is not DISK or not peer.is_reading or not is_next:
         state.ignore("entries from the disk that nobody waits for")
         return None
     epoch, entries = _epoch_of(state, peer, previous), event.entries
@@ -82,6 +83,7 @@ def on_read(state: RaftState, event: LogRead) -> Append | None:
         state.ignore("entries from the disk that are not those of our log")
         _fall_back_to_snapshot(state, peer)
         return None
+    peer.is_reading = False
     peer.snapshot_sent_ms = state.now_ms
     peer.awaited = (entries[-1].index, entries[-1].epoch)
     return Append(state.term, previous, epoch, state.commit_index, list(entries))

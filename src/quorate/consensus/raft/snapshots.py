@@ -96,6 +96,7 @@ def may_send(state: RaftState, peer: Progress, size_bytes: int) -> bool:
             state.snapshots_waiting[peer.node_id] = None
             return False
         state.snapshot_budget_millibytes -= size_bytes * 1000
+    peer.is_reading = True
     return True
 
 
@@ -113,7 +114,12 @@ def refill_budget(state: RaftState) -> None:
 def on_read(state: RaftState, event: SnapshotRead) -> None:
     """Send a member the snapshot chunk that was read for it."""
     peer = state.progress.get(event.peer)
-    if peer is None or peer.snapshot != event.meta or peer.snapshot_offset != event.offset:
+    if (
+        peer is None
+        or not peer.is_reading
+        or peer.snapshot != event.meta
+        or peer.snapshot_offset != event.offset
+    ):
         state.ignore("piece of a snapshot that nobody waits for")
         return
     if event.data is None:
@@ -124,6 +130,7 @@ def on_read(state: RaftState, event: SnapshotRead) -> None:
             state.ignore("our newest snapshot cannot be read")
             peer.snapshot_offset = 0
         return
+    peer.is_reading = False
     peer.snapshot_sent_ms = state.now_ms
     chunk = InstallChunk(
         state.term, event.meta, event.offset, event.data, event.last, event.identity
