@@ -157,7 +157,8 @@ def test_one_way_cuts_never_give_a_wrong_value_th_5(is_deaf, is_leader):
     assert story.local_read(odd) == b"old"
     assert story.write(others[0], b"new")
     assert story.fresh_read(odd) is None
-    assert story.local_read(odd) in ({b"old", None} if is_deaf else {b"new", None})
+    # A new leader streams entries only to a node that has answered its probe.
+    assert story.local_read(odd) in ({b"old", None} if is_deaf or is_leader else {b"new", None})
     assert {story.fresh_read(node) for node in others} == {b"new"}
 
 

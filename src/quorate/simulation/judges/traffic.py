@@ -1,6 +1,6 @@
 """Checks that retransmission is bounded, since needless resends worsen overload.
 
-A lost message, a broken connection or a new leader justifies resending and resets all counters.
+A lost or rejected message, a broken connection or a new leader justifies resending.
 Between two such events a node may repeat everything once, plus one probe per election timeout. A
 node with a full disk drops what it receives and asks again; that rate has its own rule
 (``consensus/raft/space.py``) and is not checked here.
@@ -57,7 +57,10 @@ class TrafficJudge:
         account = self._accounts.get(key)
         if account is None:
             account = self._accounts[key] = _Account(now_us)
-        for item, size in _items(core, channel, payload):
+        message = _decode(core, payload) if channel == Channel.ENGINE else None
+        if hasattr(message, "rejected_index"):  # the leader must go back and send it all again
+            self.on_dropped(peer, core.node_id)
+        for item, size in _batches(payload) if channel == Channel.FORWARD else _items(message):
             account.largest = max(account.largest, size)
             if item in account.items:
                 account.repeated += size
@@ -85,13 +88,17 @@ class TrafficJudge:
         )
 
 
-def _items(core: Any, channel: int, payload: bytes) -> Iterator[Item]:
-    if channel == Channel.FORWARD:
-        for batch in iterate_sub_batches(payload):
-            yield (batch.node, batch.incarnation, batch.number), len(batch.raw)
-    elif channel == Channel.ENGINE:
-        message = getattr(core, "replica", core).engine.decode(payload)
-        for entry in getattr(message, "entries", ()):
-            yield (entry.index, entry.epoch), len(entry.payload)
-        if hasattr(message, "offset"):
-            yield (message.meta.index, message.meta.epoch, message.offset), len(message.data)
+def _decode(core: Any, payload: bytes) -> Any:
+    return getattr(core, "replica", core).engine.decode(payload)
+
+
+def _batches(payload: bytes) -> Iterator[Item]:
+    for batch in iterate_sub_batches(payload):
+        yield (batch.node, batch.incarnation, batch.number), len(batch.raw)
+
+
+def _items(message: Any) -> Iterator[Item]:
+    for entry in getattr(message, "entries", ()):
+        yield (entry.index, entry.epoch), len(entry.payload)
+    if hasattr(message, "offset"):
+        yield (message.meta.index, message.meta.epoch, message.offset), len(message.data)
