@@ -125,3 +125,23 @@ def test_a_prepared_move_stays_in_the_log_until_it_is_made(tmp_path: Path) -> No
         third.terminate()
         third.start()
         check_data(cluster)
+
+
+def test_a_member_moved_while_all_others_were_replaced(tmp_path: Path) -> None:
+    """Its log names no present member and they cannot find it, so its own settings must do."""
+    with cluster_with_data(tmp_path) as cluster:
+        away = cluster.nodes.pop(3)
+        cluster.start()
+        for number in (4, 5):
+            new = cluster.newcomer(number)
+            new.start()
+            cluster.wait_member(new)
+        for number in (1, 2):
+            assert cluster.quorate("remove", str(number)).returncode == 0
+            cluster.nodes[number].wait(20)
+            del cluster.nodes[number]
+        cluster.nodes[3] = away
+        move(away, 15)
+        away.cluster = new_list(cluster.nodes.values(), [away], 15)
+        away.start()
+        check_data(cluster)

@@ -14,13 +14,13 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from functools import partial
 from typing import Protocol
 
 from quorate.consensus.change import Change
 from quorate.consensus.membership import Configuration
-from quorate.identity.addresses import AddressBook, Source, fingerprint
+from quorate.identity.addresses import AddressBook, Source, fingerprint, non_members_to_dial
 from quorate.identity.founding import Message, answer_founded
 from quorate.identity.peer_checks import DialOutcome, PeerChecks, Refusal
 from quorate.protocol.peer import Hello
@@ -319,9 +319,7 @@ class Process:
         addresses = {node: known[node] for node in configuration.members if node in known}
         addresses.pop(own, None)
         self.members = frozenset(addresses)
-        for node in sorted(self.links):
-            if node not in addresses and node not in self.incoming:
-                self.links.pop(node).close()
+        self._close_links_except(addresses)
         for node, address in sorted(addresses.items()):
             link = self.links.get(node)
             is_news = link is None or address not in link.book.addresses
@@ -331,6 +329,23 @@ class Process:
                 link.book.know(Source.SETTINGS, [self._listed[node]])
             if is_news:
                 link.start()
+
+    def dial_non_members(self) -> None:
+        """Begin or stop dialling nodes that only the settings name."""
+        listed = [node for node in self._listed if node != self.host.node_id]
+        linked = [node for node in sorted(self.members) if self.links[node].far is not None]
+        wanted = non_members_to_dial(listed, self.members, linked)
+        self._close_links_except(self.members.union(wanted))
+        for node in wanted:
+            if node not in self.links:
+                link = self._open(node)
+                link.book.know(Source.SETTINGS, [self._listed[node]])
+                link.start()
+
+    def _close_links_except(self, wanted: Container[int]) -> None:
+        for node in sorted(self.links):
+            if node not in wanted and node not in self.incoming:
+                self.links.pop(node).close()
 
     def _open(self, node: int) -> Link:
         link = self.links[node] = Link(self, node)

@@ -54,6 +54,7 @@ class VirtualMembershipApi:
         if host.paused:
             return
         if self._polls % ASK_EVERY_POLLS == 0:
+            process.dial_non_members()
             self._search()
         engine = host.replica.engine.statistics()
         standing, is_committed = engine.membership.standing, engine.membership.is_committed

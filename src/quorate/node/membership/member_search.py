@@ -33,6 +33,9 @@ class Network(Protocol):
     def members_missing(self) -> list[int]:
         """Members without an established link."""
 
+    def dial_non_members(self) -> None:
+        """Begin or stop dialling nodes that only the settings name."""
+
     def learn_addresses(self, addresses: Mapping[int, str], sender: int) -> None:
         """Record addresses reported by a member."""
 
@@ -60,6 +63,7 @@ class MemberSearch:
         pause_seconds = _PAUSE_SECONDS_MIN
         while True:
             await asyncio.sleep(pause_seconds)
+            self._network.dial_non_members()
             missing = self._network.members_missing()
             pause_seconds = min(2 * pause_seconds, _PAUSE_SECONDS_MAX)
             if missing != known:

@@ -18,12 +18,12 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import suppress
 from typing import cast
 
 from quorate.errors import RemoteProtocolError, SettingsError
-from quorate.identity.addresses import AddressBook, Source
+from quorate.identity.addresses import AddressBook, Source, non_members_to_dial
 from quorate.identity.peer_checks import (
     CONTROL_CHANNEL,
     DialOutcome,
@@ -58,7 +58,7 @@ class PeerNetwork:
         wake: schedules a turn.
         checks: validates hellos.
         addresses: the other members' initial addresses from the log, by node id.
-        listed: addresses from the settings; used for members only.
+        listed: addresses from the settings, by node id.
         buffer_bytes_max: what a peer may leave unread before its link is dropped.
         wrong_directory: called with the reason when another node says that this node's data
             directory is the wrong one.
@@ -87,6 +87,7 @@ class PeerNetwork:
         self._wrong_directory = wrong_directory
         self.is_closing = False
         self._listed = dict(listed or {})
+        self._listed.pop(checks.own.node_id, None)
         self._answer = answer
         self._is_started = False
         self._members: frozenset[int] = frozenset()
@@ -112,9 +113,7 @@ class PeerNetwork:
         if self.is_closing:
             return
         self._members = frozenset(addresses)
-        for node in sorted(self._links):
-            if node not in addresses and node not in self._incoming:
-                self._links.pop(node).close()
+        self._close_links_except(addresses)
         for node in sorted(addresses):
             link, address = self._links.get(node), str(addresses[node])
             is_news = link is None or address not in link.book.addresses
@@ -124,6 +123,22 @@ class PeerNetwork:
                 link.book.know(Source.SETTINGS, [str(self._listed[node])])
             if is_news and self._is_started:
                 link.start()
+
+    def dial_non_members(self) -> None:
+        """Begin or stop dialling nodes that only the settings name."""
+        linked = [link.node_id for link in self.members_linked()]
+        wanted = non_members_to_dial(self._listed, self._members, linked)
+        self._close_links_except(self._members.union(wanted))
+        for node in wanted:
+            if node not in self._links and not self.is_closing:
+                link = self._open(node)
+                link.book.know(Source.SETTINGS, [str(self._listed[node])])
+                link.start()
+
+    def _close_links_except(self, wanted: Container[int]) -> None:
+        for node in sorted(self._links):
+            if node not in wanted and node not in self._incoming:
+                self._links.pop(node).close()
 
     def _open(self, node: int) -> PeerLink:
         context = LinkContext(
