@@ -108,7 +108,7 @@ def requested(current: Configuration, change: Change) -> Configuration:
     if not voters:
         raise ChangeRefused("it would leave no voter: nobody could decide anything any more")
     if not voters - witnesses:
-        raise ChangeRefused("it would leave witnesses alone: nobody could lead any more")
+        raise ChangeRefused("it would leave witnesses alone, and a witness cannot lead")
     try:
         target = Configuration.of(
             voters,
@@ -146,7 +146,7 @@ def _check_named_once(current: Configuration, change: Change) -> None:
         if node not in current.voters:
             raise ChangeRefused(f"node {node} does not vote")
         if node in current.witnesses:
-            raise ChangeRefused(f"node {node} is a witness: without a vote it would be nothing")
+            raise ChangeRefused(f"node {node} is a witness, which cannot become a learner")
 
 
 def _check_known(members: set[int], *settings: Iterable[tuple[int, object]]) -> None:

@@ -197,7 +197,7 @@ class PeerChecks:
         except WrongDirectory as error:
             return Refusal(str(error), is_final=True)
         except DiskFull as error:
-            words = f"node {self.own.node_id} cannot remember whose directory this is now: {error}"
+            words = f"node {self.own.node_id} cannot record the directory id of its peer: {error}"
             return Refusal(words, is_final=False)
         return None
 
@@ -216,14 +216,14 @@ class PeerChecks:
         if hello.incarnation == known_incarnation and hello.boot_nonce != known_nonce:
             return Refusal(
                 f"two processes say they are start {start} of node {hello.node_id}: "
-                "the data directory was copied; stop one of them for ever",
+                "the data directory was copied; stop one of them permanently",
                 is_final=True,
             )
         if linked is not None and linked.incarnation != hello.incarnation:
             return Refusal(
                 f"start {start_of(linked.incarnation)} of node {hello.node_id} is still linked, "
                 f"start {start} must wait until it is gone: if this lasts, the data directory was "
-                "copied and both are running; stop one of them for ever",
+                "copied and both are running; stop one of them permanently",
                 is_final=False,
             )
         self._newest[hello.node_id] = (hello.incarnation, hello.boot_nonce)

@@ -150,7 +150,7 @@ class IncomingSnapshot:
             raise CorruptData(
                 name,
                 0,
-                "it arrived otherwise than it was sent and was thrown away; start this node again, "
+                "it was corrupted in transfer and has been discarded; start this node again, "
                 "and test memory and network if this repeats",
             )
         writer.publish(found)

@@ -231,7 +231,7 @@ def _read_head(name: str, file: File, cluster_id: bytes) -> tuple[SnapshotMeta, 
 
     head = file.read(0, _HEAD.size)
     if len(head) < _HEAD.size or not head.startswith(_MAGIC):
-        raise damaged(0, "this is no snapshot header")
+        raise damaged(0, "not a snapshot header")
     _, version, block_bytes, owner, index, epoch, length = _HEAD.unpack(head)
     start = _HEAD.size + length + _CRC.size
     if length > CONFIGURATION_BYTES_MAX or start + _TRAILER_BYTES > file.size():

@@ -279,7 +279,7 @@ def test_without_a_link_messages_are_lost_and_nothing_breaks() -> None:
             "correct the addresses in their settings",
         ),
         (hello(1), "two nodes may have been given one id"),
-        (hello(7), "is no member and does not say where it listens"),
+        (hello(7), "is not a member and sent no address"),
     ],
 )
 def test_strangers_are_refused_with_a_reason(
@@ -472,7 +472,7 @@ def test_guests_are_bounded() -> None:
                 one.network._links[number] = one.network._links[2]  # as if it were admitted
             refusal = one.network.judge(hello(99, address="127.0.0.1:1"))
             assert refusal is not None
-            assert "too many such" in refusal.reason
+            assert "too many non-members" in refusal.reason
             assert not refusal.is_final
             for other in range(10, 60):
                 one.network._links.pop(other, None)

@@ -190,7 +190,7 @@ def test_ra_6_a_snapshot_that_is_not_what_was_sent_never_counts() -> None:
     feed(store, source, 0, 5 * BLOCK)
     chunk = SnapshotChunk(META, 5 * BLOCK, b"x" * BLOCK, False, True, identity(source))
     store.persist([Persist(2, chunk=chunk)])
-    with pytest.raises(CorruptData, match="otherwise than it was sent"):
+    with pytest.raises(CorruptData, match="corrupted in transfer"):
         feed(store, source, 6 * BLOCK)
     disk.restart()
     store, recovered = open_store(disk)

@@ -242,7 +242,7 @@ class RaftState:
         if recovered.hard_state is not None:
             decoded = decode_hard_state(recovered.hard_state)
             if decoded is None:
-                raise CorruptData("hard state", 0, "it is no Raft term and vote; rebuild this node")
+                raise CorruptData("hard state", 0, "not a Raft term and vote; rebuild this node")
             self.term, self.voted_for = decoded
         entries = recovered.entries
         meta = recovered.snapshot

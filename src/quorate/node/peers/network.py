@@ -246,9 +246,11 @@ class PeerNetwork:
         node, standing = hello.node_id, self._incoming.get(hello.node_id)
         if node not in self._links and node != self.checks.own.node_id:
             if not _addresses_of(hello):
-                return Refusal(f"node {node} is no member and does not say where it listens", False)
+                return Refusal(f"node {node} is not a member and sent no address", False)
             if len(self._links) - len(self._members) >= _GUESTS_MAX:
-                return Refusal(f"node {node} is no member, and too many such are linked", False)
+                return Refusal(
+                    f"node {node} is not a member; too many non-members are linked", False
+                )
         return self.checks.judge(hello, standing.hello if standing is not None else None)
 
     def judge_answer(
