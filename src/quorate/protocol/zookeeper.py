@@ -53,6 +53,7 @@ class OpCode(IntEnum):
     WHO_AM_I = 107
     CLOSE_SESSION = -11
     ONCE = 0x71750001  # quorate extension ("qu", 1): wraps a write, see docs/exactly-once.md
+    NEGOTIATE = 0x71750004  # quorate extension: hang-up timeout and limits, see extensions.py
 
 
 WRITES: Final = frozenset(

@@ -1,0 +1,91 @@
+"""What quorate's own client and a node agree on beyond ZooKeeper's protocol (docs/sessions.md).
+
+ZooKeeper closes the connection after an unknown opcode, so the two first recognise each other in a
+field that it ignores: the password of a handshake for a new session. The node answers with a
+password that has a fixed prefix, which marks every later handshake of that session too.
+
+    negotiate   int hangupTimeout | string clientHost | int clientPort | string nodeHost
+                | int nodePort
+    reply       int hangupTimeout | long requestMax | long replyMax
+
+Both sides ignore further bytes, so that a later release can add fields.
+"""
+
+from __future__ import annotations
+
+from struct import Struct
+from typing import Final, NamedTuple, TypeAlias
+
+from quorate.protocol.jute import INT, Reader, encode_buffer
+
+OWN_CLIENT: Final = b"quorate client 1"
+"""The password with which quorate's client asks for a new session."""
+
+OWN_SESSION_PREFIX: Final = b"\xffquor"
+"""Leaves 88 random bits. Not a prefix of ``OWN_CLIENT``, which another service might echo."""
+
+SocketAddress: TypeAlias = tuple[str, int]
+
+_GRANTED: Final = Struct(">iqq")
+
+
+class Negotiate(NamedTuple):
+    """The hang-up timeout that a client asks for, and both ends of its socket as it sees them."""
+
+    hangup_timeout_ms: int
+    client: SocketAddress
+    node: SocketAddress
+
+
+class Granted(NamedTuple):
+    """What holds on one connection.
+
+    Attributes:
+        hangup_timeout_ms: the session ends this long after the client hangs up; 0: not granted.
+        request_bytes_max: longest request, without its length prefix.
+        reply_bytes_max: longest reply to a read.
+    """
+
+    hangup_timeout_ms: int
+    request_bytes_max: int
+    reply_bytes_max: int
+
+
+def is_own_session(password: bytes) -> bool:
+    """Whether a quorate node gave this password to quorate's client."""
+    return password.startswith(OWN_SESSION_PREFIX)
+
+
+def encode_negotiate(hangup_timeout_ms: int, client: SocketAddress, node: SocketAddress) -> bytes:
+    """The body of a ``negotiate`` request."""
+    ends = [encode_buffer(host.encode()) + INT.pack(port) for host, port in (client, node)]
+    return INT.pack(hangup_timeout_ms) + b"".join(ends)
+
+
+def parse_negotiate(frame: bytes, at: int = 0) -> Negotiate:
+    """Read the body of a ``negotiate`` request that begins at ``at``.
+
+    Raises:
+        RemoteProtocolError: malformed; nothing happened.
+    """
+    reader = Reader(frame, at)
+    return Negotiate(reader.int32(), _read_address(reader), _read_address(reader))
+
+
+def _read_address(reader: Reader) -> SocketAddress:
+    return reader.string().decode(errors="replace"), reader.int32()
+
+
+def encode_granted(granted: Granted) -> bytes:
+    """The body of the reply."""
+    return _GRANTED.pack(*granted)
+
+
+def parse_granted(frame: bytes, at: int = 0) -> Granted:
+    """Read the body of the reply that begins at ``at``.
+
+    Raises:
+        RemoteProtocolError: malformed.
+    """
+    reader = Reader(frame, at)
+    return Granted(reader.int32(), reader.int64(), reader.int64())
