@@ -174,6 +174,7 @@ def _server_settings(settings: NodeSettings) -> ServerSettings:
         service=ServiceSettings(
             session_timeout_min_ms=limits.session_timeout_min_ms,
             session_timeout_max_ms=limits.session_timeout_max_ms,
+            own_timeout_min_ms=limits.own_timeout_min_ms,
             handshake_timeout_ms=limits.handshake_timeout_ms,
             frame_bytes_max=limits.request_bytes_max,
             path_bytes_max=limits.path_bytes_max,

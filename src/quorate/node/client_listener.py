@@ -32,6 +32,8 @@ from quorate.service.server import CoordinationServer
 _HIGH_WATER_BYTES = 256 << 10
 _LINGER_SECONDS = 5.0
 _PING = encode_request(Xid.PING, OpCode.PING)
+_RESET = (ConnectionResetError, BrokenPipeError)
+"""Errors that the client's end causes. After a timeout the client may be alive and unaware."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,7 +163,9 @@ class ClientConnection(asyncio.Protocol):
     __slots__ = (
         "_congested",
         "_descriptor",
+        "_has_hung_up",
         "_host",
+        "_is_closed_here",
         "_listener",
         "_received",
         "_wake",
@@ -175,6 +179,7 @@ class ClientConnection(asyncio.Protocol):
         self._received: Callable[[int, bytes], None] = self._first_received
         self._wake = listener.wake
         self._congested = False
+        self._has_hung_up = self._is_closed_here = False
         self._host = ""
         self._descriptor = -1
         self.conn = 0  # 0: not admitted
@@ -191,7 +196,8 @@ class ClientConnection(asyncio.Protocol):
             return
         self.transport.set_write_buffer_limits(high=_HIGH_WATER_BYTES)
         port = peer[1] if peer else 0
-        self._listener.server.client_opened(self.conn, self._host, port)
+        local = self.transport.get_extra_info("sockname") or ("", 0)
+        self._listener.server.client_opened(self.conn, self._host, port, (local[0], local[1]))
         self._wake()
 
     def data_received(self, data: bytes) -> None:
@@ -211,16 +217,19 @@ class ClientConnection(asyncio.Protocol):
 
     def eof_received(self) -> bool:
         """Handle a half-close: the client may still expect replies (``echo ruok | nc``)."""
+        self._has_hung_up |= not self._is_closed_here
         if self.conn:
             self._listener.end_after_turn(self)
         return bool(self.conn)
 
-    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's signature
+    def connection_lost(self, exc: Exception | None) -> None:
         """The connection is gone, for whatever reason."""
         self._received = self._listener.server.client_received  # breaks the reference cycle
+        if isinstance(exc, _RESET):
+            self._has_hung_up |= not self._is_closed_here
         if self.conn:
             self._listener.forget(self, self._host)
-            self._listener.server.client_closed(self.conn)
+            self._listener.server.client_closed(self.conn, self._has_hung_up)
             self._wake()
 
     def pause_writing(self) -> None:
@@ -249,6 +258,7 @@ class ClientConnection(asyncio.Protocol):
 
     def close(self) -> None:
         """Close when the output has left; abort if that takes too long."""
+        self._is_closed_here = True
         if not self.transport.is_closing():
             self.transport.close()
             if self.transport.get_write_buffer_size():

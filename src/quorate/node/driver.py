@@ -307,6 +307,7 @@ class Driver:
             or turn.role_changes
             or turn.closed_connections
             or turn.excesses
+            or turn.changed_timeouts
         ):
             self._log_turn(turn)
 

@@ -400,6 +400,12 @@ CLIENT_REFUSED = Event(
     "too many connections",
     key="reason",
 )
+SESSION_TIMEOUT_CHANGED = Event(
+    "session_timeout_changed",
+    INFO,
+    "client {address} asked for a session timeout of {wanted_ms} ms and gets {granted_ms} ms",
+    "the request is outside session_timeout_min and session_timeout_max",
+)
 USERS_LOADED = Event(
     "users_loaded",
     INFO,

@@ -36,7 +36,8 @@ class TurnLogger:
                 details=f": {closed.details}" if closed.details else "",
                 session=f"0x{closed.session_id:x}" if closed.session_id else "none",
             )
-
+        for changed in turn.changed_timeouts:
+            events.SESSION_TIMEOUT_CHANGED.say(**changed._asdict())
         for excess in turn.excesses:
             passed = events.QUOTA_REFUSED if excess.is_refused else events.QUOTA_PASSED
             passed.say(path=excess.path, what=excess.what, used=excess.used, limit=excess.limit)

@@ -52,6 +52,7 @@ class FrameKind(IntEnum):
     BROKEN = 10  # a protocol error; the bytes are the error message
     REFUSED = 11  # a write rejected before the log
     DENIED = 13  # needs authentication first; set by GuardedConnection, never here
+    NEGOTIATE = 14  # from quorate's own client
 
 
 Pieces: TypeAlias = list[tuple[FrameKind, bytes]]
@@ -73,6 +74,7 @@ _PIECES: dict[int, FrameKind] = {
     int(OpCode.PING): FrameKind.PING,
     int(OpCode.AUTH): FrameKind.AUTH,
     int(OpCode.SASL): FrameKind.AUTH,
+    int(OpCode.NEGOTIATE): FrameKind.NEGOTIATE,
     int(OpCode.CHECK): FrameKind.BROKEN,  # only inside a multi; ZooKeeper 3.8 hangs up
 }
 

@@ -96,7 +96,7 @@ class AdmissionControl:
         found = []
         for number, since_ms in self.unfinished.since_ms.items():
             passed_ms = now_ms - since_ms
-            if passed_ms < self._settings.session_timeout_min_ms:
+            if passed_ms < self._settings.shortest_timeout_ms:
                 break
             client = clients[number]
             if client.session is not None and passed_ms >= client.timeout_ms:

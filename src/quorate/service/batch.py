@@ -18,6 +18,8 @@ Credentials are never in a batch: an identity is the digest, not the password.
 
 EXPIRE records its proposer's log time and epoch, and the owner of each session. It has no effect if
 it is forwarded to the next leader, arrives late, or races with a new attachment of the session.
+With the time ``DISCONNECT_ONLY`` it is always late, so it changes no replicated state in any
+release; it only closes the sessions' connections (``session_tracker.py``).
 
 Invariant: ``read_run`` returns a run whose fields all lie within the payload, or raises; frames
 inside a run are checked on arrival (``protocol/connection.py``).
@@ -39,6 +41,8 @@ ATTACH = 3
 IDENTITY = 4
 EXPIRE = 5
 REAP = 6
+
+DISCONNECT_ONLY = -(1 << 60)
 
 Identity: TypeAlias = tuple[str, str]
 """Scheme and id, as in an ACL."""

@@ -38,6 +38,7 @@ from enum import IntEnum
 from typing import Final, Protocol, TypeAlias
 
 from quorate.protocol.connection import ClientConnection, FrameKind
+from quorate.protocol.extensions import SocketAddress
 from quorate.service.authenticator import Credentials, GuardedConnection
 from quorate.service.counters import Traffic
 from quorate.tree.sessions import Session
@@ -96,12 +97,14 @@ class Client:
         number: of the connection, unique in this process.
         address: the client's host.
         port: its source port; 0 if unknown.
+        local: this node's end of the connection.
         since_ms: when it connected.
         traffic: its packet and latency counters.
         bytes_in: its frame parser.
         credentials: its authentication state.
         session: ``None`` until its handshake is applied.
         timeout_ms: of that session, as negotiated; 0 before the handshake.
+        hangup_timeout_ms: its session ends this long after it hangs up; 0: not negotiated.
         has_read_only: its handshake had the read-only byte, so the reply has it too.
         is_fresh: its reads are linearizable.
         asks_read_only: it accepts a read-only node.
@@ -130,10 +133,12 @@ class Client:
         "credentials",
         "ended",
         "full",
+        "hangup_timeout_ms",
         "has_read_only",
         "held",
         "is_fresh",
         "is_read_only",
+        "local",
         "number",
         "out",
         "out_bytes",
@@ -161,17 +166,20 @@ class Client:
         to_close: list[Client],
         is_fresh: bool = False,
         port: int = 0,
+        local: SocketAddress = ("", 0),
         since_ms: int = 0,
     ) -> None:
         self.number = number
         self.address = address
         self.port = port
+        self.local = local
         self.since_ms = since_ms
         self.traffic = Traffic()
         self.bytes_in = bytes_in
         self.credentials = credentials
         self.session: Session | None = None
         self.timeout_ms = 0
+        self.hangup_timeout_ms = 0
         self.has_read_only = False
         self.is_fresh = is_fresh
         self.asks_read_only = False

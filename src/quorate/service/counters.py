@@ -43,6 +43,14 @@ class ClosedConnection(NamedTuple):
     details: str = ""
 
 
+class ChangedTimeout(NamedTuple):
+    """A client that asked for a session timeout outside the allowed range, for the node's log."""
+
+    address: str
+    wanted_ms: int
+    granted_ms: int
+
+
 class Traffic:
     """Packet and latency counters of one connection, or a sum of them.
 

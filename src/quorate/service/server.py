@@ -31,6 +31,7 @@ from quorate.consensus.entry import Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
+from quorate.protocol.extensions import SocketAddress
 from quorate.protocol.members_text import ServerLine
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.log_state import refuse_later_levels
@@ -38,7 +39,7 @@ from quorate.replication.replica import Replica
 from quorate.replication.timekeeper import is_for_timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, Turn
 from quorate.service.config_znode import Member, members_znode
-from quorate.service.counters import ClosedConnection
+from quorate.service.counters import ChangedTimeout, ClosedConnection
 from quorate.service.read_only_mode import READ_ONLY_MODE
 from quorate.service.reconfigurations import ReconfigRequest
 from quorate.service.service import ClientService
@@ -72,6 +73,7 @@ class ServerTurn(Turn):
         reconfig_requests: changes of members that clients ask for, to be sent to the leader and
             answered by ``reconfig_done``.
         excesses: exceeded quotas, for logs; only the leader reports them.
+        changed_timeouts: session timeouts that were not granted as requested, for logs.
     """
 
     writes: Sequence[tuple[int, bytes]] = ()
@@ -81,6 +83,7 @@ class ServerTurn(Turn):
     closed_connections: Sequence[ClosedConnection] = ()
     reconfig_requests: Sequence[ReconfigRequest] = ()
     excesses: Sequence[Excess] = ()
+    changed_timeouts: Sequence[ChangedTimeout] = ()
 
 
 class CoordinationServer:
@@ -176,9 +179,11 @@ class CoordinationServer:
 
     # ---- clients -------------------------------------------------------------------------------
 
-    def client_opened(self, connection: int, address: str, port: int = 0) -> None:
+    def client_opened(
+        self, connection: int, address: str, port: int = 0, local: SocketAddress = ("", 0)
+    ) -> None:
         """Register a connection; its number is unique within this process."""
-        self.service.client_opened(connection, address, self._now_ms, port)
+        self.service.client_opened(connection, address, self._now_ms, port, local)
 
     def client_refused(self) -> None:
         """Count a connection rejected by a connection limit."""
@@ -192,8 +197,9 @@ class CoordinationServer:
         """Process a chunk of bytes, which need not end at a frame boundary."""
         self.service.client_received(connection, data, self._now_ms)
 
-    def client_closed(self, connection: int) -> None:
-        self.service.client_closed(connection)
+    def client_closed(self, connection: int, by_client: bool = False) -> None:
+        """A connection is gone; ``by_client``: the other end closed or reset it first."""
+        self.service.client_closed(connection, by_client)
 
     def client_congested(self, connection: int, congested: bool) -> None:
         """Note that the transport's output buffer is over or under its bound."""
@@ -338,6 +344,8 @@ class CoordinationServer:
             self._update_serving()
         if self._notice_due:
             self._notify_leader(turn)
+            if service.changed_timeouts:
+                turn.changed_timeouts, service.changed_timeouts = service.changed_timeouts, []
             if self._excesses:
                 excesses = service.tree.take_excesses()
                 turn.excesses = excesses if replica.leadership.established else []

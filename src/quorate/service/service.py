@@ -29,6 +29,15 @@ from typing import Final
 
 from quorate.errors import InvariantBroken, RemoteProtocolError
 from quorate.protocol.connection import FrameKind
+from quorate.protocol.extensions import (
+    OWN_CLIENT,
+    OWN_SESSION_PREFIX,
+    Granted,
+    SocketAddress,
+    encode_granted,
+    is_own_session,
+    parse_negotiate,
+)
 from quorate.protocol.four_letter import ServerInfo, ServiceStatistics
 from quorate.protocol.handshake import (
     PASSWORD_BYTES,
@@ -49,6 +58,7 @@ from quorate.replication.state_machine import ApplyContext
 from quorate.service.admission import AdmissionControl
 from quorate.service.authenticator import Authenticator, Credentials
 from quorate.service.batch import (
+    DISCONNECT_ONLY,
     FRAMES,
     FRAMES_HEAD,
     AddIdentities,
@@ -64,9 +74,10 @@ from quorate.service.batch import (
 )
 from quorate.service.client import Client
 from quorate.service.config_znode import WRITER_CONNECTION, ConfigZnodeWriter, members_znode
-from quorate.service.counters import ClosedConnection, Counters
+from quorate.service.counters import ChangedTimeout, ClosedConnection, Counters
 from quorate.service.fair_queue import FairQueue
 from quorate.service.four_letter_words import FourLetterWords
+from quorate.service.hangups import CLOSE_FRAME, HangupTimers, grant_hangup_ms
 from quorate.service.inspector import ServiceInspector
 from quorate.service.read_only_mode import ReadOnlyMode
 from quorate.service.reconfigurations import Reconfigurations
@@ -86,6 +97,7 @@ READ_POINTS_MAX: Final = 2
 reads.
 """
 
+_CHANGED_TIMEOUTS_MAX: Final = 100  # between two ticks; the log is rate-limited anyway
 _FRAMES_HEAD_BYTES: Final = FRAMES_HEAD.size
 _BEFORE_SESSION: Final = frozenset({FrameKind.CONNECT, FrameKind.WORD, FrameKind.BROKEN})
 _NEEDS_QUORUM: Final = frozenset({FrameKind.WRITES, FrameKind.SYNC, FrameKind.RECONFIG})
@@ -137,7 +149,9 @@ class ClientService:
         self._token_open = False  # that read point is not requested yet
         self._barriers: dict[int, list[Client]] = {}  # by token: clients with a sync or reconfig
         self._readers: dict[int, list[Client]] = {}  # by token: clients with reads, each once
+        self._ahead: dict[int, tuple[int, ConnectRequest]] = {}  # by connection: token, handshake
         # Towards the driver.
+        self.changed_timeouts: list[ChangedTimeout] = []
         self._dirty: list[Client] = []  # have output
         self._to_close: list[Client] = []  # to be closed at the end of the turn
         self._full: list[Client] = []  # filled their output this turn
@@ -156,6 +170,7 @@ class ClientService:
         self.reconfigurations = Reconfigurations(is_allowed=settings.reconfigurable)
         self.members = ConfigZnodeWriter(random_bytes, settings.session_timeout_min_ms)
         self._session_tracker = SessionTracker(settings)
+        self._hangups = HangupTimers(settings.sessions_max)
         self._admission = AdmissionControl(settings)
         self._counters = Counters()
         inspector = ServiceInspector(self._clients, self.tree, self.watches)
@@ -165,7 +180,14 @@ class ClientService:
 
     # ---- driver input: clients --- -------------------------------------------------------------
 
-    def client_opened(self, connection: int, address: str, now_ms: int, port: int = 0) -> None:
+    def client_opened(
+        self,
+        connection: int,
+        address: str,
+        now_ms: int,
+        port: int = 0,
+        local: SocketAddress = ("", 0),
+    ) -> None:
         """A client connected from this host; the number is never used again in this process."""
         assert connection not in self._clients
         self.now_ms = self._admission.unfinished.now_ms = now_ms
@@ -179,6 +201,7 @@ class ClientService:
             to_close=self._to_close,
             is_fresh=self.settings.fresh_reads,
             port=port,
+            local=local,
             since_ms=now_ms,
         )
         self._handshake_due_ms[connection] = now_ms + self.settings.handshake_timeout_ms
@@ -220,10 +243,12 @@ class ClientService:
         ):
             self._pause(client)
 
-    def client_closed(self, connection: int) -> None:
-        """A client's connection is gone. Its session stays."""
+    def client_closed(self, connection: int, by_client: bool = False) -> None:
+        """A connection is gone. Its session stays, unless the client has a hang-up timeout."""
         client = self._clients.get(connection)
         if client is not None:
+            if by_client and client.hangup_timeout_ms and client.session is not None:
+                self._hangups.start(client.session.session_id, connection, client.hangup_timeout_ms)
             self._end(client, "hung up")
             client.out.clear()
 
@@ -256,14 +281,25 @@ class ClientService:
         self._admission.unfinished.now_ms = now_ms
         if self._admission.unfinished.since_ms:
             self._close_unfinished()
-        self._session_tracker.listen(now_ms, self.tree.time_ms)
+        passed_ms = self._session_tracker.listen(now_ms, self.tree.time_ms)
         if not self._is_disk_full:  # on a full disk, proposals would only pile up
             for run in self._session_tracker.proposals(self.tree, now_ms):
                 self._submit_run(run)
+            # Without a leader no client can resume its session, so that time does not count.
+            if self._hangups.count and self._unserved_since_ms is None:
+                self._close_abandoned_sessions(passed_ms)
         if self._unserved_since_ms is not None:
             self._on_unserved(now_ms - self._unserved_since_ms)
         if self.reconfigurations.outstanding:
             self._answer_reconfigurations()
+
+    def _close_abandoned_sessions(self, passed_ms: int) -> None:
+        """Close the sessions of clients that hung up and did not come back in time."""
+        for session_id, connection in self._hangups.advance(passed_ms):
+            session = self.tree.sessions.get(session_id)
+            owner = Owner(self.node_id, self.incarnation, connection)
+            if session is not None and session.owner == owner:
+                self._submit_frames(session_id, connection, CLOSE_FRAME)
 
     def set_leading(self, leading: bool, now_ms: int, epoch: int = 0) -> None:
         """Report whether this node is the established leader; a new one resets session timers."""
@@ -357,6 +393,8 @@ class ClientService:
         for client in (*waiting, *self._readers.pop(token, ())):
             if not client.ended:
                 client.advance(self)
+        if self._ahead:
+            self._connect_ahead(token)
 
     def update_config_znode(self, wanted: bytes | None) -> bool:
         """Update ``/zookeeper/config``; return whether work remains.
@@ -536,13 +574,17 @@ class ClientService:
             session = self.tree.sessions.get(session_id)
             if session is None or session.owner != tuple(holder):
                 continue  # already ended, or the client has reconnected
-            if context.time_ms > run.as_of_ms + session.timeout_ms // 2:
-                continue  # the proposal is stale
-            owner = session.owner
-            self.tree.expire_session(session_id)
-            self._counters.expired += 1
-            self._session_tracker.ended(session_id)
-            self._close_attachment(owner)
+            if run.as_of_ms == DISCONNECT_ONLY:
+                self._close_attachment(session.owner)
+            elif context.time_ms <= run.as_of_ms + session.timeout_ms // 2:  # else it is stale
+                self.tree.expire_session(session_id)
+                self._counters.expired += 1
+                self._session_tracker.ended(session_id)
+                self._close_attachment(session.owner)
+        if run.as_of_ms == DISCONNECT_ONLY:
+            confirmed = self._session_tracker.confirm(run, context.time_ms)
+            if confirmed is not None:
+                self._submit_run(confirmed)
 
     def _close_attachment(self, owner: Owner) -> None:
         """Close the connection of a session that ended or moved, if it is on this node."""
@@ -571,14 +613,41 @@ class ClientService:
     def _connect(self, client: Client, request: ConnectRequest) -> None:
         client.has_read_only = request.has_read_only
         client.asks_read_only = request.is_read_only
-        client.timeout_ms = self.settings.negotiate_timeout_ms(request.timeout_ms)
+        is_own = request.password == OWN_CLIENT or is_own_session(request.password)
+        client.timeout_ms = self.settings.negotiate_timeout_ms(
+            request.timeout_ms, is_own_client=is_own
+        )
         self._handshake_due_ms.pop(client.number, None)
-        session_id = request.session_id
         if self.read_only.accepts(request, self.tree.zxid):
             self._connect_read_only(client, request)
-        elif request.last_zxid_seen > self.tree.zxid:
+        elif request.last_zxid_seen <= self.tree.zxid:
+            self._connect_through_log(client, request)
+        elif self._unserved_since_ms is None:
+            self._ahead[client.number] = (self._open_token(), request)
+        else:
             self._close(client, "it has seen what this node has not yet")
-        elif self._is_unserved_too_long(client.timeout_ms):
+
+    def _connect_ahead(self, token: int) -> None:
+        """Decide about clients that were ahead of this node, now that it has caught up.
+
+        The read point was requested after the handshake arrived. If the client is still ahead, it
+        has seen a history that this cluster does not have: the cluster was restored or rebuilt.
+        """
+        for number, (awaited, request) in list(self._ahead.items()):
+            if awaited != token:
+                continue
+            del self._ahead[number]
+            client, seen, zxid = self._clients[number], request.last_zxid_seen, self.tree.zxid
+            if request.session_id and seen > zxid:
+                self._refuse_session(
+                    client, f"it has seen zxid {seen:#x}, but the cluster is at {zxid:#x}"
+                )
+            else:
+                self._connect_through_log(client, request)
+
+    def _connect_through_log(self, client: Client, request: ConnectRequest) -> None:
+        session_id = request.session_id
+        if self._is_unserved_too_long(client.timeout_ms):
             self._close(client, "nobody leads")  # handshakes would only pile up
         elif self._is_disk_full:  # opening or moving a session is a write
             self._close(client, "the disk is full")
@@ -593,8 +662,12 @@ class ClientService:
         identities = self.authenticator.introduce(client.credentials, client.address)
         session_id, number, timeout_ms = request.session_id, client.number, client.timeout_ms
         if session_id == 0:
-            password = self._random_bytes(PASSWORD_BYTES)
+            prefix = OWN_SESSION_PREFIX if request.password == OWN_CLIENT else b""
+            password = prefix + self._random_bytes(PASSWORD_BYTES - len(prefix))
             self._submit_run(Open(number, timeout_ms, password, identities))
+            changed = self.changed_timeouts
+            if timeout_ms != request.timeout_ms and len(changed) < _CHANGED_TIMEOUTS_MAX:
+                changed.append(ChangedTimeout(client.address, request.timeout_ms, timeout_ms))
         else:
             self._submit_run(Attach(session_id, number, timeout_ms, request.password, identities))
 
@@ -625,9 +698,9 @@ class ClientService:
         )
         client.advance(self)
 
-    def _refuse_session(self, client: Client) -> None:
+    def _refuse_session(self, client: Client, details: str = "") -> None:
         client.notify(encode_refused(has_read_only=client.has_read_only))
-        self._close(client, "its session is over")
+        self._close(client, "its session is over", details)
 
     # ---- RequestHandler: what a client's requests need -----------------------------------------
 
@@ -728,6 +801,8 @@ class ClientService:
             self._answer_reconfig(client, frame, session)
         elif kind is _AUTH:
             self._answer_auth(client, frame, session)
+        elif kind is FrameKind.NEGOTIATE:
+            self._negotiate(client, xid, frame)
         elif kind is FrameKind.REFUSED:
             self._reply(client, xid, ErrorCode.BAD_ARGUMENTS)
         elif kind is FrameKind.DENIED:
@@ -739,6 +814,12 @@ class ClientService:
         else:
             assert kind is FrameKind.UNKNOWN
             self._reply(client, xid, ErrorCode.UNIMPLEMENTED)
+
+    def _negotiate(self, client: Client, xid: int, frame: bytes) -> None:
+        asked, settings = parse_negotiate(frame, REQUEST_HEADER.size), self.settings
+        hangup_ms = client.hangup_timeout_ms = grant_hangup_ms(client, asked)
+        granted = Granted(hangup_ms, settings.frame_bytes_max, settings.reply_bytes_max)
+        client.notify(encode_reply(xid, 0, _OK, encode_granted(granted)))
 
     def _refuse_writes(self, client: Client, frames: bytes, code: ErrorCode) -> int:
         """Answer each of these frames with ``code``: it did not happen. Returns their number."""
@@ -912,6 +993,7 @@ class ClientService:
         del self._clients[client.number]
         self._handshake_due_ms.pop(client.number, None)
         self._paused.pop(client.number, None)
+        self._ahead.pop(client.number, None)
         self._admission.leave()
         self.reconfigurations.forget(client.number)
         client.drop_requests()
@@ -940,7 +1022,7 @@ class ClientService:
         since_ms = self._unserved_since_ms
         if since_ms is None:
             return False
-        return self.now_ms - since_ms >= max(timeout_ms, self.settings.session_timeout_min_ms) // 3
+        return self.now_ms - since_ms >= timeout_ms // 3
 
     def _close_unfinished(self) -> None:
         for number in self._admission.too_many_unfinished():

@@ -4,24 +4,29 @@ This is soft state. The leader only proposes expiry; a session ends when an EXPI
 new leader gives every session a full timeout.
 
 The leader learns of activity on other nodes up to one notice interval plus network delay late, so
-it adds a quarter of the timeout. With a notice at least every quarter, a session expires between 1
-and 1.5 timeouts after its client was last heard.
+it adds an allowance (``patience_ms``). With default settings a session of 4 s or more expires
+between 1.02 and 1.08 timeouts after its client was last heard.
 
-``touch`` is one lookup and one store. When a bucket falls due, its sessions that were touched move
+Activity is one lookup and one store. When a bucket falls due, its sessions that were touched move
 to later buckets. So a session is checked about once per timeout however active it is, and a tick
 without a due bucket costs nothing. The caller supplies all times, in monotonic milliseconds.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from heapq import heappop, heappush
 
-BUCKET_MS = 100
+BUCKET_MS = 10
+_NOTICE_ALLOWANCE_MS = 150
 
 
 def patience_ms(timeout_ms: int) -> int:
-    """How long the leader waits after a session's last activity: 1.25 timeouts."""
-    return timeout_ms + timeout_ms // 4
+    """How long the leader waits after a session's last activity.
+
+    The allowance covers a late notice, and clock rates that differ by up to 2 %.
+    """
+    return timeout_ms + max(min(_NOTICE_ALLOWANCE_MS, timeout_ms // 4), timeout_ms // 50)
 
 
 class SessionClock:
@@ -62,16 +67,23 @@ class SessionClock:
             # A shorter timeout needs an earlier bucket; the entry in the later one becomes stale.
             self._put(session_id, now_ms + patience)
 
-    def touch(self, session_id: int, now_ms: int) -> None:
+    def touch(self, session_ids: Iterable[int], now_ms: int) -> None:
         """Record activity; unknown sessions are ignored."""
-        if session_id in self._heard_ms:
-            self._heard_ms[session_id] = now_ms
+        heard_ms = self._heard_ms
+        for session_id in session_ids:
+            if session_id in heard_ms:
+                heard_ms[session_id] = now_ms
 
     def forget(self, session_id: int) -> None:
         """Stop a session's timer; its bucket entry is dropped when it falls due."""
         self._patience_ms.pop(session_id, None)
         self._heard_ms.pop(session_id, None)
         self._bucket_of.pop(session_id, None)
+
+    def is_silent(self, session_id: int, now_ms: int) -> bool:
+        """Whether this session has a timer that has run out."""
+        heard_ms = self._heard_ms.get(session_id)
+        return heard_ms is not None and heard_ms + self._patience_ms[session_id] <= now_ms
 
     def silent(self, now_ms: int) -> list[int]:
         """Return the sessions that timed out; they are returned again until ``forget``."""

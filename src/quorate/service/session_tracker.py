@@ -5,7 +5,13 @@ leader times all sessions with a ``SessionClock``, and also proposes to delete e
 expired TTL znodes. This is soft state; a proposal takes effect only when it is applied.
 
 Timeouts count *listening time*, which excludes pauses of the process (SIGSTOP, a suspended
-machine): a paused node cannot hear its clients.
+machine): a paused node cannot hear its clients. Activity counts from the next tick, because the
+last one may be long past.
+
+Expiry takes two entries. When the leader finds a session silent, a write of that session may be on
+its way through the log, and its client would take the reply as proof of another full timeout. So
+the first entry only closes the connection. When the leader applies it, it has applied every write
+that was answered there, and it proposes the second entry only if the session is still silent.
 
 An expiry carries the leader's epoch and its estimate of the log's time: that of the last applied
 entry plus the listening time since. ``batch.py`` explains why.
@@ -19,7 +25,7 @@ from struct import Struct
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
-from quorate.service.batch import Expire, Reap, Run, SilentSession
+from quorate.service.batch import DISCONNECT_ONLY, Expire, Reap, Run, SilentSession
 from quorate.service.session_clock import SessionClock
 from quorate.service.settings import ServiceSettings
 from quorate.tree.tree import Tree
@@ -42,7 +48,7 @@ class SessionTracker:
         self._ticked_ms = 0
         self._stall_ms = settings.stall_ms
         self._listened_ms = 0  # elapsed time, excluding pauses
-        self._heard: dict[int, None] = {}  # since the last notice
+        self._heard: dict[int, None] = {}  # since the last notice; on the leader, the last tick
         self._notice_due_ms = 0
         self._reap_due_ms = self._ttl_due_ms = 0
         self._log_time_ms = 0  # of the last entry applied
@@ -61,7 +67,7 @@ class SessionTracker:
         """Start leading: every session gets a full timeout."""
         self._is_leading = True
         self._epoch = epoch
-        self._heard.clear()
+        self._heard = dict.fromkeys(tree.sessions)
         self._clock.clear()
         for session_id, session in tree.sessions.items():
             self._clock.watch(session_id, session.timeout_ms, self._listened_ms)
@@ -75,8 +81,8 @@ class SessionTracker:
 
     # ---- activity------------------------------------------------------------------------------
 
-    def listen(self, now_ms: int, log_time_ms: int) -> None:
-        """Advance the listening time; a gap longer than ``stall_ms`` counts as one tick.
+    def listen(self, now_ms: int, log_time_ms: int) -> int:
+        """Advance the listening time and return by how much; a pause counts as one tick.
 
         If it counted as ``stall_ms``, repeated pauses would expire live sessions; if it counted as
         zero, a process that is always late would never expire dead ones.
@@ -86,17 +92,20 @@ class SessionTracker:
         """
         passed_ms = now_ms - self._ticked_ms
         self._ticked_ms = now_ms
-        self._listened_ms += passed_ms if passed_ms <= self._stall_ms else _PAUSE_COUNTS_MS
+        if passed_ms > self._stall_ms:
+            passed_ms = _PAUSE_COUNTS_MS
+        self._listened_ms += passed_ms
         if log_time_ms != self._log_time_ms:
             self._log_time_ms = log_time_ms
             self._log_time_at_ms = self._listened_ms
+        if self._is_leading and self._heard:
+            self._clock.touch(self._heard, self._listened_ms)
+            self._heard = {}
+        return passed_ms
 
     def hear(self, session_id: int) -> None:
         """Record activity of a client of this node."""
-        if self._is_leading:
-            self._clock.touch(session_id, self._listened_ms)
-        else:
-            self._heard[session_id] = None
+        self._heard[session_id] = None
 
     def take_heard(self) -> dict[int, None]:
         """Sessions heard from since the last call, or since the last notice."""
@@ -106,12 +115,13 @@ class SessionTracker:
     def applied(self, session_id: int) -> None:
         """A request of this session came through the log, from whichever node."""
         if self._is_leading:
-            self._clock.touch(session_id, self._listened_ms)
+            self._heard[session_id] = None
 
     def attached(self, session_id: int, timeout_ms: int) -> None:
         """A session was opened or attached, on whichever node."""
         if self._is_leading:
             self._clock.watch(session_id, timeout_ms, self._listened_ms)
+            self._heard[session_id] = None
 
     def ended(self, session_id: int) -> None:
         self._clock.forget(session_id)
@@ -143,7 +153,7 @@ class SessionTracker:
             raise RemoteProtocolError(f"a notice of {len(data)} bytes is not a list of sessions")
         if self._is_leading:
             for (session_id,) in _ID.iter_unpack(data):
-                self._clock.touch(session_id, self._listened_ms)
+                self._heard[session_id] = None
 
     # ---- proposing -----------------------------------------------------------------------------
 
@@ -160,9 +170,21 @@ class SessionTracker:
                 silent.append(SilentSession(session_id, *session.owner))
         for begin in range(0, len(silent), _PROPOSED_MAX):
             found = tuple(silent[begin : begin + _PROPOSED_MAX])
-            yield Expire(self._log_now_ms(), found, self._epoch)
+            yield Expire(DISCONNECT_ONLY, found, self._epoch)
         if now_ms >= self._ttl_due_ms:
             yield from self._reap(tree, now_ms)
+
+    def confirm(self, disconnected: Expire, log_time_ms: int) -> Expire | None:
+        """On the leader that has applied the first entry of an expiry, return the second."""
+        if not self._is_leading or disconnected.epoch != self._epoch:
+            return None
+        silent = tuple(
+            session
+            for session in disconnected.sessions
+            if session.session_id not in self._heard
+            and self._clock.is_silent(session.session_id, self._listened_ms)
+        )
+        return Expire(max(log_time_ms, self._log_now_ms()), silent, self._epoch) if silent else None
 
     def _reap(self, tree: Tree, now_ms: int) -> Iterable[Run]:
         """Propose to delete expired TTL znodes and, less often, empty containers.

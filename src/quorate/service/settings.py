@@ -11,9 +11,11 @@ from dataclasses import dataclass
 from quorate.errors import SettingsError
 from quorate.protocol.four_letter import ALLOWED_WORDS
 from quorate.protocol.zookeeper import FRAME_SIZE_MAX
+from quorate.service.session_clock import BUCKET_MS
 from quorate.tree.watches import WATCHES_MAX, WATCHES_PER_CONNECTION_MAX
 
 OUTPUT_BYTES_MAX = 1 << 20
+OWN_TIMEOUT_MIN_MS = 1_500
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,6 +25,7 @@ class ServiceSettings:
     Attributes:
         session_timeout_min_ms: shortest session timeout granted (ZooKeeper: two ticks).
         session_timeout_max_ms: longest session timeout granted (ZooKeeper: twenty ticks).
+        own_timeout_min_ms: quorate's own client may have this timeout, even below the minimum.
         handshake_timeout_ms: how long a connection may stay without a handshake.
         notice_interval_ms: how often a follower tells the leader which sessions it heard.
         reap_interval_ms: how often the leader looks for empty containers.
@@ -51,9 +54,10 @@ class ServiceSettings:
     """
 
     session_timeout_min_ms: int = 4_000
-    session_timeout_max_ms: int = 40_000
+    session_timeout_max_ms: int = 60_000
+    own_timeout_min_ms: int = OWN_TIMEOUT_MIN_MS
     handshake_timeout_ms: int = 10_000
-    notice_interval_ms: int = 500
+    notice_interval_ms: int = 100
     reap_interval_ms: int = 60_000
     ttl_interval_ms: int = 5_000
     frame_bytes_max: int = FRAME_SIZE_MAX
@@ -92,14 +96,20 @@ class ServiceSettings:
         if self.super_digest and ":" not in self.super_digest:
             raise SettingsError("super_digest must have the form user:base64(sha1(user:password))")
 
-    def negotiate_timeout_ms(self, wanted_ms: int) -> int:
+    def negotiate_timeout_ms(self, wanted_ms: int, *, is_own_client: bool) -> int:
         """Clamp a requested session timeout to the allowed range."""
-        return min(max(wanted_ms, self.session_timeout_min_ms), self.session_timeout_max_ms)
+        shortest_ms = self.shortest_timeout_ms if is_own_client else self.session_timeout_min_ms
+        return min(max(wanted_ms, shortest_ms), self.session_timeout_max_ms)
+
+    @property
+    def shortest_timeout_ms(self) -> int:
+        """The shortest session timeout that any client gets."""
+        return min(self.own_timeout_min_ms, self.session_timeout_min_ms)
 
     @property
     def notice_every_ms(self) -> int:
         """Notice interval: at most an eighth of the shortest timeout, to allow for delay."""
-        return max(1, min(self.notice_interval_ms, self.session_timeout_min_ms // 8))
+        return max(1, min(self.notice_interval_ms, self.shortest_timeout_ms // 8))
 
     @property
     def stall_ms(self) -> int:
@@ -109,4 +119,4 @@ class ServiceSettings:
     @property
     def clock_bucket_ms(self) -> int:
         """Granularity of expiry: a small part of the shortest timeout."""
-        return max(1, min(100, self.session_timeout_min_ms // 20))
+        return max(1, min(BUCKET_MS, self.shortest_timeout_ms // 20))

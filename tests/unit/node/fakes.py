@@ -37,6 +37,7 @@ class FakeTurn:
     role_changes: list[Any] = field(default_factory=list)
     closed_connections: list[Any] = field(default_factory=list)
     excesses: list[Any] = field(default_factory=list)
+    changed_timeouts: list[Any] = field(default_factory=list)
     configuration: Any = None
     membership: tuple[Any, ...] = ()
     reconfig_requests: list[Any] = field(default_factory=list)

@@ -2,6 +2,9 @@
 
 import asyncio
 import socket
+import struct
+
+import pytest
 
 from quorate.node.client_listener import ClientBounds, ClientListener
 from quorate.protocol.zookeeper import encode_request
@@ -32,9 +35,9 @@ def test_events_and_answers() -> None:
             await eventually(lambda: server.named("client_closed"))
             client_port = writer.get_extra_info("sockname")[1]
         assert server.events == [
-            ("client_opened", 1, "127.0.0.1", client_port),
+            ("client_opened", 1, "127.0.0.1", client_port, ("127.0.0.1", port)),
             ("client_received", 1, b"hello"),
-            ("client_closed", 1),
+            ("client_closed", 1, True),
         ]
         assert len(wakes) == 4  # the end of the client's output woke, too
         assert len(clients) == 0
@@ -203,3 +206,41 @@ async def _ended(reader: asyncio.StreamReader) -> bool:
         return await reader.read() == b""
     except ConnectionError:
         return True
+
+
+@pytest.mark.parametrize(
+    ("end", "by_client"),
+    [
+        ("eof", True),
+        ("reset", True),
+        ("close", False),
+        ("abort", False),
+        ("close, then reset", False),
+    ],
+)
+def test_the_server_learns_who_ended_a_connection(end: str, by_client: bool) -> None:
+    """Only the client's end may start a hang-up timeout."""
+
+    async def story() -> None:
+        server = FakeServer()
+        clients = ClientListener(server, lambda: wake([], clients), ClientBounds(9, 0, 64 << 20))
+        async with listening(clients.connect) as port, dialled(port) as (_, writer):
+            await eventually(lambda: len(clients))
+            if end == "close, then reset":
+                clients.write(1, bytes(32 << 20))  # keeps the connection open
+            if end.startswith("close"):
+                clients.close(1)
+            if end.endswith("reset"):
+                linger = struct.pack("ii", 1, 0)
+                writer.get_extra_info("socket").setsockopt(
+                    socket.SOL_SOCKET, socket.SO_LINGER, linger
+                )
+                writer.transport.abort()
+            elif end == "eof":
+                writer.write_eof()
+            elif end == "abort":
+                clients.abort_all()
+            await eventually(lambda: server.named("client_closed"))
+        assert server.named("client_closed") == [("client_closed", 1, by_client)]
+
+    run(story)

@@ -83,7 +83,7 @@ def test_cluster_as_text_or_as_table(tmp_path: Path) -> None:
         ),
         ({"four_letter_words": "kill"}, {}, "", "stop a node with SIGTERM"),
         ({"connections_max": "0"}, {}, "", "--connections-max must be at least 1"),
-        ({"session_timeout_min": "50s"}, {}, "", "the minimum must not exceed the maximum"),
+        ({"session_timeout_min": "70s"}, {}, "", "the minimum must not exceed the maximum"),
         ({"request_max": "17MiB"}, {}, "", "at most 16MiB: nodes could not send"),
         ({"admin_changes": "maybe"}, {}, "", "choose one of loopback, always, never"),
     ],
@@ -277,3 +277,22 @@ def test_every_interface_for_both_families() -> None:
     """``[::]`` takes IPv4 too, as it does elsewhere; any other address is itself."""
     assert Address("::", 1).hosts == Address("*", 1).hosts == ("0.0.0.0", "::")
     assert Address("0.0.0.0", 1).hosts == ("0.0.0.0",)
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"),
+    [
+        ({}, (1_500, 4_000, 60_000)),
+        ({"tick": "2s"}, (1_500, 4_000, 40_000)),
+        ({"election_timeout": "1s"}, (3_000, 4_000, 60_000)),
+        ({"session_timeout_min": "10s"}, (10_000, 10_000, 60_000)),
+    ],
+)
+def test_the_range_of_session_timeouts(flags: dict[str, str], expected: tuple[int, ...]) -> None:
+    """The minimum for quorate's client, that for others, and the maximum."""
+    limits = load_settings(FLAGS | flags, {}).limits
+    assert (
+        limits.own_timeout_min_ms,
+        limits.session_timeout_min_ms,
+        limits.session_timeout_max_ms,
+    ) == expected

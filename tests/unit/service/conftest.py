@@ -102,14 +102,16 @@ class FakeClient:
         self.closed = False
         self.paused = False
         self.session_id, self.password, self.timeout_ms = 0, bytes(16), 0
-        cluster.service(node).client_opened(number, address, cluster.now_ms)
+        cluster.service(node).client_opened(
+            number, address, cluster.now_ms, local=("10.0.0.9", 2181)
+        )
 
     def send(self, data):
         self.cluster.service(self.node).client_received(self.number, data, self.cluster.now_ms)
 
-    def hang_up(self):
+    def hang_up(self, by_client=True):
         self.closed = True
-        self.cluster.service(self.node).client_closed(self.number)
+        self.cluster.service(self.node).client_closed(self.number, by_client)
 
     def connect(self, **kwargs):
         """Shake hands and let the cluster work until the answer is here; give its raw bytes."""

@@ -24,7 +24,7 @@ def test_a_session_is_found_after_its_patience_and_within_a_bucket(timeout_ms, h
             now += step_ms
             assert clock.silent(now) == []
         now = last = end
-        clock.touch(1, now)
+        clock.touch([1], now)
     while not (found := clock.silent(now)):
         now += step_ms
     assert found == [1]
@@ -53,14 +53,14 @@ def test_a_shorter_timeout_counts_at_once_and_a_longer_one_too():
     clock.watch(2, 40_000, 0)
     assert clock.silent(5_100) == [1]
     clock.forget(1)
-    assert clock.silent(49_900) == []
-    assert clock.silent(50_100) == [2]
+    assert clock.silent(40_700) == []
+    assert clock.silent(40_900) == [2]
 
 
 def test_touching_what_is_not_watched_leaves_no_trace():
     """A follower's notice may name sessions that are over."""
     clock = SessionClock()
-    clock.touch(9, 100)
+    clock.touch([9], 100)
     assert not clock._heard_ms
 
 
@@ -70,5 +70,5 @@ def test_a_tick_without_a_due_bucket_looks_at_nobody():
     for session_id in range(100_000):
         clock.watch(session_id, 10_000, 0)
     assert len(clock._buckets) == 1
-    assert clock.silent(12_499) == []
+    assert clock.silent(10_199) == []
     assert len(clock._buckets) == 1

@@ -17,7 +17,7 @@ def test_the_answer_has_the_form_of_the_handshake(cluster, read_only, size):
 
 
 @pytest.mark.parametrize(
-    ("wanted", "granted"), [(0, 4000), (-5, 4000), (10_000, 10_000), (2**31 - 1, 40_000)]
+    ("wanted", "granted"), [(0, 4000), (-5, 4000), (10_000, 10_000), (2**31 - 1, 60_000)]
 )
 def test_the_timeout_is_clamped(cluster, wanted, granted):
     """The granted session timeout lies between the bounds of the settings."""
@@ -27,7 +27,8 @@ def test_the_timeout_is_clamped(cluster, wanted, granted):
 
 
 def test_a_client_that_has_seen_more_is_closed_without_an_answer_zk_5(cluster, frames):
-    """A node behind the client's last zxid does not serve it."""
+    """A node that is behind the client's last zxid and has no leader does not serve it."""
+    cluster.service().set_serving(False, cluster.now_ms)
     client = cluster.client()
     assert client.connect(zxid=cluster.service().tree.zxid + 1) == b""
     assert client.closed
@@ -266,3 +267,85 @@ def test_containers_that_had_children_are_reaped(make_cluster, frames):
         cluster.pass_ms(16_000, step_ms=500)
         client.ask(frames.ping())
     assert [r.error for r in client.ask(frames.exists(4, b"/c"))] == [-101]
+
+
+@pytest.mark.parametrize("node", [1, 2])
+@pytest.mark.parametrize("timeout_ms", [4_000, 10_000, 60_000])
+def test_a_silent_session_ends_as_soon_as_in_zookeeper(make_cluster, frames, node, timeout_ms):
+    """After 1.02 to 1.08 timeouts, even if the last ping has just missed a notice."""
+    cluster = make_cluster(nodes=2)
+    cluster.service(1).set_leading(True, cluster.now_ms)
+    client = cluster.connected(node=node, timeout_ms=timeout_ms)
+    client.ask(frames.ping())
+    cluster.pass_ms(10, step_ms=10)
+    client.ask(frames.ping())
+    cluster.pass_ms(timeout_ms * 1.02, step_ms=10)
+    assert not client.closed
+    cluster.pass_ms(timeout_ms * 0.06, step_ms=10)
+    assert not cluster.service(2).tree.sessions
+
+
+def test_a_write_between_two_distant_ticks_counts_from_the_later_one(cluster, frames):
+    """Counted from the earlier tick, the session would end before its timeout."""
+    cluster.service().set_leading(True, cluster.now_ms)
+    client = cluster.connected(timeout_ms=4_000)
+    cluster.pass_ms(100)
+    cluster.now_ms += 450
+    client.ask(frames.create(1, b"/a"))
+    cluster.pass_ms(4_150, step_ms=10)
+    assert not client.closed
+
+
+def test_an_answered_write_outlives_an_expiry_that_is_ordered_behind_it(make_cluster, frames):
+    """A lock's holder takes the reply as proof that its session lasts another timeout."""
+    cluster = make_cluster(nodes=2)
+    leader = cluster.service(1)
+    leader.set_leading(True, cluster.now_ms)
+    client = cluster.connected(node=2, timeout_ms=4_000)
+    cluster.pass_ms(4_000)
+    client.send(frames.create(1, b"/a"))
+    cluster.gather()
+    while len(cluster.log) < 2:  # the write is not committed yet, and the leader gives up
+        cluster.now_ms += 10
+        leader.tick(cluster.now_ms)
+        cluster.gather()
+    cluster.run()
+    assert [reply.error for reply in client.replies()] == [0]
+    cluster.pass_ms(4_000)
+    assert client.session_id in leader.tree.sessions
+    cluster.pass_ms(600)
+    assert client.session_id not in leader.tree.sessions
+
+
+def test_no_write_is_answered_between_the_two_entries_of_an_expiry(make_cluster, frames):
+    """The leader has not seen that write when it decides."""
+    cluster = make_cluster(nodes=2)
+    cluster.service(1).set_leading(True, cluster.now_ms)
+    client = cluster.connected(node=2, timeout_ms=4_000)
+    while not cluster.log:
+        cluster.now_ms += 10
+        cluster.service(1).tick(cluster.now_ms)
+        cluster.gather()
+    assert client.ask(frames.create(1, b"/a")) == []
+    assert not cluster.service(2).tree.sessions
+
+
+def test_a_client_that_is_ahead_of_the_whole_cluster_is_told_its_session_is_over(cluster):
+    """After a restore even a session that is in the backup has seen what is now lost."""
+    old = cluster.connected()
+    client = cluster.client()
+    assert client.connect(session_id=old.session_id, password=old.password, zxid=1_000)
+    assert (client.session_id, client.closed) == (0, True)
+    assert cluster.connected(zxid=1_000).session_id != old.session_id
+
+
+def test_a_client_that_is_only_ahead_of_its_node_keeps_its_session(cluster, frames):
+    """The node catches up before it decides."""
+    old = cluster.connected()
+    old.send(frames.create(1, b"/a"))
+    seen = cluster.service().tree.zxid + 1
+    gone = cluster.client()
+    gone.send(frames.connect(zxid=seen))
+    gone.hang_up()
+    client = cluster.connected(session_id=old.session_id, password=old.password, zxid=seen)
+    assert client.session_id == old.session_id

@@ -15,12 +15,16 @@ from quorate.errors import SettingsError
 from quorate.node.settings.setting import Setting
 from quorate.node.settings.units import parse_count, parse_duration_ms, parse_size_bytes
 from quorate.protocol.four_letter import ALLOWED_WORDS, WORDS
+from quorate.service.settings import OWN_TIMEOUT_MIN_MS
 
 REQUEST_BYTES_MIN = 1 << 10
 REQUEST_BYTES_MAX = 16 << 20
 """A quarter of the maximum peer message and snapshot block: the reply to a multi may be 3.5 times
 as long as the request, and is part of the state for exactly-once writes.
 """
+
+_ZOOKEEPER_TICK_MS = 3_000
+"""ZooKeeper's tick without ``tickTime``; its sample file has 2 s. The default range spans both."""
 
 _EVERY_WORD = WORDS - {b"kill"}
 
@@ -67,9 +71,9 @@ LIMIT_SETTINGS: tuple[Setting, ...] = (
     _count("sessions_max", "200000",
            "Refuse new sessions when the cluster has this many."),
     Setting("session_timeout_min", "session_timeout_min_ms", parse_duration_ms, None, "TIME",
-            "Shortest session timeout granted (default: 2 ticks)."),
+            "Shortest session timeout granted (default: 2 ticks; 1.5s for quorate's client)."),
     Setting("session_timeout_max", "session_timeout_max_ms", parse_duration_ms, None, "TIME",
-            "Longest session timeout granted (default: 20 ticks)."),
+            "Longest session timeout granted (default: 60s, or 20 ticks if --tick is given)."),
     _size("connection_outstanding_max", "4MiB",
           "Stop reading from a client with this many bytes of unanswered requests."),
     _count("connection_requests_max", "10000", "Maximum queued requests per connection."),
@@ -99,6 +103,7 @@ class ClientLimits:
     sessions_max: int
     session_timeout_min_ms: int
     session_timeout_max_ms: int
+    own_timeout_min_ms: int  # for quorate's own client; derived
     connection_outstanding_bytes_max: int
     connection_requests_max: int
     outstanding_bytes_max: int
@@ -109,12 +114,12 @@ class ClientLimits:
     list_max: int
 
 
-def take_client_limits(known: dict[str, Any], tick_ms: int) -> ClientLimits:
+def take_client_limits(known: dict[str, Any], *, is_tick_given: bool) -> ClientLimits:
     """Take the fields of ``LIMIT_SETTINGS`` out of ``known`` and check them.
 
     Args:
         known: parsed values by ``Setting.field``.
-        tick_ms: session timeouts follow from it unless they are given.
+        is_tick_given: whether ``tick`` was set, rather than left at its default.
 
     Raises:
         SettingsError: a limit is 0, or contradicts another.
@@ -123,9 +128,14 @@ def take_client_limits(known: dict[str, Any], tick_ms: int) -> ClientLimits:
     for setting in LIMIT_SETTINGS:
         if values[setting.field] == 0 and setting.key != "connections_per_address_max":
             raise SettingsError(f"{setting.flag} must be at least 1: nothing would work with 0")
-    for field, ticks in (("session_timeout_min_ms", 2), ("session_timeout_max_ms", 20)):
-        if values[field] is None:
-            values[field] = ticks * tick_ms
+    # A silent leader is replaced within two election timeouts, and a client pings every third.
+    own_ms = max(OWN_TIMEOUT_MIN_MS, 3 * known["election_timeout_ms"])
+    values["own_timeout_min_ms"] = values["session_timeout_min_ms"] or own_ms
+    if values["session_timeout_min_ms"] is None:
+        values["session_timeout_min_ms"] = 2 * known["tick_ms"]
+    if values["session_timeout_max_ms"] is None:
+        tick_ms = known["tick_ms"] if is_tick_given else _ZOOKEEPER_TICK_MS
+        values["session_timeout_max_ms"] = 20 * tick_ms
     limits = ClientLimits(**values)
     if limits.request_bytes_max < REQUEST_BYTES_MIN:
         raise SettingsError(
@@ -151,6 +161,6 @@ def words_text(words: frozenset[bytes]) -> str:
     return ",".join(sorted(word.decode() for word in words))
 
 
-assert {setting.field for setting in LIMIT_SETTINGS} == {
+assert {setting.field for setting in LIMIT_SETTINGS} | {"own_timeout_min_ms"} == {
     field.name for field in fields(ClientLimits)
 }

@@ -151,7 +151,12 @@ SETTINGS: tuple[Setting, ...] = (
         "existing node against an unmounted volume).",
     ),
     Setting(
-        "tick", "tick_ms", parse_duration_ms, "2s", "TIME", "Session timeouts are 2 to 20 ticks."
+        "tick",
+        "tick_ms",
+        parse_duration_ms,
+        "2s",
+        "TIME",
+        "Session timeouts are 2 to 20 ticks; up to 60s unless this is given.",
     ),
     Setting(
         "election_timeout",
@@ -383,11 +388,12 @@ def describe(settings: NodeSettings) -> dict[str, str]:
     return found
 
 
-def complete(values: Mapping[str, Any]) -> NodeSettings:
+def complete(values: Mapping[str, Any], *, is_tick_given: bool) -> NodeSettings:
     """Fill in computed defaults and check the settings for consistency.
 
     Args:
         values: parsed values by ``Setting.field``; may lack whatever has no default.
+        is_tick_given: whether ``tick`` was set, rather than left at its default.
 
     Raises:
         SettingsError: something required is missing or two settings contradict each other.
@@ -422,7 +428,7 @@ def complete(values: Mapping[str, Any]) -> NodeSettings:
     known.setdefault("sasl_users", None)
     known.setdefault("profile", None)
     known["tls"] = take_tls_settings(known)
-    known["limits"] = take_client_limits(known, known["tick_ms"])
+    known["limits"] = take_client_limits(known, is_tick_given=is_tick_given)
     listen = known.get("listen") or known["tls"].client_tls_listen
     told = known.get("client_address") or _advertised_address(listen)
     known["client_address"] = "" if told == NOT_ADVERTISED else told

@@ -81,7 +81,7 @@ class Gathered:
         """
         if self.problems:
             raise self.problems[0]
-        return complete(self.values)
+        return complete(self.values, is_tick_given=self.origins["tick"] != DEFAULT)
 
 
 def load_settings(
