@@ -1,10 +1,13 @@
-"""The pytest plugin: a fixture that puts a user's own state machine under faults.
+"""The pytest plugin: the fixtures ``quorate_server`` and ``quorate_cluster``.
+
+``quorate_server`` is a real node for the tests of applications (``testing/``). ``quorate_cluster``
+puts a user's own state machine under simulated faults:
 
     def test_money_is_neither_made_nor_lost(quorate_cluster):
         quorate_cluster.check(Bank, commands=transfer, invariant=money_is_constant, seeds=50)
 
 A failure reports the property, the violation, the smallest failing scenario and its trace. The
-simulator is imported lazily, so tests without the fixture do not pay for it.
+simulator and the server are imported lazily, so tests without the fixtures do not pay for them.
 """
 
 from __future__ import annotations
@@ -17,18 +20,20 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import pytest
 
-from quorate.errors import UsageError
+from quorate.errors import QuorateError, UsageError
 
 if TYPE_CHECKING:
     from quorate.simulation.run import Outcome
     from quorate.simulation.scenario import Scenario
     from quorate.simulation.trial import Failure
     from quorate.simulation.workloads.machines import MachineTest
+    from quorate.testing import QuorateServer
 
 SEEDS = 50
 SHRINK_RUNS_MAX = 300
 TIMELINE_LINES_MAX = 30
 DIRECTORY = "quorate-failures"
+_SERVER: pytest.StashKey[QuorateServer] = pytest.StashKey()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -49,6 +54,39 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         default=DIRECTORY,
         help="where scenarios of failures are written (default: %(default)s)",
     )
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Declare the ``quorate_server`` marker."""
+    config.addinivalue_line(
+        "markers", "quorate_server(**settings): node settings for the quorate_server fixture"
+    )
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> None:
+    """Add the node's log to the report of a failed test."""
+    if call.excinfo is not None and _SERVER in item.stash:
+        item.add_report_section(call.when, "quorate_server", item.stash[_SERVER].log)
+
+
+@pytest.fixture
+def quorate_server(request: pytest.FixtureRequest) -> Iterator[QuorateServer]:
+    """A real, empty node for this test; connect to ``quorate_server.hosts``."""
+    from quorate.testing import QuorateServer  # noqa: PLC0415 - lazy, see the module head
+
+    settings: dict[str, object] = {}
+    for marker in request.node.iter_markers("quorate_server"):  # the closest comes first
+        if marker.args:
+            pytest.fail("quorate_server: give settings by name, as in tick='1s'", pytrace=False)
+        settings = {**marker.kwargs, **settings}
+    try:
+        server = QuorateServer(**settings)
+    except QuorateError as error:
+        raise pytest.fail.Exception(f"quorate_server: {error}", pytrace=False) from None
+    with server:
+        request.node.stash[_SERVER] = server
+        yield server
 
 
 @pytest.fixture
