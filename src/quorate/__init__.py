@@ -15,53 +15,135 @@ choose()
 
 if TYPE_CHECKING:
     from quorate.client import (
+        CREATOR_ACL,
+        OPEN_ACL,
+        READ_ACL,
+        Acl,
+        AclEntry,
+        AuthFailed,
         BadVersion,
+        Barrier,
+        Changes,
         Client,
+        ClientClosed,
         ConnectionLost,
+        Contender,
+        Counter,
+        Created,
         DidNotHappen,
+        Election,
+        EphemeralParent,
         Event,
         EventKind,
+        ExpiredBefore,
+        ExpiredMeanwhile,
+        Hold,
+        HoldLost,
+        HoldLostBefore,
+        HoldLostMeanwhile,
+        InvalidAcl,
+        Lock,
+        Members,
+        Membership,
         NoAuth,
         NodeExists,
         NoNode,
         NotEmpty,
         OutcomeUnknown,
+        Overloaded,
+        Permission,
         QuorateError,
+        QuotaExceeded,
         Refused,
+        Result,
+        Sasl,
+        Session,
         SessionExpired,
+        Stat,
         State,
+        States,
+        TimedOut,
+        TimedOutBefore,
+        TimedOutMeanwhile,
+        Transaction,
         Unreachable,
+        Unsupported,
         UsageError,
+        Watch,
         Znode,
         connect,
     )
+    from quorate.client.sync import Client as SyncClient
+    from quorate.client.sync import Hold as SyncHold
     from quorate.client.sync import connect as connect_sync
 
 __version__ = "0.1.0"
 
 __all__ = [
+    "CREATOR_ACL",
+    "OPEN_ACL",
+    "READ_ACL",
+    "Acl",
+    "AclEntry",
+    "AuthFailed",
     "BadVersion",
+    "Barrier",
+    "Changes",
     "Client",
+    "ClientClosed",
     "ConnectionLost",
+    "Contender",
+    "Counter",
+    "Created",
     "DidNotHappen",
+    "Election",
+    "EphemeralParent",
     "Event",
     "EventKind",
+    "ExpiredBefore",
+    "ExpiredMeanwhile",
+    "Hold",
+    "HoldLost",
+    "HoldLostBefore",
+    "HoldLostMeanwhile",
+    "InvalidAcl",
+    "Lock",
+    "Members",
+    "Membership",
     "NoAuth",
     "NoNode",
     "NodeExists",
     "NotEmpty",
     "OutcomeUnknown",
+    "Overloaded",
+    "Permission",
     "QuorateError",
+    "QuotaExceeded",
     "Refused",
+    "Result",
+    "Sasl",
+    "Session",
     "SessionExpired",
+    "Stat",
     "State",
+    "States",
+    "SyncClient",
+    "SyncHold",
+    "TimedOut",
+    "TimedOutBefore",
+    "TimedOutMeanwhile",
+    "Transaction",
     "Unreachable",
+    "Unsupported",
     "UsageError",
+    "Watch",
     "Znode",
     "__version__",
     "connect",
     "connect_sync",
 ]
+
+_BLOCKING = {"connect_sync": "connect", "SyncClient": "Client", "SyncHold": "Hold"}
 
 
 def __getattr__(name: str) -> Any:
@@ -70,8 +152,8 @@ def __getattr__(name: str) -> Any:
 
     if name == "client":
         return import_module("quorate.client")
-    if name == "connect_sync":
-        found = import_module("quorate.client.sync").connect
+    if name in _BLOCKING:
+        found = getattr(import_module("quorate.client.sync"), _BLOCKING[name])
     elif name in __all__:
         found = getattr(import_module("quorate.client"), name)
     else:

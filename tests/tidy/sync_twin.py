@@ -15,17 +15,23 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCE = ROOT / "src" / "quorate" / "client"
-NAMES = ("client.py", "transaction.py", "watch.py")
-HEAD = "# Written by tests/tidy/sync_twin.py from ../{name}: change that one.\n"
+RECIPES = sorted(f"recipes/{path.name}" for path in (SOURCE / "recipes").glob("*.py"))
+NAMES = ("client.py", "transaction.py", "watch.py", *RECIPES)
+HEAD = "# Written by tests/tidy/sync_twin.py from client/{name}: change that one.\n"
 
 RULES = (
+    (r"    def __await__.*\n.*\n\n", ""),
+    (r"\bAwaitable\[(\w+)\]", r"\1"),
     (r"\basync def\b", "def"),
     (r"\basync with\b", "with"),
     (r"\basync for\b", "for"),
     (r"\bawait ", ""),
     (r"\b__a(enter|exit|iter|next)__\b", r"__\1__"),
     (r"\bStopAsyncIteration\b", "StopIteration"),
-    (r"\bquorate\.client\.(engine|transaction|watch)\b", r"quorate.client.sync.\1"),
+    (
+        r"\bquorate\.client\.(caller|client|engine|recipes|transaction|watch)\b",
+        r"quorate.client.sync.\1",
+    ),
     (r"\bquorate\.connect\b", "quorate.connect_sync"),
     (r"\bas many tasks\b", "as many threads"),
 )
@@ -44,7 +50,7 @@ def translate(text: str, used: Counter[str] | None = None) -> str:
 def formatted(text: str) -> str:
     """Names and lines got another length: sort and lay them out as ruff does."""
     ruff = Path(sys.executable).with_name("ruff")
-    for words in (["check", "--quiet", "--select", "I", "--fix"], ["format"]):
+    for words in (["check", "--quiet", "--select", "I,F401", "--fix"], ["format"]):
         command = [str(ruff), *words, "--stdin-filename", str(SOURCE / "sync" / "client.py"), "-"]
         done = subprocess.run(command, input=text, capture_output=True, text=True, check=True)
         text = done.stdout

@@ -10,7 +10,7 @@
 It speaks ZooKeeper's protocol, so it works with a ZooKeeper, too. ``quorate.client.sync`` is the
 same without ``await``. docs/client.md has a tutorial and a reference.
 
-``client.py`` is the public API, ``core`` the pure session logic, and ``engine.py`` does the I/O.
+``client.py`` and ``recipes`` are the public API, ``core`` is the pure logic, ``engine.py`` the I/O.
 """
 
 from quorate.client.client import Client, connect
@@ -23,6 +23,9 @@ from quorate.client.errors import (
     EphemeralParent,
     ExpiredBefore,
     ExpiredMeanwhile,
+    HoldLost,
+    HoldLostBefore,
+    HoldLostMeanwhile,
     InvalidAcl,
     NoAuth,
     NodeExists,
@@ -34,10 +37,20 @@ from quorate.client.errors import (
     QuotaExceeded,
     Refused,
     SessionExpired,
+    TimedOut,
+    TimedOutBefore,
+    TimedOutMeanwhile,
     Unreachable,
     Unsupported,
     UsageError,
 )
+from quorate.client.recipes.barrier import Barrier
+from quorate.client.recipes.counter import Counter
+from quorate.client.recipes.election import Election
+from quorate.client.recipes.follow import Changes
+from quorate.client.recipes.hold import Hold
+from quorate.client.recipes.lock import Lock
+from quorate.client.recipes.members import Members, Membership
 from quorate.client.transaction import Result, Transaction
 from quorate.client.values import (
     CREATOR_ACL,
@@ -45,6 +58,7 @@ from quorate.client.values import (
     READ_ACL,
     Acl,
     AclEntry,
+    Contender,
     Created,
     Event,
     EventKind,
@@ -65,17 +79,29 @@ __all__ = [
     "AclEntry",
     "AuthFailed",
     "BadVersion",
+    "Barrier",
+    "Changes",
     "Client",
     "ClientClosed",
     "ConnectionLost",
+    "Contender",
+    "Counter",
     "Created",
     "DidNotHappen",
+    "Election",
     "EphemeralParent",
     "Event",
     "EventKind",
     "ExpiredBefore",
     "ExpiredMeanwhile",
+    "Hold",
+    "HoldLost",
+    "HoldLostBefore",
+    "HoldLostMeanwhile",
     "InvalidAcl",
+    "Lock",
+    "Members",
+    "Membership",
     "NoAuth",
     "NoNode",
     "NodeExists",
@@ -93,6 +119,9 @@ __all__ = [
     "Stat",
     "State",
     "States",
+    "TimedOut",
+    "TimedOutBefore",
+    "TimedOutMeanwhile",
     "Transaction",
     "Unreachable",
     "Unsupported",

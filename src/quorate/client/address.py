@@ -1,7 +1,8 @@
-"""Parsing and validation of host lists, znode paths and credentials."""
+"""Parsing and validation of host lists, znode paths, numbers and credentials."""
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterable
 from typing import Final
@@ -10,6 +11,8 @@ from quorate.client.core.host_selector import Endpoint
 from quorate.errors import UsageError
 
 DEFAULT_PORT: Final = 2181
+NUMBER_MAX: Final = 2**31 - 1
+"""Maximum value of the protocol's 32-bit fields."""
 
 _UNUSUAL: Final = re.compile(r"//|/\.{1,2}(?:/|$)|[\x00-\x1f\x7f]|[^/]/$")
 
@@ -78,6 +81,29 @@ def encode_path(path: str, root: str = "", *, sequential: bool = False) -> bytes
         return (root + path if path != "/" else root or path).encode()
     except UnicodeEncodeError:
         raise UsageError(f"the path {path!r} cannot be encoded as UTF-8") from None
+
+
+def join(path: str, name: str) -> str:
+    """The path of a child."""
+    return f"{path.rstrip('/')}/{name}"
+
+
+def milliseconds(name: str, value: object, least: int = 1) -> int:
+    """Validate a duration, and round it up to whole milliseconds."""
+    if isinstance(value, bool) or not isinstance(value, (int, float)):
+        raise UsageError(f"{name} is a number of milliseconds, not {value!r}")
+    if not least <= value <= NUMBER_MAX:
+        raise UsageError(
+            f"{name} is a number of milliseconds from {least} to {NUMBER_MAX:,}, not {value!r}"
+        )
+    return math.ceil(value)
+
+
+def positive(name: str, value: object) -> int:
+    """Validate a count."""
+    if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= NUMBER_MAX:
+        raise UsageError(f"{name} is a whole number from 1 to {NUMBER_MAX:,}, not {value!r}")
+    return value
 
 
 def encode_user(auth: object) -> bytes:

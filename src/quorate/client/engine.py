@@ -13,26 +13,38 @@ import os
 import random
 import socket
 import ssl
+import warnings
+import weakref
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import partial
 from itertools import islice
 from typing import Any, Final, TypeVar, cast
 
+from quorate.client.clock import now_ms
+from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
-from quorate.client.core.requests import Request, add_watch, remove_watch
-from quorate.client.core.restoring import ignore
-from quorate.client.core.session import SessionCore
+from quorate.client.core.participant import Participant, Stage
+from quorate.client.core.requests import Request, add_watch
+from quorate.client.core.session import CLOSE_TIMEOUT_MS, SessionCore
 from quorate.client.core.watching import Inbox, WatchInbox
-from quorate.client.errors import Unreachable
+from quorate.client.errors import ClientClosed, TimedOutBefore, Unreachable
+from quorate.client.log import SessionLog
 from quorate.client.values import State
 from quorate.errors import QuorateError, UsageError
+from quorate.protocol.extensions import SocketAddress
 
 T = TypeVar("T")
 
 STATES_MAX: Final = 1_000
 """Maximum number of unread state changes per iterator; the oldest are dropped first."""
+
+FORKED: Final = (
+    "this client was opened before a fork and belongs to the parent process; "
+    "open another one in the child (gunicorn: in post_fork; Celery: in worker_process_init)"
+)
 
 
 class Engine:
@@ -41,11 +53,20 @@ class Engine:
     Args:
         settings: of the session.
         tls: the TLS context; None for plaintext.
+
+    Attributes:
+        is_forked: this is a forked child, and the session is its parent's.
+        has_own_thread: the event loop does not survive a fork.
     """
 
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
         self.settings = settings
         self.core = SessionCore(settings, random.SystemRandom(), 0)
+        self.is_forked = self.has_own_thread = False
+        self._pid = 0
+        self._log = SessionLog()
+        self._lingering: _Link | None = None
+        self._timeouts: dict[Request[Any], asyncio.TimerHandle] = {}
         self._tls = tls
         self._loop: asyncio.AbstractEventLoop | None = None
         self._link: _Link | None = None
@@ -67,7 +88,9 @@ class Engine:
         if self._loop is not None:
             raise UsageError("this client was opened before; make another one")
         self._loop = asyncio.get_running_loop()
-        self.core = SessionCore(self.settings, random.SystemRandom(), self._now_ms())
+        self._pid = os.getpid()
+        _ENGINES.add(self)
+        self.core = SessionCore(self.settings, random.SystemRandom(), now_ms())
         states = self.listen()
         self._tick()
         timeout_ms = self.settings.request_timeout_ms
@@ -90,10 +113,11 @@ class Engine:
 
     async def stop(self) -> None:
         """End the session and close the connection."""
-        if self._loop is None or self.core.state is State.CLOSED:
+        if self._loop is None or self.core.state is State.CLOSED or self.is_forked:
             return
+        self._callers_loop()
         states = self.listen()
-        self.core.close(self._now_ms())
+        self.core.close(now_ms())
         self._turn()
         while await self.next(states) is not None:
             pass
@@ -104,7 +128,7 @@ class Engine:
         try:
             return await future
         except asyncio.CancelledError:
-            self.core.give_up(request)
+            self.give_up(request)
             raise
 
     async def call_all(self, requests: Iterable[Request[T]]) -> list[T | QuorateError]:
@@ -126,29 +150,144 @@ class Engine:
         except asyncio.CancelledError:
             for request, future in begun:
                 future.cancel()
-                self.core.give_up(request)
+                self.give_up(request)
             raise
 
     def submit(self, request: Request[Any]) -> None:
         """Queue a request. The result goes to ``request.future``, which may be of any kind."""
-        self.core.submit(request, self._now_ms())
-        if not self._is_turn_due:
-            self._is_turn_due = True
-            self._running_loop().call_soon(self._turn)
+        self.core.submit(request, now_ms())
+        if request.due_ms is not None:
+            delay = (request.due_ms - now_ms()) / 1000
+            self._timeouts[request] = self._running_loop().call_later(
+                delay, self._time_out, request
+            )
+            if delay <= 0:
+                self._time_out(request)
+        self._turn_soon()
 
-    async def next(self, inbox: Inbox[T]) -> T | None:
-        """Wait for the next item; None once the inbox is closed and empty."""
-        while not inbox.items:
-            if inbox.is_over:
-                return None
+    def give_up(self, request: Request[Any]) -> None:
+        """Cancel a request. If it was already sent, it may still take effect."""
+        self.core.give_up(request)
+        if request in self._timeouts:
+            self._timeouts.pop(request).cancel()
+
+    async def next(self, inbox: Inbox[T], due_ms: int | None = None) -> T | None:
+        """Wait for the next item; None once the inbox is closed and empty.
+
+        Raises:
+            TimedOutBefore: none came before ``due_ms``.
+        """
+        await self.filled(inbox, due_ms)
+        return inbox.items.popleft() if inbox.items else None
+
+    async def filled(self, inbox: Inbox[Any], due_ms: int | None) -> None:
+        """Wait as ``next`` does, but leave the item in the inbox."""
+        while not inbox.items and not inbox.is_over:
             if inbox.waiter is not None:
                 raise UsageError("another caller is waiting on this iterator; create a second one")
-            inbox.waiter = self._running_loop().create_future()
+            inbox.waiter = self._callers_loop().create_future()
             try:
-                await inbox.waiter
+                async with asyncio.timeout(_seconds_until(due_ms)):
+                    await inbox.waiter
+            except TimeoutError:
+                raise TimedOutBefore("nothing changed within timeout_ms") from None
             finally:
                 inbox.waiter = None
-        return inbox.items.popleft()
+
+    async def sleep(self, duration_ms: int) -> None:
+        """Let the caller wait."""
+        await asyncio.sleep(duration_ms / 1000)
+
+    async def enter(self, participant: Participant, due_ms: int | None) -> bool:
+        """Start a participant and wait for its turn; return False if it left without one.
+
+        Raises:
+            TimedOutBefore: its turn did not come before ``due_ms``.
+        """
+        self._callers_loop()
+        self.core.enter(participant, now_ms())
+        self._turn_soon()
+        try:
+            if not await self.until(participant, partial(_is_decided, participant), due_ms):
+                raise TimedOutBefore(f"{participant.parent}: still waiting after timeout_ms")
+        except BaseException:
+            self.abandon(participant)
+            raise
+        if participant.error is not None and not participant.was_granted:
+            raise participant.error
+        return participant.was_granted
+
+    async def leave(self, participant: Participant) -> None:
+        """Release a participant, and wait briefly for the deletion of its znode.
+
+        The core goes on deleting if the caller is cancelled or the service does not answer.
+        """
+        if participant.stage is not Stage.OUT and not self.is_forked:
+            self._callers_loop()
+            self.abandon(participant)
+            if self.core.state is State.CONNECTED:
+                due_ms = now_ms() + CLOSE_TIMEOUT_MS
+                await self.until(participant, partial(_is_out, participant), due_ms)
+            if participant.error is not None:
+                raise participant.error
+
+    def abandon(self, participant: Participant) -> None:
+        """Release a participant without waiting."""
+        if not self._running_loop().is_closed() and not self.is_forked:
+            self.core.leave(participant, now_ms())
+            self._turn()
+
+    async def until(
+        self, participant: Participant, is_reached: Callable[[], bool], due_ms: int | None
+    ) -> bool:
+        """Wait for a condition on a participant; return whether it holds."""
+        changed = asyncio.Event()
+        participant.observers.append(changed.set)
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_seconds_until(due_ms)):
+                    while not is_reached():
+                        self._callers_loop()
+                        await changed.wait()
+                        changed.clear()
+        finally:
+            participant.observers.remove(changed.set)
+        return is_reached()
+
+    def on_lost(self, contender: ContenderCore, call: Callable[[], object]) -> None:
+        """Call this once, from the event loop, when the hold is lost or if it already is."""
+
+        def observe() -> None:
+            if contender.lost:
+                contender.observers.remove(observe)
+                self._running_loop().call_soon(call)
+
+        contender.observers.append(observe)
+        observe()
+
+    async def refute(self, contender: ContenderCore, error: QuorateError | None) -> None:
+        """End a hold whose guard was refused with this error, or whose lease has run out."""
+        self._callers_loop()
+        self.core.tick(now_ms())
+        if error is not None:
+            contender.is_refuted_by(error)
+        self._turn()
+
+    def warn_if_open(self) -> None:
+        """Report a client that its program can no longer close. Its session goes on."""
+        if self.core.state is not State.CLOSED and self._pid == os.getpid():
+            message = (
+                f"unclosed quorate client: session {self.core.session.id:#x} keeps its locks and "
+                "ephemeral znodes; call close(), or use the client as a context manager"
+            )
+            warnings.warn(message, ResourceWarning, stacklevel=1)
+
+    def disown(self) -> None:
+        """In a forked child, let go of the parent's sockets, so that they close when it dies."""
+        self.is_forked = True
+        for link in (self._link, self._lingering):
+            if link is not None:
+                link.disown()
 
     def listen(self) -> Inbox[State]:
         """Subscribe to the current state and all later changes."""
@@ -158,12 +297,15 @@ class Engine:
         self._listeners.append(inbox)
         return inbox
 
-    async def watch(self, inbox: WatchInbox, path: str) -> None:
+    async def watch(self, inbox: WatchInbox, path: str, due_ms: int | None = None) -> None:
         """Register a watch; return once the service has confirmed it."""
+        self._callers_loop()
         inbox.is_over = False  # an earlier attempt may have failed
         recursive = self.core.watching.add(inbox)
+        request = add_watch(inbox.wire_path, path, recursive=recursive)
+        request.due_ms = due_ms
         try:
-            await self.call(add_watch(inbox.wire_path, path, recursive=recursive))
+            await self.call(request)
         except BaseException:
             self._forget(inbox)
             raise
@@ -171,7 +313,7 @@ class Engine:
 
     def forget(self, inbox: Inbox[Any]) -> None:
         """Unsubscribe an inbox. Thread-safe."""
-        if self._loop is not None:
+        if self._loop is not None and not self.is_forked:
             with suppress(RuntimeError):  # the loop is closed: nothing to clean up
                 self._loop.call_soon_threadsafe(self._forget, inbox)
 
@@ -181,16 +323,30 @@ class Engine:
         if not isinstance(inbox, WatchInbox):
             if inbox in self._listeners:
                 self._listeners.remove(inbox)
-        elif self.core.watching.remove(inbox) and self.core.state is not State.CLOSED:
-            request = remove_watch(inbox.wire_path, "")
-            request.then = ignore
-            self.submit(request)
+        else:
+            self.core.now_ms = now_ms()
+            self.core.unwatch(inbox)
+            self._turn_soon()
 
     def _begin(self, request: Request[T]) -> asyncio.Future[T]:
-        future: asyncio.Future[T] = self._running_loop().create_future()
+        future: asyncio.Future[T] = self._callers_loop().create_future()
         request.future = future
         self.submit(request)
         return future
+
+    def _callers_loop(self) -> asyncio.AbstractEventLoop:
+        """The client's event loop, after checking that the caller runs on it."""
+        loop = self._running_loop()
+        if self.is_forked:
+            raise UsageError(FORKED)
+        if loop is not asyncio.get_running_loop():
+            if self.core.state is State.CLOSED:
+                raise ClientClosed("this client is closed")
+            raise UsageError(
+                "this client belongs to the event loop that opened it; open one client per loop, "
+                "or use quorate.connect_sync, which works in every thread"
+            )
+        return loop
 
     def _running_loop(self) -> asyncio.AbstractEventLoop:
         if self._loop is None:
@@ -199,20 +355,31 @@ class Engine:
 
     # ---- effects -------------------------------------------------------------------------------
 
-    def _now_ms(self) -> int:
-        return int(self._running_loop().time() * 1000)
+    def _turn_soon(self) -> None:
+        if not self._is_turn_due:
+            self._is_turn_due = True
+            self._running_loop().call_soon(self._turn)
+
+    def _time_out(self, request: Request[Any]) -> None:
+        self.core.traffic.time_out(request)
+        self._turn_soon()
 
     def _tick(self) -> None:
         self._timer = None
-        self.core.tick(self._now_ms())
+        self.core.tick(now_ms())
         self._turn()
 
     def _turn(self) -> None:
         """Perform the core's pending effects."""
         self._is_turn_due = False
-        hang_up, endpoint, out, states, woken, finished = self.core.take()
+        hang_up, endpoint, out, states, woken, finished, changed, linger = self.core.take()
+        if linger:
+            self._lingering, self._link = self._link, None
         if hang_up:
             self._hang_up()
+        if self._lingering is not None and not self.core.is_lingering:
+            self._lingering.abort()
+            self._lingering = None
         if endpoint is not None:
             link = self._link = _Link(self)
             self._dialling = self._running_loop().create_task(self._dial(endpoint, link))
@@ -225,7 +392,18 @@ class Engine:
                 _wake(listener)
         for inbox in woken:
             _wake(inbox)
+        for participant in changed:
+            for observe in list(participant.observers):
+                observe()
+        self._finish(finished)
+        self._set_timer()
+        if states or changed or endpoint is not None:
+            self._log.report(self.core, states, changed)
+
+    def _finish(self, finished: list[tuple[Request[Any], Any, QuorateError | None]]) -> None:
         for request, value, error in finished:
+            if request.due_ms is not None:
+                self.give_up(request)
             future = request.future
             if future is None or future.done():
                 continue
@@ -233,7 +411,6 @@ class Engine:
                 future.set_result(value)
             else:
                 future.set_exception(error)
-        self._set_timer()
 
     def _set_timer(self) -> None:
         due_ms = self.core.deadline_ms
@@ -244,7 +421,9 @@ class Engine:
             self._timer = None
         if due_ms is not None:
             self._timer_ms = due_ms
-            self._timer = self._running_loop().call_at(due_ms / 1000 + 0.001, self._tick)
+            self._timer = self._running_loop().call_later(
+                (due_ms - now_ms() + 1) / 1000, self._tick
+            )
 
     # ---- connections ---------------------------------------------------------------------------
 
@@ -298,21 +477,26 @@ class Engine:
             link.abort()
             return
         self._dialling = None
-        self.core.opened(self._now_ms())
+        self.core.opened(now_ms(), link.ends())
         self._turn()
 
     def on_data(self, link: _Link, data: bytes) -> None:
         """Pass received bytes to the core."""
         if link is self._link:
-            self.core.received(data, self._now_ms())
+            self.core.received(data, now_ms())
             self._turn()
 
-    def on_closed(self, link: _Link, reason: str) -> None:
+    def on_closed(self, link: _Link, reason: str, *, by_node: bool = True) -> None:
         """Handle a closed connection or a failed attempt."""
         if link is self._link:
             self._link = self._dialling = None
-            self.core.closed(reason, self._now_ms())
+            self.core.closed(reason, now_ms(), by_node=by_node)
             self._turn()
+        elif link is self._lingering:
+            self._lingering = None
+            if not by_node:
+                self.core.lease.hung_up(now_ms())
+                self._turn()
 
     def on_congested(self, link: _Link, *, congested: bool) -> None:
         """Pause or resume sending as the transport's buffer fills or drains."""
@@ -336,6 +520,18 @@ class _Link(asyncio.Protocol):
         if self._transport is not None:
             self._transport.abort()
 
+    def ends(self) -> tuple[SocketAddress, SocketAddress]:
+        assert self._transport is not None
+        info = self._transport.get_extra_info
+        return (info("sockname") or ("", 0))[:2], (info("peername") or ("", 0))[:2]
+
+    def disown(self) -> None:
+        """Replace the descriptor. Closing the transport would change the parent's epoll set."""
+        sock = self._transport.get_extra_info("socket") if self._transport is not None else None
+        if sock is not None:
+            with suppress(OSError), socket.socket(socket.AF_UNIX) as unconnected:
+                os.dup2(unconnected.fileno(), sock.fileno(), inheritable=False)
+
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)  # uvloop's is not a subclass
         self._engine.on_opened(self)
@@ -344,13 +540,41 @@ class _Link(asyncio.Protocol):
         self._engine.on_data(self, data)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._engine.on_closed(self, str(exc) if exc else "it closed the connection")
+        self._engine.on_closed(
+            self, str(exc) if exc else "it closed the connection", by_node=exc is None
+        )
 
     def pause_writing(self) -> None:
         self._engine.on_congested(self, congested=True)
 
     def resume_writing(self) -> None:
         self._engine.on_congested(self, congested=False)
+
+
+_ENGINES: Final[weakref.WeakSet[Engine]] = weakref.WeakSet()
+
+
+def _after_fork() -> None:
+    """A program that daemonises may take its event loop along, unless it uses recipes."""
+    for engine in _ENGINES:
+        if engine.has_own_thread or engine.core.lease.hangup_timeout_ms or engine.core.participants:
+            engine.disown()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)
+
+
+def _is_out(participant: Participant) -> bool:
+    return participant.stage is Stage.OUT or participant.error is not None
+
+
+def _is_decided(participant: Participant) -> bool:
+    return participant.was_granted or _is_out(participant)
+
+
+def _seconds_until(due_ms: int | None) -> float | None:
+    return None if due_ms is None else (due_ms - now_ms()) / 1000
 
 
 def _error_text(error: OSError) -> str:

@@ -19,12 +19,16 @@ The branches are those of ``quorate.errors``; catch the branch, or the single er
     │   ├── Unreachable                no node answered in time; no write was sent
     │   ├── Overloaded                 (of quorate.errors) refused for now; try again later
     │   ├── ClientClosed               this client is closed
+    │   ├── HoldLostBefore             a HoldLost: the transaction under it was refused
+    │   ├── TimedOutBefore             a TimedOut: ``timeout_ms`` passed; no write was sent
     │   └── ExpiredBefore              a SessionExpired: the session ended first
     └── OutcomeUnknown                 it may or may not have happened
         ├── ConnectionLost             the connection broke before the answer came
+        ├── HoldLostMeanwhile          a HoldLost: part of the block may have run without it
+        ├── TimedOutMeanwhile          a TimedOut: ``timeout_ms`` passed before the answer
         └── ExpiredMeanwhile           a SessionExpired: the session ended before the answer
 
-``SessionExpired`` catches both of its kinds: ephemeral znodes of the session are gone.
+``SessionExpired``, ``HoldLost`` and ``TimedOut`` each catch both of their kinds.
 """
 
 from __future__ import annotations
@@ -43,6 +47,9 @@ __all__ = [
     "EphemeralParent",
     "ExpiredBefore",
     "ExpiredMeanwhile",
+    "HoldLost",
+    "HoldLostBefore",
+    "HoldLostMeanwhile",
     "InvalidAcl",
     "NoAuth",
     "NoNode",
@@ -54,6 +61,9 @@ __all__ = [
     "QuotaExceeded",
     "Refused",
     "SessionExpired",
+    "TimedOut",
+    "TimedOutBefore",
+    "TimedOutMeanwhile",
     "Unreachable",
     "Unsupported",
     "UsageError",
@@ -140,6 +150,30 @@ class ExpiredBefore(SessionExpired, DidNotHappen):
 
 class ExpiredMeanwhile(SessionExpired, OutcomeUnknown):
     """The session ended while this was in flight. It may or may not have happened."""
+
+
+class HoldLost(QuorateError):
+    """A lock, permit or leadership is no longer certain; another client may have it."""
+
+
+class HoldLostBefore(HoldLost, DidNotHappen):
+    """The hold was over before this transaction. Nothing was changed."""
+
+
+class HoldLostMeanwhile(HoldLost, OutcomeUnknown):
+    """The hold was lost during its block, which may have done any part of its work."""
+
+
+class TimedOut(TimeoutError, QuorateError):
+    """The call's ``timeout_ms`` has passed. ``except TimeoutError`` catches it too."""
+
+
+class TimedOutBefore(TimedOut, DidNotHappen):
+    """A wait or a read timed out, or a write that was never sent."""
+
+
+class TimedOutMeanwhile(TimedOut, OutcomeUnknown):
+    """A write timed out after it was sent. It may still happen."""
 
 
 _REFUSALS: Final[dict[int, tuple[type[Refused], str]]] = {

@@ -5,12 +5,13 @@ Times are milliseconds since 1970, as the service stores them; properties return
 
 from __future__ import annotations
 
+import hashlib
 from base64 import b64encode
 from datetime import UTC, datetime
 from enum import Enum
-from hashlib import sha1
 from typing import Final, NamedTuple, Self
 
+from quorate.errors import UsageError
 from quorate.protocol.zookeeper import Permission
 from quorate.protocol.zookeeper import Stat as WireStat
 
@@ -110,10 +111,25 @@ class AclEntry(NamedTuple):
     id: str
 
     @classmethod
-    def digest(cls, user: str, password: str, permissions: Permission = Permission.ALL) -> AclEntry:
-        """An entry for clients that authenticate with this user and password."""
-        # The protocol requires SHA-1.
-        digest = sha1(f"{user}:{password}".encode(), usedforsecurity=False).digest()
+    def digest(
+        cls,
+        user: str,
+        password: str,
+        permissions: Permission = Permission.ALL,
+        *,
+        algorithm: str = "sha1",
+    ) -> AclEntry:
+        """An entry for clients that authenticate with this user and password.
+
+        ``algorithm`` must be the nodes' digest algorithm: "sha256" and "SHA-256" both work.
+        """
+        name = algorithm.lower().replace("sha-", "sha").replace("-", "_")
+        try:
+            digest = hashlib.new(
+                name, f"{user}:{password}".encode(), usedforsecurity=False
+            ).digest()
+        except (ValueError, TypeError):
+            raise UsageError(f"{algorithm!r} is not a digest algorithm such as sha256") from None
         return cls(permissions, "digest", f"{user}:{b64encode(digest).decode()}")
 
 
@@ -190,3 +206,15 @@ class Session(NamedTuple):
 
     id: int
     timeout_ms: int
+
+
+class Contender(NamedTuple):
+    """A holder of a lock or a leader, or a client that waits to become one.
+
+    Attributes:
+        note: what it says about itself, such as its address.
+        fence: the ``Hold.fence`` that it has or will have.
+    """
+
+    note: bytes
+    fence: int

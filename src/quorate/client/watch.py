@@ -6,8 +6,10 @@ import weakref
 from types import TracebackType
 from typing import Self
 
+from quorate.client.clock import due
 from quorate.client.core.watching import Inbox, WatchInbox
 from quorate.client.engine import Engine
+from quorate.client.errors import ClientClosed
 from quorate.client.values import Event, State
 
 
@@ -28,14 +30,36 @@ class Watch:
 
     async def open(self) -> Self:
         """Register the watch. No change is missed after this returns."""
+        await self._open(None)
+        return self
+
+    async def next(self, *, timeout_ms: float | None = None) -> Event:
+        """Wait for the next event.
+
+        Raises:
+            TimedOut: none came within ``timeout_ms``; the watch goes on.
+            ClientClosed: the watch or its client is closed.
+        """
+        due_ms = due(timeout_ms)
+        await self._open(due_ms)
+        event = await self._engine.next(self._inbox, due_ms)
+        if event is None:
+            raise ClientClosed(f"the watch on {self.path} or its client is closed")
+        return event
+
+    async def skip(self, *, timeout_ms: float | None = None) -> None:
+        """Register the watch if necessary, and discard unread events: one read covers them all."""
+        await self._open(due(timeout_ms))
+        self._inbox.items.clear()
+
+    async def _open(self, due_ms: int | None) -> None:
         if not self._is_open:
             self._is_open = True
             try:
-                await self._engine.watch(self._inbox, self.path)
+                await self._engine.watch(self._inbox, self.path, due_ms)
             except BaseException:
                 self._is_open = False  # otherwise iteration would end silently
                 raise
-        return self
 
     async def close(self) -> None:
         """Stop watching. Garbage collection of the iterator does the same."""
@@ -76,6 +100,13 @@ class States:
 
     def __aiter__(self) -> Self:
         return self
+
+    async def next(self, *, timeout_ms: float | None = None) -> State:
+        """Wait for the next state; raises as ``Watch.next`` does."""
+        state = await self._engine.next(self._inbox, due(timeout_ms))
+        if state is None:
+            raise ClientClosed("this client is closed")
+        return state
 
     async def __anext__(self) -> State:
         state = await self._engine.next(self._inbox)

@@ -21,6 +21,7 @@ from quorate.client.errors import (
 )
 from quorate.client.values import EventKind, State
 from quorate.errors import OutcomeUnknown
+from quorate.protocol.extensions import OWN_CLIENT
 from quorate.protocol.handshake import encode_connected
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.zookeeper import ErrorCode, OpCode, Xid, encode_event, encode_reply
@@ -53,7 +54,7 @@ def test_a_new_client_asks_for_a_session_and_is_connected():
     story = Story(timeout_ms=50_000)
     assert len(story.dialled) == 1
     story.accept(timeout_ms=4_000)
-    assert story.handshake[:4] == (0, 50_000, 0, bytes(16))
+    assert story.handshake[:4] == (0, 50_000, 0, OWN_CLIENT)
     assert story.core.session == (7, 4_000)
     assert story.states == [State.CONNECTED]
 

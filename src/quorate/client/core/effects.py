@@ -10,6 +10,7 @@ from enum import IntEnum
 from typing import Any, NamedTuple
 
 from quorate.client.core.host_selector import Endpoint
+from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Request
 from quorate.client.core.watching import Inbox
 from quorate.client.values import State
@@ -39,7 +40,9 @@ class SessionSettings(NamedTuple):
         sasl: user and password for SASL, which precedes all other requests.
         exactly_once: whether the service supports numbered writes; None: detect it.
         outstanding_max: maximum number of requests in flight.
-        request_bytes_max: largest request that the service accepts.
+        request_bytes_max: largest request that a node accepts, unless it says otherwise.
+        hangup_timeout_ms: the session ends this long after the client hangs up; 0: only by its
+            timeout. None: 0 until the first participant enters, then ``HANGUP_TIMEOUT_MS``.
     """
 
     endpoints: tuple[Endpoint, ...]
@@ -50,6 +53,7 @@ class SessionSettings(NamedTuple):
     exactly_once: bool | None = None
     outstanding_max: int = 1_000
     request_bytes_max: int = FRAME_SIZE_MAX
+    hangup_timeout_ms: int | None = None
 
 
 class Effects(NamedTuple):
@@ -62,6 +66,9 @@ class Effects(NamedTuple):
         states: state changes to report.
         woken: inboxes with new items.
         finished: (request, value, error): one of the last two is None.
+        changed: participants whose stage has changed.
+        linger: with ``hang_up``: stop using the connection, but keep it open for as long as
+            ``SessionCore.is_lingering``. Closing it would start the node's hang-up timer.
     """
 
     hang_up: bool
@@ -70,3 +77,5 @@ class Effects(NamedTuple):
     states: list[State]
     woken: list[Inbox[Any]]
     finished: list[tuple[Request[Any], Any, QuorateError | None]]
+    changed: list[Participant]
+    linger: bool

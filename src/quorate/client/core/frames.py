@@ -13,15 +13,16 @@ from quorate.errors import RemoteProtocolError
 from quorate.protocol.jute import INT
 
 FRAME_BYTES_MAX: Final = 256 << 20
-"""Largest reply accepted. A znode's list of children has no other bound."""
+"""Largest reply accepted, unless the node announces larger ones."""
 
 
 class Frames:
     """The receive buffer of one connection."""
 
-    __slots__ = ("_held", "_needed_bytes")
+    __slots__ = ("_held", "_needed_bytes", "size_bytes_max")
 
     def __init__(self) -> None:
+        self.size_bytes_max = FRAME_BYTES_MAX
         self._held = bytearray()
         self._needed_bytes = 4
 
@@ -42,7 +43,7 @@ class Frames:
         self._needed_bytes = 4
         while end - at >= 4:
             (size,) = INT.unpack_from(chunk, at)
-            if not 0 <= size <= FRAME_BYTES_MAX:
+            if not 0 <= size <= self.size_bytes_max:
                 raise RemoteProtocolError(f"an answer of {size} bytes")
             stop = at + 4 + size
             if stop > end:

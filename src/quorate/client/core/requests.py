@@ -11,12 +11,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from enum import IntEnum
+from struct import Struct
 from typing import Any, Final, Generic, TypeVar
 
 from quorate.client.errors import error_of
 from quorate.client.values import Acl, AclEntry, Stat, Znode
-from quorate.errors import QuorateError, UsageError
+from quorate.errors import QuorateError, RemoteProtocolError, UsageError
 from quorate.protocol import zookeeper_client as wire
+from quorate.protocol.extensions import Granted, SocketAddress, encode_negotiate, parse_granted
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.zookeeper import (
     ANY_VERSION,
@@ -38,6 +40,7 @@ ANSWER_BYTES: Final = 128
 
 VERSION_MAX: Final = 2**31 - 1
 
+_SIZE: Final = Struct(">I")
 _EPHEMERAL: Final = 1
 _SEQUENTIAL: Final = 2
 _CONTAINER: Final = 4
@@ -75,7 +78,12 @@ class Request(Generic[T]):
         answer_bytes: estimated maximum size of its reply.
         future: the caller's future; owned by the engine, opaque to the core.
         then: called with (zxid, value, error) for the session's internal requests.
-        deadline_ms: when it times out.
+        reply_to: called with the value or error of a participant's request.
+        deadline_ms: when ``request_timeout_ms`` has passed.
+        due_ms: when the caller's own timeout has passed; None: it has none. The engine watches it.
+        sent_ms: when a write was first sent.
+        is_bound: a write that must not be carried over to another session.
+        is_ephemeral: it creates an ephemeral znode.
         xid: its number on the current connection; 0: never sent.
         serial: its exactly-once serial number; 0: none.
         sent_zxid: the highest zxid that the client had seen when first sending it.
@@ -85,8 +93,28 @@ class Request(Generic[T]):
     """
 
     __slots__ = (
-        "answer_bytes", "body", "clue", "deadline_ms", "decode", "future", "in_doubt", "is_settled",
-        "kind", "name", "opcode", "path", "sendings", "sent_zxid", "serial", "then", "xid",
+        "answer_bytes",
+        "body",
+        "clue",
+        "deadline_ms",
+        "decode",
+        "due_ms",
+        "future",
+        "in_doubt",
+        "is_bound",
+        "is_ephemeral",
+        "is_settled",
+        "kind",
+        "name",
+        "opcode",
+        "path",
+        "reply_to",
+        "sendings",
+        "sent_ms",
+        "sent_zxid",
+        "serial",
+        "then",
+        "xid",
     )  # fmt: skip
 
     def __init__(
@@ -107,9 +135,11 @@ class Request(Generic[T]):
         self.answer_bytes = ANSWER_BYTES + 3 * len(path)
         self.future: Any = None
         self.then: Callable[[int, T | None, QuorateError | None], None] | None = None
-        self.deadline_ms = 0
+        self.reply_to: Callable[[object], None] | None = None
+        self.due_ms: int | None = None
+        self.deadline_ms = self.sent_ms = 0
         self.xid = self.serial = self.sent_zxid = self.sendings = 0
-        self.in_doubt = self.is_settled = False
+        self.in_doubt = self.is_settled = self.is_bound = self.is_ephemeral = False
 
     def __repr__(self) -> str:
         return f"<{self.name} {self.path}>"
@@ -146,7 +176,17 @@ def _znode(frame: bytes, at: int) -> Znode:
 
 
 def _names(frame: bytes, at: int) -> list[str]:
-    return sorted([name.decode() for name in Reader(frame, at).strings()])
+    """Inlines ``Reader.strings``, whose calls would take most of the time for a long list."""
+    names = []
+    unpack, end = _SIZE.unpack_from, at + 4
+    for _ in range(Reader(frame, at).count(4)):
+        at = end + 4
+        end = at + unpack(frame, end)[0]
+        names.append(frame[at:end].decode())
+    if end > len(frame):
+        raise RemoteProtocolError("a name is longer than its reply")
+    names.sort()
+    return names
 
 
 def _created(frame: bytes, at: int) -> tuple[str, Stat]:
@@ -260,6 +300,14 @@ def sasl(token: bytes) -> Request[bytes | None]:
     return Request("authenticate", "", part, _token)
 
 
+def negotiate(
+    hangup_timeout_ms: int, ends: tuple[SocketAddress, SocketAddress]
+) -> Request[Granted]:
+    """Ask a quorate node for a hang-up timeout, and for its limits."""
+    part = wire.Part(OpCode.NEGOTIATE, encode_negotiate(hangup_timeout_ms, *ends))
+    return Request("negotiate", "", part, parse_granted)
+
+
 def close_session() -> Request[None]:
     """End the session and delete its ephemeral znodes."""
     return Request("close", "", wire.CLOSE_SESSION, _nothing)
@@ -302,7 +350,9 @@ def create_part(
 def create(part: wire.Part, wire_path: bytes, path: str) -> Request[tuple[str, Stat]]:
     """Create a znode: its path on the wire, and its Stat."""
     parent = wire_path[: wire_path.rfind(b"/")] or b"/"
-    return Request("create", path, part, _created, Kind.WRITE, (Clue.SAME_CHILDREN, parent))
+    request = Request("create", path, part, _created, Kind.WRITE, (Clue.SAME_CHILDREN, parent))
+    request.is_ephemeral = part.opcode == OpCode.CREATE2 and bool(part.body[-1] & _EPHEMERAL)
+    return request
 
 
 def set_data(wire_path: bytes, path: str, data: bytes, version: int | None) -> Request[Stat]:
@@ -361,15 +411,24 @@ def check(wire_path: bytes, path: str, version: int | None) -> Request[None]:
 
 
 class Multi(Request[list[str | Stat | None]]):
-    """Several writes, all or nothing. Its value has a path, a Stat or None for each part."""
+    """Several writes, all or nothing. Its value has a path, a Stat or None for each part.
 
-    __slots__ = ("parts",)
+    Args:
+        parts: the writes and checks.
+        first: the number of the first part in errors; -1 if it is a guard that the client added.
 
-    def __init__(self, parts: Sequence[Request[Any]]) -> None:
+    Attributes:
+        zxid: of the transaction, once it is answered.
+    """
+
+    __slots__ = ("first", "parts", "zxid")
+
+    def __init__(self, parts: Sequence[Request[Any]], first: int = 0) -> None:
         clue = next((part.clue for part in parts if part.clue is not None), None)
         request = wire.multi([wire.Part(part.opcode, part.body) for part in parts])
         super().__init__("transaction", "", request, _results, Kind.WRITE, clue)
-        self.parts = tuple(parts)
+        self.parts, self.first, self.zxid = tuple(parts), first, 0
+        self.is_ephemeral = any(part.is_ephemeral for part in parts)
         self.answer_bytes = sum(part.answer_bytes for part in parts)
 
     def read(
@@ -379,7 +438,8 @@ class Multi(Request[list[str | Stat | None]]):
         for position, (opcode, error, _) in enumerate(_parts_of(frame, REPLY_HEADER.size)):
             if opcode == -1 and error not in (ErrorCode.OK, ErrorCode.RUNTIME_INCONSISTENCY):
                 part = self.parts[position]
-                return None, error_of(error, part.name, part.path, position)
+                return None, error_of(error, part.name, part.path, self.first + position)
+        self.zxid = REPLY_HEADER.unpack_from(frame)[2]
         return super().read(code, frame)
 
 

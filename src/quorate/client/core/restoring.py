@@ -39,8 +39,11 @@ def watches(watching: Watching, since_zxid: int) -> Iterator[Request[Any]]:
         yield again
     for inbox in list(watching):
         if inbox.is_armed:
+            # If the previous connection broke before its probe was answered, its gap counts too.
+            if inbox.unchecked_zxid is None or since_zxid < inbox.unchecked_zxid:
+                inbox.unchecked_zxid = since_zxid
             probe = exists(inbox.wire_path, "")
-            probe.then = partial(_compare, watching, inbox, since_zxid)
+            probe.then = partial(_compare, watching, inbox, inbox.unchecked_zxid)
             yield probe
 
 
@@ -53,6 +56,7 @@ def _compare(
     _error: QuorateError | None,
 ) -> None:
     """Report ``MISSED`` unless the probe rules out a change."""
+    inbox.unchecked_zxid = None
     if zxid == since_zxid or inbox.is_over:
         return
     if inbox.recursive or stat is None or max(stat.czxid, stat.mzxid, stat.pzxid) > since_zxid:

@@ -2,12 +2,14 @@
 
 It decides when and where to connect, when to ping, and when to abandon a node. It has no clock,
 socket, randomness or asyncio, so the simulator can run it: the engine reports events and the time,
-and performs the effects that ``take`` returns. ``traffic.py`` tracks individual requests.
+and performs the effects that ``take`` returns. ``traffic.py`` tracks individual requests, and
+``participants.py`` runs locks and the other recipes.
 
     submit, opened, received, closed, tick  ->  SessionCore  ->  take: dial, bytes, results, events
 
 Invariants:
-    * there is at most one connection or connection attempt
+    * there is at most one connection or connection attempt in use
+    * a connection with a hang-up timeout stays open until another one owns the session
     * on a new connection, credentials, watches and in-doubt probes precede all other requests
     * an idle client pings after a third of its timeout, and leaves a silent node after two thirds
 """
@@ -15,28 +17,34 @@ Invariants:
 from __future__ import annotations
 
 import struct
+from functools import partial
 from itertools import chain
 from typing import Any, Final
 
 from quorate.client.core.effects import Effects, Phase, SessionSettings
 from quorate.client.core.frames import Frames
 from quorate.client.core.host_selector import Endpoint, HostSelector, Rng
-from quorate.client.core.requests import Request, close_session
-from quorate.client.core.restoring import claims, watches
+from quorate.client.core.participant import Participant
+from quorate.client.core.participants import Participants
+from quorate.client.core.requests import Request, close_session, negotiate, remove_watch
+from quorate.client.core.restoring import claims, ignore, watches
 from quorate.client.core.sasl import prove
 from quorate.client.core.traffic import MALFORMED, Reconnect, Traffic
-from quorate.client.core.watching import Watching
+from quorate.client.core.watching import WatchInbox, Watching
 from quorate.client.errors import ClientClosed
 from quorate.client.values import Session, State
 from quorate.errors import QuorateError
-from quorate.protocol.handshake import NO_PASSWORD, encode_connect, parse_connected
+from quorate.protocol.extensions import OWN_CLIENT, Granted, SocketAddress, is_own_session
+from quorate.protocol.handshake import encode_connect, parse_connected
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import EVENT_STATE, OpCode, Xid, encode_request
 
 CLOSE_TIMEOUT_MS: Final = 2_000
+HANGUP_TIMEOUT_MS: Final = 500
 STEADY_MS: Final = 1_000
 """A connection that lasted this long resets the reconnect backoff."""
 
+_NO_ENDS: Final = (("", 0), ("", 0))
 _PING: Final = encode_request(Xid.PING, OpCode.PING)
 _EVENT: Final = struct.Struct(">iiqiii")
 """Frame length, xid, zxid, error, type, state."""
@@ -49,7 +57,7 @@ class SessionCore:
 
     Args:
         settings: hosts, timeouts and credentials.
-        rng: for host order, backoff jitter and SASL nonces.
+        rng: for host order, backoff jitter, SASL nonces and the names of participants.
         now_ms: the time on a monotonic clock.
 
     Attributes:
@@ -60,6 +68,9 @@ class SessionCore:
         failure: the fatal error that closed the client.
         watching: the watches.
         traffic: the requests.
+        lease: until when the session is certain to live.
+        participants: the locks and other recipes in progress.
+        is_lingering: an abandoned connection must stay open (``Effects.linger``).
     """
 
     def __init__(self, settings: SessionSettings, rng: Rng, now_ms: int) -> None:
@@ -71,19 +82,25 @@ class SessionCore:
         self.failure: QuorateError | None = None
         self.watching = Watching()
         self.traffic = Traffic(settings)
-        self._password = NO_PASSWORD
-        self._rng = rng
+        self.lease = self.traffic.lease
+        self.participants = Participants(self)
+        self.is_lingering = False
+        self._hangup_timeout_ms = settings.hangup_timeout_ms
+        self._ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS
+        self._password = OWN_CLIENT
+        self.rng = rng
         self._hosts = HostSelector(settings.endpoints, rng)
-        self._now_ms = now_ms
+        self.now_ms = now_ms
         self._phase = Phase.BACKOFF
         self._phase_due_ms = now_ms  # end of the backoff or of the connection attempt
-        self._heard_ms = self._sent_ms = self._ready_ms = now_ms
+        self._heard_ms = self._sent_ms = self._ready_ms = self._handshake_ms = now_ms
         self._seen_zxid = 0  # highest zxid seen on earlier connections
         self._failed_handshakes = 0  # consecutive
-        self._pending_auths = 0  # auth requests not yet accepted
+        self._pending_replies = 0  # to auth and negotiate requests, before the state is CONNECTED
+        self._knows_limits = False
         self._frames = Frames()
         self._closing_due_ms: int | None = None
-        self._hang_up = False
+        self._hang_up = self._linger = False
         self._dial: Endpoint | None = None
         self._states: list[State] = []
 
@@ -91,23 +108,64 @@ class SessionCore:
 
     def submit(self, request: Request[Any], now_ms: int) -> None:
         """Queue a request. The next ``take`` sends it if there is a connection."""
-        self._now_ms = now_ms
-        if self._phase is Phase.OVER or self._closing_due_ms is not None:
+        self.now_ms = now_ms
+        if self.is_closing:
             error = self.failure or ClientClosed("this client is closed")
             self.traffic.finish(request, None, error)
         else:
+            if self.participants.holders:
+                request.is_bound = True
             self.traffic.submit(request, now_ms)
+
+    def enter(self, participant: Participant, now_ms: int) -> None:
+        """Start a participant. The next ``take`` sends its first request."""
+        self.now_ms = now_ms
+        participant.core = self
+        if self.is_closing:
+            participant.end(self.failure or ClientClosed("this client is closed"))
+            return
+        if self._hangup_timeout_ms is None:
+            self._hangup_timeout_ms = HANGUP_TIMEOUT_MS
+            if self._phase is Phase.READY and is_own_session(self._password):
+                self._negotiate()
+        self.participants.add(participant)
+
+    def leave(self, participant: Participant, now_ms: int) -> None:
+        """Release a participant or cancel its wait. It cleans up by itself; idempotent."""
+        self.now_ms = now_ms
+        participant.core = self  # a caller may be interrupted before ``enter``
+        self.participants.check_lease()
+        participant.leave()
+        self.participants.wake(participant)
+
+    def unwatch(self, inbox: WatchInbox) -> None:
+        """Unregister an inbox, and the service's watch if no other inbox needs it."""
+        if self.watching.remove(inbox):
+            request = remove_watch(inbox.wire_path, "")
+            request.then = ignore
+            self.submit(request, self.now_ms)
+
+    @property
+    def is_closing(self) -> bool:
+        """Whether the client is closed or about to be."""
+        return self._closing_due_ms is not None or self._phase is Phase.OVER
+
+    def state_at(self, now_ms: int) -> State:
+        """The state, even if the process was paused and ``tick`` is overdue."""
+        is_stale = now_ms - self._heard_ms >= self.session.timeout_ms
+        return State.SUSPENDED if is_stale and self.state is State.CONNECTED else self.state
 
     def give_up(self, request: Request[Any]) -> None:
         """Cancel a request. If it was already sent, it may still take effect."""
         request.is_settled = True
 
-    def opened(self, now_ms: int) -> None:
-        """Start the handshake on a newly established connection."""
+    def opened(self, now_ms: int, ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS) -> None:
+        """Start the handshake on a new connection, whose socket has this local and remote end."""
         assert self._phase is Phase.DIALLING
-        self._now_ms = now_ms
-        self._phase = Phase.HANDSHAKING
-        traffic, timeout_ms = self.traffic, self.settings.timeout_ms
+        self.now_ms = self._handshake_ms = now_ms
+        self._phase, self._ends = Phase.HANDSHAKING, ends
+        # Resume with the granted timeout, so that a handshake whose reply is lost keeps it.
+        traffic, timeout_ms = self.traffic, self.session.timeout_ms
         if self._is_unknown_everywhere:
             traffic.last_zxid = 0
         self._seen_zxid = traffic.last_zxid
@@ -115,15 +173,23 @@ class SessionCore:
             encode_connect(self._seen_zxid, timeout_ms, self.session.id, self._password)
         )
 
-    def closed(self, reason: str, now_ms: int) -> None:
-        """Handle a closed connection or a failed attempt."""
-        self._now_ms = now_ms
+    def closed(self, reason: str, now_ms: int, *, by_node: bool = True) -> None:
+        """Handle a closed connection or a failed attempt.
+
+        Only a plain EOF counts as ``by_node``: a firewall may have sent its reset to both ends.
+        """
+        self.now_ms = now_ms
+        if self._phase is Phase.READY and not by_node:
+            self.lease.hung_up(now_ms)
         if self._phase not in (Phase.BACKOFF, Phase.OVER):
             self._lose(reason)
 
     def received(self, chunk: bytes, now_ms: int) -> None:
         """Process received bytes."""
-        self._now_ms = self._heard_ms = now_ms
+        self.now_ms = now_ms
+        if not self._was_paused:  # otherwise these bytes may be older than the session's timeout
+            self._heard_ms = now_ms
+        self.participants.check_lease()
         try:
             for frame in self._frames.receive(chunk):
                 if self._phase is Phase.HANDSHAKING:
@@ -137,7 +203,9 @@ class SessionCore:
 
     def tick(self, now_ms: int) -> None:
         """Handle timeouts and pings. Due at ``deadline_ms``; an earlier call is harmless."""
-        self._now_ms = now_ms
+        self.now_ms = now_ms
+        self.participants.check_lease()
+        self.participants.tick()
         self.traffic.expire(now_ms, self.last_failure)
         if self._closing_due_ms is not None and now_ms >= self._closing_due_ms:
             self._end()
@@ -145,6 +213,8 @@ class SessionCore:
             timeout_ms = self.session.timeout_ms
             if now_ms - self._heard_ms >= timeout_ms * 2 // 3:
                 self._drop(f"silent for {now_ms - self._heard_ms} ms")
+            elif not self.participants.renew():
+                self._drop("it did not confirm the session in time")
             elif now_ms - self._sent_ms >= timeout_ms // 3:
                 self.traffic.out.append(_PING)
         elif self._phase is not Phase.OVER and now_ms >= self._phase_due_ms:
@@ -155,12 +225,13 @@ class SessionCore:
 
     def close(self, now_ms: int) -> None:
         """End the session after all submitted requests."""
-        self._now_ms = now_ms
-        if self._phase is Phase.OVER or self._closing_due_ms is not None:
+        self.now_ms = now_ms
+        if self.is_closing:
             return
         if self._phase is not Phase.READY:
             self._end()
             return
+        self.participants.end(ClientClosed("the client was closed"))
         self._closing_due_ms = now_ms + CLOSE_TIMEOUT_MS
         close_request = close_session()
         close_request.then = self._on_session_closed
@@ -177,17 +248,26 @@ class SessionCore:
             due_ms = min(self._sent_ms + third_ms, self._heard_ms + 2 * third_ms + 1)
         if self._closing_due_ms is not None:
             due_ms = min(due_ms, self._closing_due_ms)
+        if self.participants:
+            is_connected = self._phase is Phase.READY
+            due_ms = min([due_ms, *self.participants.deadlines_ms(is_connected=is_connected)])
         for request in self.traffic.pending():
             return min(due_ms, request.deadline_ms)
         return due_ms
 
     def take(self) -> Effects:
         """Return the pending effects and clear them."""
-        traffic, watching = self.traffic, self.watching
-        if self._phase is Phase.READY and traffic:
-            traffic.pump()
+        traffic, watching, participants = self.traffic, self.watching, self.participants
+        if self._was_paused:  # a write sent now would have an unknown outcome
+            self._drop(f"silent for {self.now_ms - self._heard_ms} ms")
+        while True:
+            participants.advance()
+            if self._phase is Phase.READY and self._knows_limits and traffic:
+                traffic.pump(self.now_ms)
+            if not participants.ready:
+                break
         if traffic.out:
-            self._sent_ms = self._now_ms
+            self._sent_ms = self.now_ms
         effects = Effects(
             self._hang_up,
             self._dial,
@@ -195,35 +275,49 @@ class SessionCore:
             self._states,
             watching.woken,
             traffic.finished,
+            list(participants.changed),
+            self._linger,
         )
-        self._hang_up, self._dial = False, None
+        participants.changed.clear()
+        self._hang_up, self._linger, self._dial = False, False, None
         traffic.out, traffic.finished, watching.woken, self._states = [], [], [], []
         return effects
 
     # ---- connections ---------------------------------------------------------------------------
 
+    @property
+    def _was_paused(self) -> bool:
+        is_stale = self.now_ms - self._heard_ms >= self.session.timeout_ms
+        return is_stale and self._phase is Phase.READY
+
     def _begin(self) -> None:
         self.endpoint = self._dial = self._hosts.choose()
         self._phase = Phase.DIALLING
-        self._phase_due_ms = self._now_ms + self._hosts.attempt_timeout_ms(self.session.timeout_ms)
+        self._phase_due_ms = self.now_ms + self._hosts.attempt_timeout_ms(self.session.timeout_ms)
 
     def _drop(self, reason: str, *, retry_same_node: bool = False) -> None:
         """Close the connection, then reconnect to the next node or to the same one."""
         self._hang_up = True
+        if self._phase is Phase.READY and self.lease.hangup_timeout_ms:
+            self._linger = self.is_lingering = True
         self._lose(reason)
         if retry_same_node:
             self._hosts.stay()
-            self._phase_due_ms = self._now_ms
+            self._phase_due_ms = self.now_ms
 
     def _lose(self, reason: str) -> None:
         """Clean up after a lost connection and schedule the next attempt."""
         if self._phase is Phase.HANDSHAKING:
             self._failed_handshakes += 1
-        elif self._phase is Phase.READY and self._now_ms - self._ready_ms >= STEADY_MS:
+        elif self._phase is Phase.READY and self.now_ms - self._ready_ms >= STEADY_MS:
             self._hosts.succeeded()
         self.last_failure = f"{self.endpoint}: {reason}"
         self._phase = Phase.BACKOFF
-        self._phase_due_ms = self._now_ms + self._hosts.wait_ms()
+        wait_ms = self._hosts.wait_ms()
+        if self.participants:  # a long backoff would cost holds, and keep other clients waiting
+            wait_ms = min(wait_ms, self.session.timeout_ms // 16)
+        self._phase_due_ms = self.now_ms + wait_ms
+        self.participants.disconnected()
         self._frames = Frames()
         self._dial = None
         self.traffic.requeue(self.last_failure)
@@ -246,6 +340,8 @@ class SessionCore:
         self._phase = Phase.OVER
         self._hang_up = True
         self._dial = None
+        self.is_lingering = False
+        self.participants.end(self.failure or ClientClosed("the client was closed"))
         self.traffic.end(self.failure)
         self.watching.end()
         self._set_state(State.CLOSED)
@@ -255,7 +351,7 @@ class SessionCore:
             _, _, zxid, _, event_type, _ = _EVENT.unpack_from(frame)
             self.watching.on_event(event_type, Reader(frame, _EVENT.size).string(), zxid)
         else:
-            self.traffic.receive(frame)
+            self.traffic.receive(frame, self.now_ms)
 
     # ---- sessions ------------------------------------------------------------------------------
 
@@ -266,29 +362,39 @@ class SessionCore:
         A node rejects a client that has seen a higher zxid than its own. If that lasts this long,
         the service was restored from a backup, and keeping the zxid would lock the client out.
         """
-        is_late = self._now_ms - self._heard_ms >= 2 * self.settings.timeout_ms
+        is_late = self.now_ms - self._heard_ms >= 2 * self.settings.timeout_ms
         return is_late and self._failed_handshakes >= 2 * len(self.settings.endpoints)
 
     def _on_handshake(self, frame: bytes) -> None:
         """Process the handshake reply."""
         timeout_ms, session_id, password = parse_connected(frame)
         self._failed_handshakes = 0
+        self.is_lingering = False
         known = self.session.id
         if known and session_id != known:  # expired; some services silently start a new one
             self.session = Session(0, self.settings.timeout_ms)
-            self._password = NO_PASSWORD
+            self._password = OWN_CLIENT
             self._set_state(State.LOST)
+            self.participants.end_session()
+            self.lease.end()
             self.traffic.end_session()
         if not session_id:
             reason = "the session has expired" if known else "it refused a new session"
             self._drop(reason, retry_same_node=known != 0)
             return
         self.session, self._password = Session(session_id, timeout_ms), password
+        self.lease.attached(
+            self._handshake_ms,
+            self.now_ms,
+            timeout_ms,
+            is_new=session_id != known,
+            is_quorate=is_own_session(password),
+        )
         if self.settings.sasl is None:
             self._restore()
         else:
             self._phase = Phase.AUTHENTICATING
-            nonce = b"%032x" % self._rng.randrange(1 << 128)
+            nonce = b"%032x" % self.rng.randrange(1 << 128)
             prove(self.settings.sasl, nonce, self.traffic.send, self._on_auth_result)
 
     def _on_auth_result(self, error: QuorateError | None) -> None:
@@ -302,22 +408,52 @@ class SessionCore:
     def _restore(self) -> None:
         """Send what must precede other requests: credentials, watches and in-doubt probes."""
         self._phase = Phase.READY
-        self._ready_ms = self._now_ms
+        self._ready_ms = self.now_ms
         traffic = self.traffic
-        if not traffic.credentials:
-            self._set_state(State.CONNECTED)
-        self._pending_auths = len(traffic.credentials)
+        self._knows_limits = not is_own_session(self._password)
+        self._pending_replies = len(traffic.credentials)
         for request in chain(
             claims(traffic.credentials, self._on_auth_reply),
             watches(self.watching, self._seen_zxid),
         ):
             traffic.send(request)
+        if not self._knows_limits:
+            self._negotiate()
         traffic.resolve_in_doubt(self.last_failure)
+        self._connect_if_restored()
+
+    def _negotiate(self) -> None:
+        """Ask for the hang-up timeout, which may be in force even if the reply never comes."""
+        asked_ms = self.lease.hangup_timeout_ms = self._hangup_timeout_ms or 0
+        request = negotiate(asked_ms, self._ends)
+        request.then = partial(self._on_negotiated, asked_ms)
+        self._pending_replies += 1
+        self.traffic.send(request)
+
+    def _on_negotiated(
+        self, asked_ms: int, _zxid: int, granted: Granted | None, _error: QuorateError | None
+    ) -> None:
+        if granted is None:  # a node of an older release
+            granted = Granted(0, self.settings.request_bytes_max, 0)
+        if asked_ms:
+            self.lease.hangup_timeout_ms = granted.hangup_timeout_ms
+        self.traffic.request_bytes_max = granted.request_bytes_max
+        # The reply to a transaction can be three and a half times as long as the request.
+        self._frames.size_bytes_max = max(
+            self._frames.size_bytes_max, granted.reply_bytes_max, 4 * granted.request_bytes_max
+        )
+        self._knows_limits = True
+        self._pending_replies -= 1
+        self._connect_if_restored()
+
+    def _connect_if_restored(self) -> None:
+        if not self._pending_replies and self.state is not State.CONNECTED:
+            self._set_state(State.CONNECTED)
 
     def _on_auth_reply(self, _zxid: int, _value: None, error: QuorateError | None) -> None:
         """Handle an auth reply; the client is CONNECTED once all credentials are accepted."""
-        self._pending_auths -= 1
+        self._pending_replies -= 1
         if error is not None:
             self._on_auth_result(error)
-        elif not self._pending_auths:
-            self._set_state(State.CONNECTED)
+        else:
+            self._connect_if_restored()

@@ -26,6 +26,7 @@ from typing import Any, Final
 
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.in_doubt_writes import InDoubtWrites
+from quorate.client.core.lease import Lease
 from quorate.client.core.numbering import Numbering
 from quorate.client.core.requests import Kind, Request
 from quorate.client.errors import (
@@ -33,6 +34,8 @@ from quorate.client.errors import (
     ConnectionLost,
     ExpiredBefore,
     ExpiredMeanwhile,
+    TimedOutBefore,
+    TimedOutMeanwhile,
     Unreachable,
 )
 from quorate.errors import OutcomeUnknown, QuorateError, RemoteProtocolError, UsageError
@@ -68,6 +71,8 @@ class Traffic:
         credentials: bodies of the auth requests to send on every connection.
         numbering: serial numbers of the writes.
         is_congested: the connection's send buffer is full.
+        request_bytes_max: the limit of the current or latest node.
+        lease: renewed by every successful write.
         out: frames to send.
         finished: (request, value, error), until the session collects them.
     """
@@ -79,6 +84,9 @@ class Traffic:
         self.is_congested = False
         self.out: list[bytes] = []
         self.finished: list[tuple[Request[Any], Any, QuorateError | None]] = []
+        self.request_bytes_max = settings.request_bytes_max
+        self.lease = Lease()
+        self._has_ephemerals = False  # callers have created some in this session
         self._settings = settings
         self._xid = 0
         self._queue: deque[Request[Any]] = deque()
@@ -93,14 +101,23 @@ class Traffic:
 
     def submit(self, request: Request[Any], now_ms: int) -> None:
         """Queue a request, or fail it if it is too large."""
-        size_bytes, size_bytes_max = len(request.body), self._settings.request_bytes_max
-        if size_bytes + wire.HEADS_BYTES_MAX > size_bytes_max:
-            reason = f"{size_bytes} bytes is too large; including headers, a request may have "
-            error = UsageError(f"{request.name} {request.path}: {reason}at most {size_bytes_max}")
-            self.finish(request, None, error)
-            return
-        request.deadline_ms = now_ms + self._settings.request_timeout_ms
-        self._queue.append(request)
+        if self._fits(request):
+            request.deadline_ms = now_ms + self._settings.request_timeout_ms
+            self._queue.append(request)
+
+    def _fits(self, request: Request[Any]) -> bool:
+        """Fail a request that would make the node close the connection."""
+        if len(request.body) + wire.HEADS_BYTES_MAX <= self.request_bytes_max:
+            return True
+        reason = (
+            f"{len(request.body)} bytes is too large; including headers, a request may have "
+            f"at most {self.request_bytes_max}"
+        )
+        if request.kind is _WRITE and request.sendings:  # to a node with a higher limit
+            self.finish(request, None, _lost(request, reason))
+        else:
+            self.finish(request, None, UsageError(f"{request.name} {request.path}: {reason}"))
+        return False
 
     def finish(
         self, request: Request[Any], value: Any, error: QuorateError | None, zxid: int = 0
@@ -108,7 +125,9 @@ class Traffic:
         """Complete a request with a value or an error."""
         assert not request.is_settled
         request.is_settled = True
-        if request.then is None:
+        if request.reply_to is not None:
+            request.reply_to(error or value)
+        elif request.then is None:
             self.finished.append((request, value, error))
         else:
             request.then(zxid, value, error)
@@ -131,16 +150,31 @@ class Traffic:
             is_unknown = request.kind is _WRITE and request.sendings
             self.finish(request, None, (ConnectionLost if is_unknown else Unreachable)(reason))
 
+    def time_out(self, request: Request[Any]) -> None:
+        """Fail a request because its caller's own timeout has passed."""
+        if request.is_settled:
+            return
+        reason = f"{request.name} {request.path}: no answer within timeout_ms"
+        if request.kind is _WRITE and request.sendings:
+            self.finish(request, None, TimedOutMeanwhile(f"{reason}; it may still happen"))
+        else:
+            self.finish(request, None, TimedOutBefore(reason))
+
     # ---- what goes out -------------------------------------------------------------------------
 
-    def pump(self) -> None:
+    def pump(self, now_ms: int) -> None:
         """Send queued requests as far as flow control allows."""
         queue, capacity = self._queue, self._settings.outstanding_max - len(self._sent)
         while queue and capacity > 0 and not self._in_doubt and not self.is_congested:
             request = queue[0]
-            if not request.is_settled:
-                if request.kind is _WRITE and not self.numbering.has_capacity(request):
-                    return
+            if not request.is_settled and self._fits(request):
+                if request.kind is _WRITE:
+                    if not self.numbering.has_capacity(request):
+                        return
+                    if not request.sendings:
+                        request.sent_ms = now_ms
+                    if request.is_ephemeral and request.reply_to is None:
+                        self._has_ephemerals = True
                 self.send(request)
                 capacity -= 1
             queue.popleft()
@@ -176,7 +210,7 @@ class Traffic:
 
     # ---- what comes in -------------------------------------------------------------------------
 
-    def receive(self, frame: bytes) -> None:
+    def receive(self, frame: bytes, now_ms: int) -> None:
         """Process a reply.
 
         Raises:
@@ -198,7 +232,7 @@ class Traffic:
         if request.serial:
             self._learn_from(request, error)
         if not request.is_settled:
-            self._finish_with(request, zxid, error, frame)
+            self._finish_with(request, zxid, error, frame, now_ms)
 
     def _learn_from(self, request: Request[Any], error: int) -> None:
         """Record the reply to a numbered write, or that the service does not support them."""
@@ -208,13 +242,17 @@ class Traffic:
             raise Reconnect("it does not support numbered writes", retry_same_node=True)
         self.numbering.answered(request)
 
-    def _finish_with(self, request: Request[Any], zxid: int, error: int, frame: bytes) -> None:
+    def _finish_with(
+        self, request: Request[Any], zxid: int, error: int, frame: bytes, now_ms: int
+    ) -> None:
         try:
             value, refusal = request.read(error, frame)
         except MALFORMED:
             reason = f"{request.name} {request.path}: the answer cannot be read"
             self.finish(request, None, OutcomeUnknown(reason))
             raise
+        if request.kind is _WRITE and refusal is None:
+            self.lease.prove(request.sent_ms, now_ms)
         is_claim = request.kind is _AUTH and request.then is None and refusal is None
         if is_claim and request.body not in self.credentials:
             self.credentials.append(request.body)
@@ -243,10 +281,19 @@ class Traffic:
         self._in_doubt.clear()
 
     def end_session(self) -> None:
-        """Fail the writes of an expired session; reads continue in the next one."""
+        """Fail the writes that depend on an expired session; the rest continue in the next one.
+
+        Any write may depend on an ephemeral znode that the caller made, such as a lock of its own
+        design, or on an earlier write that fails here.
+        """
         self.numbering.begin_session()
+        self.last_zxid = 0  # the service may have been restored from a backup
+        must_fail, self._has_ephemerals = self._has_ephemerals, False
         for request in self._queue:
-            if request.kind is _WRITE and not request.is_settled:
+            if request.kind is not _WRITE or request.is_settled:
+                continue
+            if must_fail or request.sendings or request.is_bound or request.is_ephemeral:
+                must_fail |= request.reply_to is None
                 expired = ExpiredMeanwhile if request.sendings else ExpiredBefore
                 error = expired(f"{request.name} {request.path}: the session has expired")
                 self.finish(request, None, error)

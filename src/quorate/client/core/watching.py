@@ -1,7 +1,7 @@
 """Client-side watch registry: routes events from the service to each iterator's inbox.
 
 Any number of inboxes may watch a path, but the service keeps one persistent watch on it. That watch
-is recursive if any inbox is, because one kind replaces the other. A recursive watch gets no
+is recursive if any inbox is, because one kind may replace the other. A recursive watch gets no
 "children changed" events, so the client derives them from the children's creations and deletions.
 
 Events are never lost silently: after a disconnection or an overflow, the inbox reports ``MISSED``.
@@ -67,9 +67,10 @@ class WatchInbox(Inbox[Event]):
 
     Attributes:
         is_armed: the service has answered its request.
+        unchecked_zxid: events after it may be lost, and no probe has been answered yet.
     """
 
-    __slots__ = ("is_armed", "prefix_size", "recursive", "wire_path")
+    __slots__ = ("is_armed", "prefix_size", "recursive", "unchecked_zxid", "wire_path")
 
     def __init__(self, wire_path: bytes, prefix_size: int, *, recursive: bool) -> None:
         super().__init__()
@@ -77,6 +78,7 @@ class WatchInbox(Inbox[Event]):
         self.prefix_size = prefix_size
         self.recursive = recursive
         self.is_armed = False
+        self.unchecked_zxid: int | None = None
 
     def deliver(self, kind: EventKind, wire_path: bytes, zxid: int = 0) -> None:
         """Append an event; on overflow, replace all events with one ``MISSED``."""
@@ -97,6 +99,7 @@ class Watching:
     def __init__(self) -> None:
         self._by_path: dict[bytes, list[WatchInbox]] = {}
         self._recursive: dict[bytes, None] = {}  # paths whose watch on the wire is recursive
+        self._derived = b""  # the path whose CHILDREN event was derived from the previous event
         self.woken: list[Inbox[Any]] = []
 
     def __len__(self) -> int:
@@ -128,7 +131,9 @@ class Watching:
     def on_event(self, event_type: int, path: bytes, zxid: int) -> None:
         """Deliver an event from the service to the matching inboxes."""
         kind = _KINDS.get(event_type)
-        if kind is None:
+        derived, self._derived = self._derived, b""
+        # A service that keeps both kinds of watch on a path sends the derived event too.
+        if kind is None or (kind is EventKind.CHILDREN and path == derived):
             return
         self._deliver_at(path, kind, path, zxid)
         if kind is EventKind.CHILDREN:
@@ -141,6 +146,7 @@ class Watching:
         parent = path[: path.rindex(b"/")] or b"/"
         if event_type in (_CREATED, _DELETED) and parent in self._recursive:
             self._deliver_at(parent, EventKind.CHILDREN, parent, zxid)
+            self._derived = parent
 
     def _deliver_at(self, at: bytes, kind: EventKind, path: bytes, zxid: int) -> None:
         for inbox in self._by_path.get(at, ()):

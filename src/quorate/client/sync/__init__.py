@@ -6,12 +6,33 @@
         client.create("/a", b"hello")
 
 Same names, same arguments, same errors as ``quorate.client``; values and errors are the same
-classes. Any number of threads may share a client. tests/tidy/sync_twin.py generates ``client.py``,
-``transaction.py`` and ``watch.py`` from the asyncio client; ``engine.py`` is not generated.
+classes. Any number of threads may share a client. tests/tidy/sync_twin.py generates this package
+from the asyncio client, except for ``engine.py``, ``loop_thread.py`` and ``caller.py``.
 """
 
 from quorate.client.sync.client import Client, connect
+from quorate.client.sync.recipes.barrier import Barrier
+from quorate.client.sync.recipes.counter import Counter
+from quorate.client.sync.recipes.election import Election
+from quorate.client.sync.recipes.follow import Changes
+from quorate.client.sync.recipes.hold import Hold
+from quorate.client.sync.recipes.lock import Lock
+from quorate.client.sync.recipes.members import Members, Membership
 from quorate.client.sync.transaction import Transaction
 from quorate.client.sync.watch import States, Watch
 
-__all__ = ["Client", "States", "Transaction", "Watch", "connect"]
+__all__ = [
+    "Barrier",
+    "Changes",
+    "Client",
+    "Counter",
+    "Election",
+    "Hold",
+    "Lock",
+    "Members",
+    "Membership",
+    "States",
+    "Transaction",
+    "Watch",
+    "connect",
+]

@@ -1,19 +1,39 @@
-# Written by tests/tidy/sync_twin.py from ../client.py: change that one.
+# Written by tests/tidy/sync_twin.py from client/client.py: change that one.
 """The public client API: ``connect``, and ``Client`` with one method per operation."""
 
 from __future__ import annotations
 
 import ssl
-from collections.abc import Iterable, Sequence
+import weakref
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from types import TracebackType
-from typing import Final, Self
+from typing import Self, TypeVar
 
-from quorate.client.address import encode_path, encode_user, parse_hosts
+from quorate.client.address import (
+    encode_path,
+    encode_user,
+    join,
+    milliseconds,
+    parse_hosts,
+    positive,
+)
+from quorate.client.clock import due, left, now_ms
 from quorate.client.core import requests
+from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import SessionSettings
+from quorate.client.core.groups import PartyCore
 from quorate.client.core.watching import WatchInbox
 from quorate.client.errors import NoAuth, NodeExists, NoNode, NotEmpty
 from quorate.client.sync.engine import Engine
+from quorate.client.sync.recipes.barrier import Barrier
+from quorate.client.sync.recipes.counter import Counter
+from quorate.client.sync.recipes.election import Election
+from quorate.client.sync.recipes.follow import Changes, get_or_none, last_change
+from quorate.client.sync.recipes.hold import Hold
+from quorate.client.sync.recipes.lock import Lock
+from quorate.client.sync.recipes.members import Members
+from quorate.client.sync.recipes.update import update
 from quorate.client.sync.transaction import Transaction
 from quorate.client.sync.watch import States, Watch
 from quorate.client.values import (
@@ -29,18 +49,18 @@ from quorate.client.values import (
 )
 from quorate.errors import QuorateError, UsageError
 
-TIMEOUT_MS_MAX: Final = 2**31 - 1
-"""Maximum value of the handshake's 32-bit timeout field."""
+T = TypeVar("T")
 
 
 def connect(
     hosts: str | Iterable[str],
     *,
-    session_timeout_ms: int = 10_000,
-    request_timeout_ms: int = 30_000,
+    session_timeout_ms: float = 10_000,
+    request_timeout_ms: float = 30_000,
     auth: tuple[str, str] | Sasl | None = None,
     tls: ssl.SSLContext | bool = False,
     exactly_once: bool | None = None,
+    hangup_timeout_ms: float | None = None,
 ) -> Client:
     """Create a client. It connects when opened: ``with quorate.connect_sync(...) as client``.
 
@@ -54,23 +74,27 @@ def connect(
         tls: an SSL context, or True to trust the system's certificate authorities.
         exactly_once: whether the service supports exactly-once writes (quorate does, ZooKeeper does
             not). By default the first write detects it.
+        hangup_timeout_ms: end the session this long after its process has died; 0: only after
+            ``session_timeout_ms``. By default 0 until the client first uses a lock, semaphore,
+            election, barrier or group, and 500 from then on. ZooKeeper does not support it.
 
     Raises:
         UsageError: an argument is invalid.
     """
     endpoints, root = parse_hosts(hosts)
-    if min(session_timeout_ms, request_timeout_ms) <= 0 or session_timeout_ms > TIMEOUT_MS_MAX:
-        raise UsageError("a timeout is a number of milliseconds from 1 to 2,147,483,647")
+    if hangup_timeout_ms is not None:
+        hangup_timeout_ms = milliseconds("hangup_timeout_ms", hangup_timeout_ms, 0)
     if tls and not isinstance(tls, (bool, ssl.SSLContext)):  # would silently disable TLS
         raise UsageError(f"tls is True, False or an ssl.SSLContext, not {tls!r}")
     sasl = auth if isinstance(auth, Sasl) else None
     settings = SessionSettings(
         endpoints,
-        session_timeout_ms,
-        request_timeout_ms,
+        milliseconds("session_timeout_ms", session_timeout_ms),
+        milliseconds("request_timeout_ms", request_timeout_ms),
         credentials=(("digest", encode_user(auth)),) if auth and not sasl else (),
         sasl=sasl,
         exactly_once=exactly_once,
+        hangup_timeout_ms=hangup_timeout_ms,
     )
     context = tls if isinstance(tls, ssl.SSLContext) else None
     return Client(Engine(settings, ssl.create_default_context() if tls is True else context), root)
@@ -84,12 +108,14 @@ class Client:
     happened: ``DidNotHappen``, or ``OutcomeUnknown``.
 
     Every method may raise ``Unreachable`` or ``ConnectionLost`` when no node answers in time,
-    ``SessionExpired`` when the session ended, and ``UsageError`` for invalid arguments.
+    ``SessionExpired`` when the session ended, and ``UsageError`` for invalid arguments. A call
+    that takes longer than its ``timeout_ms`` raises ``TimedOut``.
     """
 
     def __init__(self, engine: Engine, root: str = "") -> None:
         self._engine = engine
         self._root = root
+        self._was_opened = False
 
     # ---- the session ---------------------------------------------------------------------------
 
@@ -101,6 +127,8 @@ class Client:
             AuthFailed: the service did not accept the credentials.
         """
         self._engine.start()
+        self._was_opened = True
+        weakref.finalize(self, self._engine.warn_if_open).atexit = False
         return self
 
     def close(self) -> None:
@@ -111,6 +139,8 @@ class Client:
         self._engine.stop()
 
     def __enter__(self) -> Self:
+        if self._was_opened and self.state is not State.CLOSED:
+            return self
         return self.open()
 
     def __exit__(
@@ -124,7 +154,7 @@ class Client:
     @property
     def state(self) -> State:
         """Whether the client is connected."""
-        return self._engine.core.state
+        return State.CLOSED if self._engine.is_forked else self._engine.core.state_at(now_ms())
 
     @property
     def session(self) -> Session:
@@ -141,52 +171,83 @@ class Client:
         """Whether the service supports exactly-once writes; None until a write detects it."""
         return self._engine.core.traffic.numbering.known
 
+    @property
+    def hangup_timeout_ms(self) -> int:
+        """How long the session would outlive this process; 0: for its whole timeout."""
+        return self._engine.core.lease.hangup_timeout_ms
+
+    @property
+    def request_bytes_max(self) -> int:
+        """The largest request that the node accepts, including paths and headers."""
+        return self._engine.core.traffic.request_bytes_max
+
     def states(self) -> States:
         """The state now, and every change of it: ``for state in client.states()``."""
         return States(self._engine)
 
-    def authenticate(self, scheme: str, secret: str) -> None:
+    def authenticate(self, scheme: str, secret: str, *, timeout_ms: float | None = None) -> None:
         """Add an identity to this connection and all later ones.
 
         Args:
             scheme: for users with passwords ``"digest"``.
             secret: the credentials; for ``digest``, ``"user:password"``.
+            timeout_ms: raise ``TimedOut`` after this long.
 
         Raises:
             AuthFailed: the service does not accept it.
         """
-        self._engine.call(requests.authenticate(scheme, secret.encode()))
+        self._call(requests.authenticate(scheme, secret.encode()), timeout_ms)
 
-    def whoami(self) -> list[tuple[str, str]]:
+    def whoami(self, *, timeout_ms: float | None = None) -> list[tuple[str, str]]:
         """The identities, as (scheme, id), that the service knows this client by."""
-        return self._engine.call(requests.whoami())
+        return self._call(requests.whoami(), timeout_ms)
 
     # ---- reading -------------------------------------------------------------------------------
 
-    def get(self, path: str) -> Znode:
+    def get(self, path: str, *, timeout_ms: float | None = None) -> Znode:
         """Read a znode: ``.data``, ``.stat`` and ``.version``.
 
         Raises:
             NoNode: there is no such znode.
         """
-        return self._engine.call(requests.get(encode_path(path, self._root), path))
+        return self._call(requests.get(encode_path(path, self._root), path), timeout_ms)
 
-    def exists(self, path: str) -> Stat | None:
+    def exists(self, path: str, *, timeout_ms: float | None = None) -> Stat | None:
         """The Stat of a znode; None when there is none."""
         try:
-            return self._engine.call(requests.exists(encode_path(path, self._root), path))
+            return self._call(requests.exists(encode_path(path, self._root), path), timeout_ms)
         except NoNode:
             return None
 
-    def children(self, path: str) -> list[str]:
+    def children(self, path: str, *, timeout_ms: float | None = None) -> list[str]:
         """The names of a znode's children, sorted; not their paths.
 
         Raises:
             NoNode: there is no such znode.
         """
-        return self._engine.call(requests.children(encode_path(path, self._root), path))
+        return self._call(requests.children(encode_path(path, self._root), path), timeout_ms)
 
-    def descendants(self, path: str) -> list[str]:
+    def children_data(self, path: str, *, timeout_ms: float | None = None) -> dict[str, Znode]:
+        """A znode's children by name, sorted, each with its data and Stat.
+
+        Not an atomic snapshot: a child that is deleted meanwhile is left out.
+
+        Raises:
+            NoNode: there is no such znode.
+        """
+        due_ms = due(timeout_ms)
+        names = self.children(path, timeout_ms=timeout_ms)
+        paths = [join(path, name) for name in names]
+        asked = [requests.get(encode_path(each, self._root), each) for each in paths]
+        found: dict[str, Znode] = {}
+        for name, answer in zip(names, self._call_all(asked, due_ms), strict=True):
+            if isinstance(answer, Znode):
+                found[name] = answer
+            elif not isinstance(answer, NoNode):
+                raise answer
+        return found
+
+    def descendants(self, path: str, *, timeout_ms: float | None = None) -> list[str]:
         """The paths of a znode's descendants, parents before their children.
 
         Not an atomic snapshot: other clients may write meanwhile.
@@ -194,39 +255,40 @@ class Client:
         Raises:
             NoNode: there is no such znode.
         """
-        names = self.children(path)
+        due_ms = due(timeout_ms)
+        names = self.children(path, timeout_ms=left(due_ms))
         found: list[str] = []
-        level = [_join(path, name) for name in names]
+        level = [join(path, name) for name in names]
         while level:
             found += level
             asked = [requests.children(encode_path(above, self._root), above) for above in level]
-            answers = self._engine.call_all(asked)
+            answers = self._call_all(asked, due_ms)
             level = [
-                _join(above, name)
+                join(above, name)
                 for above, below in zip(level, answers, strict=True)
                 for name in _unless_gone(below)
             ]
         return found
 
-    def count(self, path: str) -> int:
+    def count(self, path: str, *, timeout_ms: float | None = None) -> int:
         """How many znodes are below a znode.
 
         Raises:
             NoNode: there is no such znode.
         """
-        return self._engine.call(requests.count(encode_path(path, self._root), path))
+        return self._call(requests.count(encode_path(path, self._root), path), timeout_ms)
 
-    def ephemerals(self, path: str = "/") -> list[str]:
+    def ephemerals(self, path: str = "/", *, timeout_ms: float | None = None) -> list[str]:
         """The paths of this session's ephemeral znodes that begin with ``path``."""
         wire_path = encode_path(path, self._root)
-        found = self._engine.call(requests.ephemerals(wire_path, path))
+        found = self._call(requests.ephemerals(wire_path, path), timeout_ms)
         # The service matches string prefixes: with chroot /app it also returns paths below /apple.
         inside = [each for each in found if each.startswith(f"{self._root}/")]
         return [each[len(self._root) :] for each in inside]
 
-    def sync(self, path: str = "/") -> None:
+    def sync(self, path: str = "/", *, timeout_ms: float | None = None) -> None:
         """Make later reads see every write acknowledged to any client before this call."""
-        self._engine.call(requests.sync(encode_path(path, self._root), path))
+        self._call(requests.sync(encode_path(path, self._root), path), timeout_ms)
 
     def watch(self, path: str, *, recursive: bool = False) -> Watch:
         """Watch a znode for changes: ``for event in client.watch("/a")``.
@@ -256,18 +318,20 @@ class Client:
         ttl_ms: int | None = None,
         acl: Sequence[AclEntry] = OPEN_ACL,
         make_parents: bool = False,
+        timeout_ms: float | None = None,
     ) -> Created:
         """Create a znode.
 
         Args:
             path: of the new znode; its parent must exist.
-            data: at most about a megabyte.
+            data: about a megabyte at most, unless the nodes allow more.
             ephemeral: delete it when this session ends.
             sequential: append an increasing sequence number to its name.
             container: delete it some time after its last child is deleted.
             ttl_ms: delete it after this long without children or changes.
             acl: its access control list; by default open to all.
             make_parents: create missing ancestors first.
+            timeout_ms: raise ``TimedOut`` after this long.
 
         Returns:
             Its path: a ``str`` that also has ``.stat`` and ``.fence``.
@@ -276,6 +340,7 @@ class Client:
             NodeExists: the znode already exists.
             NoNode: its parent is missing.
         """
+        due_ms = due(timeout_ms)
         wire_path = encode_path(path, self._root, sequential=sequential)
         part = requests.create_part(
             wire_path,
@@ -287,16 +352,19 @@ class Client:
             ttl_ms=ttl_ms,
         )
         try:
-            created, stat = self._engine.call(requests.create(part, wire_path, path))
+            created, stat = self._call(requests.create(part, wire_path, path), left(due_ms))
         except NoNode:
             if not make_parents:
                 raise
-            self.ensure(path[: path.rfind("/")] or "/", acl=acl)
-            created, stat = self._engine.call(requests.create(part, wire_path, path))
+            self.ensure(path[: path.rfind("/")] or "/", acl=acl, timeout_ms=left(due_ms))
+            created, stat = self._call(requests.create(part, wire_path, path), left(due_ms))
         return Created(created[len(self._root) :], stat)
 
-    def ensure(self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL) -> None:
+    def ensure(
+        self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL, timeout_ms: float | None = None
+    ) -> None:
         """Create a znode and its missing ancestors, unless it exists."""
+        due_ms = due(timeout_ms)
         if path == "/" and not self._root:
             return
         wire_path = encode_path(path, self._root).decode()
@@ -310,24 +378,31 @@ class Client:
             )
             for one in above
         ]
-        answers = self._engine.call_all(asked)
+        answers = self._call_all(asked, due_ms)
         last = answers[-1]
         if not isinstance(last, QuorateError) or isinstance(last, NodeExists):
             return
         # Without CREATE permission on the parent the error is NoAuth, even if the znode exists.
-        if isinstance(last, NoAuth) and self.exists(path) is not None:
-            return
+        if isinstance(last, NoAuth):
+            try:
+                if self.exists(path, timeout_ms=left(due_ms)) is not None:
+                    return
+            except NoAuth:  # only a znode that exists can deny READ
+                return
         errors = [answer for answer in reversed(answers) if isinstance(answer, QuorateError)]
         causes = (error for error in errors if not isinstance(error, (NodeExists, NoNode)))
         raise next(causes, last)
 
-    def set(self, path: str, data: bytes, *, version: int | None = None) -> Stat:
+    def set(
+        self, path: str, data: bytes, *, version: int | None = None, timeout_ms: float | None = None
+    ) -> Stat:
         """Replace a znode's data.
 
         Args:
             path: of the znode.
-            data: at most about a megabyte.
+            data: about a megabyte at most, unless the nodes allow more.
             version: replace only this version; by default any version.
+            timeout_ms: raise ``TimedOut`` after this long.
 
         Returns:
             Its new Stat.
@@ -337,7 +412,7 @@ class Client:
             BadVersion: it has another version.
         """
         wire_path = encode_path(path, self._root)
-        return self._engine.call(requests.set_data(wire_path, path, data, version))
+        return self._call(requests.set_data(wire_path, path, data, version), timeout_ms)
 
     def delete(
         self,
@@ -346,6 +421,7 @@ class Client:
         version: int | None = None,
         recursive: bool = False,
         missing_ok: bool = False,
+        timeout_ms: float | None = None,
     ) -> None:
         """Delete a znode.
 
@@ -354,69 +430,196 @@ class Client:
             version: delete only this version.
             recursive: delete its descendants first; not atomic.
             missing_ok: do not raise ``NoNode``.
+            timeout_ms: raise ``TimedOut`` after this long.
 
         Raises:
             NoNode: there is no such znode.
             BadVersion: it has another version.
             NotEmpty: it has children.
         """
+        due_ms = due(timeout_ms)
         wire_path = encode_path(path, self._root)
         while True:
             try:
-                self._engine.call(requests.delete(wire_path, path, version))
+                self._call(requests.delete(wire_path, path, version), left(due_ms))
             except NoNode:
                 if not missing_ok:
                     raise
             except NotEmpty:
                 if not recursive:
                     raise
-                self._delete_below(path)
+                self._delete_below(path, due_ms)
                 continue
             return
 
-    def _delete_below(self, path: str) -> None:
+    def _delete_below(self, path: str, due_ms: int | None) -> None:
         """Delete a znode's descendants, deepest first."""
         try:
-            below = self.descendants(path)
+            below = self.descendants(path, timeout_ms=left(due_ms))
         except NoNode:
             return
         asked = [requests.delete(encode_path(p, self._root), p, None) for p in reversed(below)]
-        for answer in self._engine.call_all(asked):
+        for answer in self._call_all(asked, due_ms):
             if isinstance(answer, QuorateError) and not isinstance(answer, (NoNode, NotEmpty)):
                 raise answer
 
-    def transaction(self) -> Transaction:
-        """Several writes, all or none: ``with client.transaction() as t: t.set(...)``."""
-        return Transaction(self._engine, self._root)
+    def transaction(
+        self, *, under: Hold | None = None, timeout_ms: float | None = None
+    ) -> Transaction:
+        """Several writes, all or none: ``with client.transaction() as t: t.set(...)``.
+
+        Args:
+            under: refuse the transaction, with ``HoldLostBefore``, once this hold is over.
+            timeout_ms: for the commit.
+        """
+        return Transaction(self._engine, self._root, under, timeout_ms)
+
+    # ---- recipes (docs/locks.md) ---------------------------------------------------------------
+
+    def lock(
+        self,
+        path: str,
+        *,
+        note: bytes = b"",
+        shared: bool = False,
+        delay_ms: float = 0,
+        acl: Sequence[AclEntry] = OPEN_ACL,
+        timeout_ms: float | None = None,
+    ) -> Lock:
+        """A fair lock: ``with client.lock("/locks/a") as hold``. It is not reentrant.
+
+        Args:
+            path: names the lock; created if missing.
+            note: tells other clients who holds or waits.
+            shared: hold together with other shared holders, but never with an exclusive one.
+            delay_ms: withhold the lock this long if the hold is lost rather than released.
+            acl: of the znodes that the lock creates.
+            timeout_ms: raise ``TimedOut`` after waiting this long; by default wait for ever.
+        """
+        contender = partial(
+            ContenderCore,
+            path,
+            root=self._root,
+            note=note,
+            acl=acl,
+            shared=shared,
+            delay_ms=milliseconds("delay_ms", delay_ms, 0),
+        )
+        return Lock(self, self._engine, contender, timeout_ms)
+
+    def semaphore(
+        self,
+        path: str,
+        permits: int,
+        *,
+        note: bytes = b"",
+        acl: Sequence[AclEntry] = OPEN_ACL,
+        timeout_ms: float | None = None,
+    ) -> Lock:
+        """A ``lock`` with up to ``permits`` holders. All clients must pass the same number."""
+        permits = positive("permits", permits)
+        contender = partial(
+            ContenderCore, path, root=self._root, note=note, acl=acl, permits=permits
+        )
+        return Lock(self, self._engine, contender, timeout_ms)
+
+    def election(
+        self,
+        path: str,
+        *,
+        note: bytes = b"",
+        delay_ms: float = 0,
+        acl: Sequence[AclEntry] = OPEN_ACL,
+    ) -> Election:
+        """Elect one leader: ``client.election("/a").run(work)``. See ``lock``."""
+        return Election(self, self.lock(path, note=note, delay_ms=delay_ms, acl=acl))
+
+    def barrier(
+        self,
+        path: str,
+        parties: int,
+        *,
+        acl: Sequence[AclEntry] = OPEN_ACL,
+        timeout_ms: float | None = None,
+    ) -> Barrier:
+        """Let callers wait for each other: ``client.barrier("/a", parties=3).wait()``."""
+        party = partial(PartyCore, path, positive("parties", parties), root=self._root, acl=acl)
+        return Barrier(self._engine, party, timeout_ms)
+
+    def members(self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL) -> Members:
+        """A group of live processes: ``with client.members("/web").join(b"host:80")``."""
+        return Members(self, self._engine, path, self._root, acl)
+
+    def follow(self, path: str) -> Changes[Znode | None]:
+        """A znode now and after every change; None while it does not exist.
+
+        A slow reader skips values, but never gets an old value after a newer one.
+        """
+        return Changes(self.watch(path), partial(get_or_none, self, path), key=last_change)
+
+    def update(
+        self,
+        path: str,
+        change: Callable[[bytes | None], bytes],
+        *,
+        acl: Sequence[AclEntry] = OPEN_ACL,
+        timeout_ms: float | None = None,
+    ) -> Znode:
+        """Replace a znode's data with ``change(old)``, atomically; return what was written.
+
+        A missing znode is created, with its parents, from ``change(None)``. ``change`` is called
+        again whenever another client wrote first.
+        """
+        return update(self, self._engine, path, change, acl, due(timeout_ms))
+
+    def counter(self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL) -> Counter:
+        """A shared integer that starts at 0: ``client.counter("/orders").add(1)``."""
+        return Counter(self, path, acl)
 
     # ---- access control ------------------------------------------------------------------------
 
-    def get_acl(self, path: str) -> Acl:
+    def get_acl(self, path: str, *, timeout_ms: float | None = None) -> Acl:
         """Read a znode's access control list.
 
         Raises:
             NoNode: there is no such znode.
         """
-        return self._engine.call(requests.get_acl(encode_path(path, self._root), path))
+        return self._call(requests.get_acl(encode_path(path, self._root), path), timeout_ms)
 
-    def set_acl(self, path: str, acl: Sequence[AclEntry], *, version: int | None = None) -> Stat:
+    def set_acl(
+        self,
+        path: str,
+        acl: Sequence[AclEntry],
+        *,
+        version: int | None = None,
+        timeout_ms: float | None = None,
+    ) -> Stat:
         """Replace the access control list of a znode; those below it keep theirs.
 
         Args:
             path: of the znode.
             acl: the new list.
             version: do it only if ``stat.aversion`` is this.
+            timeout_ms: raise ``TimedOut`` after this long.
 
         Raises:
             NoNode: there is no such znode.
             BadVersion: the list was changed since.
         """
         wire_path = encode_path(path, self._root)
-        return self._engine.call(requests.set_acl(wire_path, path, acl, version))
+        return self._call(requests.set_acl(wire_path, path, acl, version), timeout_ms)
 
+    def _call(self, request: requests.Request[T], timeout_ms: float | None) -> T:
+        if timeout_ms is not None:
+            request.due_ms = due(timeout_ms)
+        return self._engine.call(request)
 
-def _join(path: str, name: str) -> str:
-    return f"{path.rstrip('/')}/{name}"
+    def _call_all(
+        self, asked: list[requests.Request[T]], due_ms: int | None
+    ) -> list[T | QuorateError]:
+        for request in asked:
+            request.due_ms = due_ms
+        return self._engine.call_all(asked)
 
 
 def _unless_gone(names: list[str] | QuorateError) -> list[str]:

@@ -1,4 +1,4 @@
-# Written by tests/tidy/sync_twin.py from ../watch.py: change that one.
+# Written by tests/tidy/sync_twin.py from client/watch.py: change that one.
 """Iterators over watch events and over connection states."""
 
 from __future__ import annotations
@@ -7,7 +7,9 @@ import weakref
 from types import TracebackType
 from typing import Self
 
+from quorate.client.clock import due
 from quorate.client.core.watching import Inbox, WatchInbox
+from quorate.client.errors import ClientClosed
 from quorate.client.sync.engine import Engine
 from quorate.client.values import Event, State
 
@@ -29,14 +31,36 @@ class Watch:
 
     def open(self) -> Self:
         """Register the watch. No change is missed after this returns."""
+        self._open(None)
+        return self
+
+    def next(self, *, timeout_ms: float | None = None) -> Event:
+        """Wait for the next event.
+
+        Raises:
+            TimedOut: none came within ``timeout_ms``; the watch goes on.
+            ClientClosed: the watch or its client is closed.
+        """
+        due_ms = due(timeout_ms)
+        self._open(due_ms)
+        event = self._engine.next(self._inbox, due_ms)
+        if event is None:
+            raise ClientClosed(f"the watch on {self.path} or its client is closed")
+        return event
+
+    def skip(self, *, timeout_ms: float | None = None) -> None:
+        """Register the watch if necessary, and discard unread events: one read covers them all."""
+        self._open(due(timeout_ms))
+        self._inbox.items.clear()
+
+    def _open(self, due_ms: int | None) -> None:
         if not self._is_open:
             self._is_open = True
             try:
-                self._engine.watch(self._inbox, self.path)
+                self._engine.watch(self._inbox, self.path, due_ms)
             except BaseException:
                 self._is_open = False  # otherwise iteration would end silently
                 raise
-        return self
 
     def close(self) -> None:
         """Stop watching. Garbage collection of the iterator does the same."""
@@ -77,6 +101,13 @@ class States:
 
     def __iter__(self) -> Self:
         return self
+
+    def next(self, *, timeout_ms: float | None = None) -> State:
+        """Wait for the next state; raises as ``Watch.next`` does."""
+        state = self._engine.next(self._inbox, due(timeout_ms))
+        if state is None:
+            raise ClientClosed("this client is closed")
+        return state
 
     def __next__(self) -> State:
         state = self._engine.next(self._inbox)

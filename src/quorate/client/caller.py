@@ -1,0 +1,51 @@
+"""The task that runs the block of a lock: it is cancelled when the hold is lost.
+
+This follows ``asyncio.timeout``, so that a cancellation from outside is never taken for ours.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Awaitable
+from typing import TypeVar
+
+from quorate.client.recipes.hold import Hold
+from quorate.errors import UsageError
+
+T = TypeVar("T")
+
+
+def current() -> object:
+    """Identifies the caller."""
+    return asyncio.current_task()
+
+
+def checked_work(result: Awaitable[T]) -> Awaitable[T]:
+    """Check what an election's work has returned."""
+    found: object = result
+    if not inspect.isawaitable(found):
+        raise UsageError("work must be an `async def`; for a plain function use connect_sync")
+    return result
+
+
+class Interruption:
+    """Cancels the current task if a hold is lost before ``end``."""
+
+    def __init__(self, hold: Hold) -> None:
+        self._task = asyncio.current_task()
+        self._cancelling = self._task.cancelling() if self._task is not None else 0
+        self._has_cancelled = False
+        # Always from the event loop: Python 3.11 cannot take back a task's cancellation of itself.
+        hold.on_lost(self._cancel)
+
+    def _cancel(self) -> None:
+        if self._task is not None:
+            self._has_cancelled = self._task.cancel("the hold was lost")
+
+    def end(self, error: BaseException | None) -> bool:
+        """Stop interrupting; return whether the block's error is this cancellation alone."""
+        task, self._task = self._task, None
+        if task is None or not self._has_cancelled:
+            return False
+        return task.uncancel() <= self._cancelling and isinstance(error, asyncio.CancelledError)

@@ -1,0 +1,221 @@
+"""The contender for a lock, a permit or a leadership: one queue, ordered by sequence number.
+
+Only lower numbers count. They existed when this contender's znode was created and can only leave,
+so "few enough are ahead" stays true once it was read, from however stale a node. "My znode still
+exists" does not stay true; the lease (``lease.py``) and a watch cover that.
+
+Invariants:
+    * a contender holds at most once, and a lost hold never comes back
+    * it holds only after a listing that shows its own znode, with a watch on that znode
+    * it holds only while the lease lasts, in the session that owns its znode
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from quorate.client.core import layout, requests
+from quorate.client.core.layout import EXCLUSIVE, SHARED, Place
+from quorate.client.core.lease import MARGIN_PARTS
+from quorate.client.core.participant import Participant, Stage, Steps, ask
+from quorate.client.errors import BadVersion, NodeExists, NoNode, Refused, Unreachable
+from quorate.client.values import OPEN_ACL, AclEntry, Stat
+from quorate.errors import Overloaded, QuorateError, UsageError
+
+
+class ContenderCore(Participant):
+    """One attempt to hold. ``Participant`` describes the other arguments.
+
+    Args:
+        shared: only exclusive contenders block it.
+        permits: how many may hold at once.
+        delay_ms: how long others must wait if the hold is lost rather than released.
+        wait: False: leave instead of waiting for others.
+
+    Attributes:
+        lost: why the hold was lost; "" if it was not.
+    """
+
+    def __init__(
+        self,
+        parent: str,
+        *,
+        root: str = "",
+        note: bytes = b"",
+        acl: Sequence[AclEntry] = OPEN_ACL,
+        shared: bool = False,
+        permits: int = 1,
+        delay_ms: int = 0,
+        wait: bool = True,
+    ) -> None:
+        assert permits == 1 or not (shared or delay_ms)
+        label = layout.label_of(SHARED if shared else EXCLUSIVE, permits)
+        super().__init__(parent, label, root=root, note=note, acl=acl)
+        self.shared, self.permits, self.delay_ms, self.wait = shared, permits, delay_ms, wait
+        self.lost = ""
+        self._lost_ms = 0
+        self._foreign: set[str] = set()  # named like contenders, but not ephemeral
+        self._delay_ends_ms: dict[str, int] = {}  # by marker
+
+    def sure_for_ms(self, now_ms: int) -> int:
+        """How long the hold lasts unless the lease is renewed; 0 if there is none."""
+        if not self.was_granted:
+            return 0
+        left_ms = self.core.lease.until_ms - now_ms  # read first: another thread may be asking
+        return max(left_ms, 0) if self.stage is Stage.HOLDING else 0
+
+    def is_sure(self, now_ms: int) -> bool:
+        """Whether its caller may act as the holder."""
+        return self.sure_for_ms(now_ms) > 0
+
+    def lose(self, reason: str) -> None:
+        """End the hold against its caller's will."""
+        if self.stage is Stage.HOLDING:
+            self.lost, self._lost_ms = reason, self.core.now_ms
+            self._set_stage(Stage.LEAVING)
+            self.core.participants.wake(self)
+
+    def guard(self) -> requests.Request[None]:
+        """The part of a transaction that fails once its znode is gone."""
+        return requests.check(*self._at(self.path.rpartition("/")[2]), None)
+
+    def probe(self) -> requests.Multi:
+        """A request that passes through the log, changes nothing, and is safe to resend."""
+        probe = requests.Multi([self.guard()])
+        probe.kind = requests.Kind.READ
+        return probe
+
+    def is_refuted_by(self, error: QuorateError) -> bool:
+        """Lose the hold if this error of its guard is final; return whether it is."""
+        if isinstance(error, Refused):
+            self.lose("its znode was deleted" if isinstance(error, NoNode) else str(error))
+        return isinstance(error, Refused)
+
+    def _on_deleted(self) -> None:
+        super()._on_deleted()
+        self.lose("its znode was deleted")
+
+    def _set_stage(self, stage: Stage) -> None:
+        super()._set_stage(stage)
+        if stage is Stage.HOLDING:
+            self.core.participants.holders[self] = None
+        else:
+            self.core.participants.holders.pop(self, None)
+
+    def _may_retry(self, error: QuorateError) -> bool:
+        if not (self.wait or self.was_granted) and isinstance(error, (Unreachable, Overloaded)):
+            return False
+        return super()._may_retry(error)
+
+    def _handle(self, error: QuorateError) -> Steps[None]:
+        if self.was_granted and not self._may_retry(error):
+            self.lose(str(error))
+        else:
+            yield from super()._handle(error)
+
+    def _take_part(self) -> Steps[None]:
+        if not self.was_granted:
+            if not ((yield from self._wait_for_turn()) and (yield from self._confirm())):
+                return
+            self._unwatch(keep=[self._name])
+            self._set_stage(Stage.HOLDING)
+            yield None
+        yield from self._while_it_exists()
+
+    # ---- waiting -------------------------------------------------------------------------------
+
+    def _wait_for_turn(self) -> Steps[bool]:
+        """Return True when few enough are ahead, False if it must start over or leave."""
+        while self._is_present:
+            names = yield from self._list(watch=[self._name])
+            if self._name not in names:
+                break
+            ahead = self._ahead(names)
+            if len(ahead) < self.permits:
+                return True
+            # Its turn cannot come before one of these leaves, so a release wakes few waiters.
+            yield from self._wait_for_one_of(ahead[-self.permits :])
+        return False
+
+    def _ahead(self, names: list[str]) -> list[Place]:
+        """The contenders that block this one, and the delay markers of dead ones."""
+        ahead: list[Place] = []
+        for place in layout.queue(names, EXCLUSIVE, SHARED):
+            if place.name == self._name:
+                break
+            if place.name in self._foreign or (self.shared and place.label == SHARED):
+                continue
+            if place.count_max != self.permits:
+                raise UsageError(
+                    f"{self.parent} is in use with permits={place.count_max}, not {self.permits}; "
+                    "use the same number in every client, or another path"
+                )
+            if not (place.delay_ms and place.name.rpartition(".")[0] in names):
+                ahead.append(place)
+        return ahead
+
+    def _wait_for_one_of(self, places: list[Place]) -> Steps[None]:
+        """Return when the queue may have changed. One that leaves may have been a waiter."""
+        names = [place.name for place in places]
+        self._unwatch(keep=[self._name, *names])
+        stats = yield from self._stats(names, watch=names if self.wait else ())
+        due_ms = None
+        for place, stat in zip(places, stats, strict=True):
+            if stat is None:
+                return
+            if place.delay_ms:
+                due_ms = yield from self._end_of_delay(place, stat)
+                if due_ms <= self.core.now_ms:
+                    return (yield from self._delete(place.name))
+            elif not stat.is_ephemeral:
+                self._foreign.add(place.name)
+                return
+        if self.wait:
+            yield due_ms
+        else:
+            self._set_stage(Stage.LEAVING)
+
+    def _end_of_delay(self, marker: Place, stat: Stat) -> Steps[int]:
+        """When a dead holder's delay is over.
+
+        The first contender to find the marker stamps it. Later ones deduct the time from that stamp
+        to their own arrival; otherwise callers that never wait so long would never get the lock.
+        """
+        if marker.name not in self._delay_ends_ms:
+            passed_ms = max(self._created_date_ms - stat.mtime, 0) if stat.version else 0
+            self._delay_ends_ms[marker.name] = self.core.now_ms + marker.delay_ms - passed_ms
+        if not stat.version:
+            with suppress(NoNode, BadVersion):
+                yield from ask(requests.set_data(*self._at(marker.name), b"", 0))
+        return self._delay_ends_ms[marker.name]
+
+    def _confirm(self) -> Steps[bool]:
+        """Write the delay marker and renew the lease; return whether it may hold now."""
+        lease = self.core.lease
+        try:
+            if self.delay_ms and self._is_present:
+                wire_path, path = self._at(layout.marker_of(self._name, self.delay_ms))
+                part = requests.create_part(wire_path, b"", self._acl)
+                with suppress(NodeExists):  # from an attempt whose answer was lost
+                    marker = requests.create(part, wire_path, path)
+                    yield from ask(requests.Multi([self.guard(), marker]))
+            while self._is_present and not lease.is_fresh(self.core.now_ms):
+                sent_ms = self.core.now_ms
+                yield from ask(self.probe())
+                lease.prove(sent_ms, self.core.now_ms)
+        except NoNode:
+            return False
+        return self._is_present
+
+    # ---- leaving -------------------------------------------------------------------------------
+
+    def _delete_own(self) -> Steps[None]:
+        if self.lost:
+            # The session may live on. Leave the holder the lease's margin to stop in.
+            due_ms = self._lost_ms + self.core.session.timeout_ms // MARGIN_PARTS
+            while not self.wants_out and self.core.now_ms < due_ms:
+                yield due_ms
+        elif self.delay_ms and self._name:
+            yield from self._delete(layout.marker_of(self._name, self.delay_ms))
+        yield from super()._delete_own()

@@ -1,0 +1,303 @@
+"""What locks, groups and barriers share: one ephemeral znode that is never left behind.
+
+A participant is a pure state machine, written as a generator. It yields requests and is resumed
+with their outcomes, or it yields a time and sleeps until then or until a watch fires.
+``participants.py`` runs it inside ``SessionCore``. Callers cannot interrupt it: ``leave`` only sets
+a flag, so a cancelled caller never abandons a request whose outcome matters.
+
+Invariants:
+    * a name is used for one create only, so a znode's existence identifies one attempt
+    * a znode whose create has an unknown outcome is searched for and deleted, never adopted
+    * the stage is OUT only when the znode is gone or its session is over
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Generator, Iterable, Sequence
+from contextlib import suppress
+from copy import copy
+from enum import Enum
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, cast
+
+from quorate.client.address import encode_path, join
+from quorate.client.core import requests
+from quorate.client.core.requests import Request
+from quorate.client.core.watching import WatchInbox
+from quorate.client.errors import NoAuth, NodeExists, NoNode, SessionExpired, Unreachable
+from quorate.client.values import OPEN_ACL, AclEntry, EventKind, Stat
+from quorate.errors import OutcomeUnknown, Overloaded, QuorateError
+
+if TYPE_CHECKING:
+    from quorate.client.core.session import SessionCore
+
+T = TypeVar("T")
+
+Steps: TypeAlias = Generator[Sequence[Request[Any]] | int | None, list[Any], T]
+"""Yields requests and receives a value or an error for each; or yields a time to wake."""
+
+TRANSIENT: Final = (Unreachable, Overloaded, OutcomeUnknown, SessionExpired)
+"""Errors after which the same request may succeed."""
+
+RETRY_MS: Final = 100
+REFUSED_RETRY_MS: Final = 2_000
+
+
+class Stage(Enum):
+    """How far a participant has come."""
+
+    WAITING = "waiting"  # creating its znode, or waiting for its turn
+    HOLDING = "holding"
+    LEAVING = "leaving"
+    OUT = "out"
+
+
+class Participant(ABC):
+    """One use of a recipe. ``SessionCore.enter`` starts it and ``SessionCore.leave`` ends it.
+
+    Args:
+        parent: the recipe's path.
+        label: the part of the znode's name before the sequence number.
+        root: the client's chroot.
+        note: the znode's data.
+        acl: of the znodes that it creates.
+
+    Attributes:
+        path: of its latest znode.
+        fence: the czxid of that znode.
+        was_granted: it has reached HOLDING.
+        wants_out: its caller has released it or stopped waiting.
+        error: why it gave up, or why it cannot delete its znode.
+        observers: to be called after every change; owned by the engine, opaque to the core.
+    """
+
+    core: SessionCore
+
+    def __init__(
+        self,
+        parent: str,
+        label: str,
+        *,
+        root: str = "",
+        note: bytes = b"",
+        acl: Sequence[AclEntry] = OPEN_ACL,
+    ) -> None:
+        requests.create_part(encode_path(parent, root), note, acl)  # raises in the caller's thread
+        self.parent = parent
+        self.stage = Stage.WAITING
+        self.path = ""
+        self.fence = 0
+        self.was_granted = self.wants_out = False
+        self.error: QuorateError | None = None
+        self.observers: list[Callable[[], None]] = []
+        self._label, self._root, self._note, self._acl = label, root, note, acl
+        self._prefix = ""  # of the name of a znode that may exist
+        self._name = ""  # the whole name, once known
+        self._owner: int | None = None  # the session that has the znode
+        self._created_date_ms = 0
+        self._watches: dict[str, _Alarm] = {}
+
+    def run(self) -> Steps[None]:
+        """Take part, starting over with a new znode whenever the old one is gone."""
+        while self.stage is not Stage.LEAVING and not self.wants_out:
+            try:
+                yield from self._create()
+                yield from self._persist()
+            except QuorateError as error:
+                yield from self._handle(error)
+            yield from self._clean_up()
+        self._set_stage(Stage.OUT)
+
+    def leave(self) -> None:
+        """Release, or stop waiting."""
+        self.wants_out = True
+        if self.stage is not Stage.OUT:
+            self._set_stage(Stage.LEAVING)
+
+    def on_event(self, kind: EventKind, name: str) -> None:
+        """React to a watch on one of the parent's children."""
+        if kind is EventKind.DELETED and name == self._name:
+            self._on_deleted()
+        self.core.participants.wake(self)
+
+    def _on_deleted(self) -> None:
+        self._owner = None
+
+    def end(self, error: QuorateError) -> None:
+        """Stop at once because the client is closed, which deletes the znode."""
+        if not self.was_granted:
+            self.error = self.error or copy(error)  # each caller adds its own traceback
+        self._set_stage(Stage.OUT)
+
+    @abstractmethod
+    def _take_part(self) -> Steps[None]:
+        """Run the recipe. Called again after a transient error; returning starts over."""
+
+    def _persist(self) -> Steps[None]:
+        """Keep the znode, and so the place in the queue, through transient errors."""
+        while self.stage is not Stage.LEAVING:
+            try:
+                return (yield from self._take_part())
+            except QuorateError as error:
+                yield from self._handle(error)
+
+    def _handle(self, error: QuorateError) -> Steps[None]:
+        if self._may_retry(error):
+            yield self.core.now_ms + RETRY_MS
+        else:
+            if not self.wants_out:
+                self.error = error
+            self._set_stage(Stage.LEAVING)
+
+    def _may_retry(self, error: QuorateError) -> bool:
+        return isinstance(error, TRANSIENT)
+
+    def _set_stage(self, stage: Stage) -> None:
+        self.stage = stage
+        self.was_granted |= stage is Stage.HOLDING
+        self.core.participants.changed[self] = None
+
+    @property
+    def _is_present(self) -> bool:
+        """Whether it still takes part, in the session that owns its znode."""
+        return self.stage is not Stage.LEAVING and self._owner == self.core.session.id
+
+    # ---- its znode -----------------------------------------------------------------------------
+
+    def _create(self) -> Steps[None]:
+        while not self._name:
+            self._prefix = f"{self.core.rng.randrange(1 << 128):032x}{self._label}"
+            wire_path, _ = self._at(self._prefix)
+            part = requests.create_part(
+                wire_path, self._note, self._acl, ephemeral=True, sequential=True
+            )
+            (answer,) = yield [requests.create(part, wire_path, join(self.parent, "*"))]
+            if isinstance(answer, QuorateError):
+                if not isinstance(answer, OutcomeUnknown):
+                    self._prefix = ""
+                if not isinstance(answer, NoNode):
+                    raise answer
+                yield from self._create_parents()
+            else:
+                created, stat = answer
+                self._name = created.rpartition("/")[2]
+                self.path, self.fence = join(self.parent, self._name), stat.czxid
+                self._owner, self._created_date_ms = stat.ephemeral_owner, stat.ctime
+
+    def _create_parents(self) -> Steps[None]:
+        """Create the recipe's path as a container, so that unused ones do not pile up."""
+        whole, above = self._at()[0], b""
+        for name in whole[1:].split(b"/"):
+            above += b"/" + name
+            path = above.decode().removeprefix(self._root) or "/"
+            is_container = above == whole and path != "/"
+            part = requests.create_part(above, b"", self._acl, container=is_container)
+            (answer,) = yield [requests.create(part, above, path)]
+            if isinstance(answer, NoAuth):  # the answer even if the znode exists
+                (stat,) = yield [requests.exists(above, path)]
+                if isinstance(stat, NoNode):
+                    raise answer
+            elif not isinstance(answer, (NodeExists, NoNode)):
+                _value_of(answer)
+
+    def _clean_up(self) -> Steps[None]:
+        """Delete the znode, however many attempts that takes."""
+        self._unwatch(keep=())
+        while self._prefix:
+            try:
+                yield from self._delete_own()
+                self._prefix = self._name = ""
+            except TRANSIENT:
+                yield self.core.now_ms + RETRY_MS
+            except QuorateError as error:  # an ACL forbids it, perhaps not for ever
+                self.error = self.error or error
+                self._set_stage(Stage.LEAVING)
+                yield self.core.now_ms + REFUSED_RETRY_MS
+
+    def _delete_own(self) -> Steps[None]:
+        if not self._name:
+            yield from self._search()
+        elif self._owner == self.core.session.id:
+            yield from self._delete(self._name)
+
+    def _search(self) -> Steps[None]:
+        """Delete what an unanswered create may have made, in whichever session."""
+        yield from ask(requests.sync(*self._at()))  # this node may lag behind the create
+        for name in (yield from self._list()):
+            if name.startswith(self._prefix):
+                yield from self._delete(name)
+
+    # ---- requests ------------------------------------------------------------------------------
+
+    def _at(self, name: str = "") -> tuple[bytes, str]:
+        """The wire path and the path of a child, or of the parent."""
+        path = join(self.parent, name) if name else self.parent
+        return encode_path(path, self._root), path
+
+    def _delete(self, name: str) -> Steps[None]:
+        with suppress(NoNode):
+            yield from ask(requests.delete(*self._at(name), None))
+
+    def _list(self, watch: Sequence[str] = ()) -> Steps[list[str]]:
+        """Watch these children, then list all."""
+        (names,) = yield from self._read([requests.children(*self._at())], watch)
+        return names or []
+
+    def _stats(self, names: Iterable[str], watch: Sequence[str] = ()) -> Steps[list[Stat | None]]:
+        """Watch some children, then read the Stats of these."""
+        return self._read([requests.exists(*self._at(name)) for name in names], watch)
+
+    def _read(self, reads: list[Request[T]], watch: Sequence[str]) -> Steps[list[T | None]]:
+        """Add watches and read in one round trip; None stands for a missing znode."""
+        added: list[Request[Any]] = []
+        for name in watch:
+            if name not in self._watches:
+                alarm = self._watches[name] = _Alarm(self._at(name)[0], self)
+                recursive = self.core.watching.add(alarm)
+                added.append(requests.add_watch(*self._at(name), recursive=recursive))
+        answers = yield [*added, *reads]
+        try:
+            values = [None if isinstance(each, NoNode) else _value_of(each) for each in answers]
+        except QuorateError:
+            self._unwatch(keep=())  # the next attempt must not rely on them
+            raise
+        return values[len(added) :]
+
+    def _unwatch(self, keep: Sequence[str]) -> None:
+        for name in [name for name in self._watches if name not in keep]:
+            self.core.unwatch(self._watches.pop(name))
+
+    def _while_it_exists(self) -> Steps[None]:
+        """Sleep until its znode or its session is gone, or it leaves."""
+        while self._is_present:
+            (stat,) = yield from self._stats([self._name], watch=[self._name])
+            if stat is None:
+                self._on_deleted()
+                return
+            yield None
+
+
+class _Alarm(WatchInbox):
+    """A watch that wakes a participant instead of queueing events."""
+
+    __slots__ = ("_participant",)
+
+    def __init__(self, wire_path: bytes, participant: Participant) -> None:
+        super().__init__(wire_path, 0, recursive=False)
+        self.is_armed = True
+        self._participant = participant
+
+    def deliver(self, kind: EventKind, wire_path: bytes, zxid: int = 0) -> None:  # noqa: ARG002
+        self._participant.on_event(kind, wire_path.rpartition(b"/")[2].decode())
+
+
+def ask(request: Request[T]) -> Steps[T]:
+    """Send one request; return its value or raise its error."""
+    (answer,) = yield [request]
+    return cast("T", _value_of(answer))
+
+
+def _value_of(answer: Any) -> Any:
+    if isinstance(answer, QuorateError):
+        raise answer
+    return answer

@@ -1,0 +1,179 @@
+"""Runs the participants of one session, and renews the lease while any of them holds a lock.
+
+Participants advance only in ``advance``, never from within the processing of a reply, so they may
+submit requests freely. The work of a turn does not grow with the number of sleeping participants.
+
+Invariants:
+    * a wake-up is never lost: one that comes during a request ends the next sleep at once
+    * a hold that outlasts the lease is lost before any later proof is counted
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from quorate.client.core.participant import Participant, Steps
+from quorate.errors import QuorateError
+
+if TYPE_CHECKING:
+    from quorate.client.core.contender import ContenderCore
+    from quorate.client.core.session import SessionCore
+
+
+class _Run:
+    """Where one participant stands."""
+
+    def __init__(self, steps: Steps[None]) -> None:
+        self.steps = steps
+        self.answers: Any = None  # what it is resumed with; None while it sleeps
+        self.unanswered = 0
+        self.is_woken = False
+
+
+class Participants:
+    """All participants of one client.
+
+    Attributes:
+        holders: those that depend on the lease.
+        changed: those whose stage changed since the last ``SessionCore.take``.
+        ready: those that can take a step.
+    """
+
+    def __init__(self, core: SessionCore) -> None:
+        self.holders: dict[ContenderCore, None] = {}
+        self.changed: dict[Participant, None] = {}
+        self.ready: dict[Participant, None] = {}
+        self._core = core
+        self._runs: dict[Participant, _Run] = {}
+        self._timers: dict[Participant, int] = {}
+        self._probe_ms: int | None = None  # when the probe without a successful reply was sent
+
+    def __len__(self) -> int:
+        return len(self._runs)
+
+    def add(self, participant: Participant) -> None:
+        """Start a participant."""
+        self._runs[participant] = _Run(participant.run())
+        self.ready[participant] = None
+
+    def wake(self, participant: Participant) -> None:
+        """End a participant's current or next sleep."""
+        if run := self._runs.get(participant):
+            run.is_woken = True
+            if not run.unanswered:
+                self.ready[participant] = None
+
+    def advance(self) -> None:
+        """Let every participant take the steps that it can."""
+        while self.ready:
+            for participant in list(self.ready):
+                self._step(participant, self._runs[participant])
+
+    def _step(self, participant: Participant, run: _Run) -> None:
+        self._timers.pop(participant, None)
+        if run.answers is None:
+            run.is_woken = False
+        try:
+            wanted = run.steps.send(run.answers)
+        except StopIteration:
+            del self._runs[participant], self.ready[participant]
+            return
+        if wanted is None or isinstance(wanted, int):
+            run.answers = None
+            if not run.is_woken:
+                del self.ready[participant]
+            if wanted is not None:
+                self._timers[participant] = wanted
+            return
+        run.answers, run.unanswered = [None] * len(wanted), len(wanted)
+        if wanted:
+            del self.ready[participant]
+        for position, request in enumerate(wanted):
+            request.reply_to = partial(self._on_answer, participant, position)
+            self._core.submit(request, self._core.now_ms)
+
+    def _on_answer(self, participant: Participant, position: int, answer: object) -> None:
+        if run := self._runs.get(participant):
+            run.answers[position] = answer
+            run.unanswered -= 1
+            if not run.unanswered:
+                self.ready[participant] = None
+
+    # ---- time ----------------------------------------------------------------------------------
+
+    def deadlines_ms(self, *, is_connected: bool) -> list[int]:
+        """When ``tick``, ``check_lease`` or ``renew`` is due."""
+        deadlines_ms = list(self._timers.values())
+        if self.holders:
+            deadlines_ms.append(self._core.lease.until_ms)
+            if is_connected:
+                deadlines_ms.append(self._renewal_due_ms)
+        return deadlines_ms
+
+    def tick(self) -> None:
+        """Wake the participants whose time has come."""
+        for participant, due_ms in self._timers.items():
+            if due_ms <= self._core.now_ms:
+                self.wake(participant)
+
+    def check_lease(self) -> None:
+        """End all holds if the lease has run out."""
+        if self.holders and self._core.now_ms >= self._core.lease.until_ms:
+            self._lose_all("the service did not confirm the session in time")
+
+    @property
+    def _renewal_due_ms(self) -> int:
+        """Probe after a quarter of the lease; give this node and the others half the rest each."""
+        lease = self._core.lease
+        if self._probe_ms is None:
+            return lease.proved_ms + lease.span_ms // 4
+        return max(self._probe_ms, lease.proved_ms) + lease.span_ms * 3 // 8
+
+    def renew(self) -> bool:
+        """Send a probe if one is due; return False if the client should try another node."""
+        now_ms = self._core.now_ms
+        if not self.holders or now_ms < self._renewal_due_ms:
+            return True
+        if self._probe_ms is not None:
+            return False
+        self._probe_ms = now_ms
+        holder = next(iter(self.holders))
+        probe = holder.probe()
+        probe.then = partial(self._on_probe, holder)
+        self._core.traffic.send(probe)  # ahead of the queue, which may be long
+        return True
+
+    def _on_probe(
+        self, holder: ContenderCore, _zxid: int, _value: object, error: QuorateError | None
+    ) -> None:
+        assert self._probe_ms is not None
+        if error is None:
+            self._core.lease.prove(self._probe_ms, self._core.now_ms)
+            self._probe_ms = None
+        elif holder.is_refuted_by(error):
+            self._probe_ms = None
+
+    # ---- the session ---------------------------------------------------------------------------
+
+    def disconnected(self) -> None:
+        """Forget the probe of a lost connection."""
+        self._probe_ms = None
+
+    def end_session(self) -> None:
+        """End all holds; the other participants notice that their znodes are gone."""
+        self._lose_all("the session has expired")
+        for participant in self._runs:
+            self.wake(participant)
+
+    def end(self, error: QuorateError) -> None:
+        """Stop all participants because the client is closing."""
+        self._lose_all("the client was closed")
+        for participant in self._runs:
+            participant.end(error)
+        for table in (self._runs, self._timers, self.ready):
+            table.clear()
+
+    def _lose_all(self, reason: str) -> None:
+        for holder in list(self.holders):
+            holder.lose(reason)

@@ -1,0 +1,60 @@
+"""What the client reports to the logger ``quorate.client``.
+
+Closing logs nothing: a signal handler may close the blocking client while the interrupted thread
+holds a logging handler's lock.
+"""
+
+from __future__ import annotations
+
+import logging
+import weakref
+
+from quorate.client.core.contender import ContenderCore
+from quorate.client.core.participant import Participant
+from quorate.client.core.session import SessionCore
+from quorate.client.values import Session, State
+
+logger = logging.getLogger("quorate.client")
+logger.addHandler(logging.NullHandler())
+
+
+class SessionLog:
+    """Logs each change of one session once."""
+
+    def __init__(self) -> None:
+        self._session = Session(0, 0)
+        self._failure = ""
+        self._reported: weakref.WeakSet[Participant] = weakref.WeakSet()
+
+    def report(self, core: SessionCore, states: list[State], changed: list[Participant]) -> None:
+        """Log what one turn has changed."""
+        if core.is_closing:
+            if core.failure is not None and states:
+                logger.error("closed: %s", core.failure)
+            return
+        for state in states:
+            if state is State.CONNECTED:
+                self._connected(core)
+            elif state is State.SUSPENDED:
+                logger.warning("disconnected from %s; reconnecting", core.last_failure)
+            else:
+                logger.warning("session %#x has expired; opening a new one", self._session.id)
+        if not states and self._failure not in ("", core.last_failure):
+            logger.info("cannot connect to %s", core.last_failure)
+        self._failure = core.last_failure
+        for each in changed:
+            reason = each.error or (each.lost if isinstance(each, ContenderCore) else "")
+            if reason and each.was_granted and each not in self._reported:
+                self._reported.add(each)
+                logger.warning("lost the hold on %s: %s", each.parent, reason)
+
+    def _connected(self, core: SessionCore) -> None:
+        session, asked_ms = core.session, core.settings.timeout_ms
+        logger.info("connected to %s in session %#x", core.endpoint, session.id)
+        if session.timeout_ms not in (asked_ms, self._session.timeout_ms):
+            logger.warning(
+                "the service granted a session timeout of %d ms instead of %d ms",
+                session.timeout_ms,
+                asked_ms,
+            )
+        self._session = session

@@ -1,0 +1,1 @@
+"""Locks, elections, groups and shared values (docs/locks.md). ``core`` has their pure logic."""

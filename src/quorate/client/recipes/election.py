@@ -1,0 +1,55 @@
+"""Leader election: a lock that is requested again whenever it is lost."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, TypeVar
+
+from quorate.client.caller import checked_work
+from quorate.client.errors import HoldLost, SessionExpired
+from quorate.client.recipes.follow import Changes
+from quorate.client.recipes.hold import Hold
+from quorate.client.recipes.lock import Lock
+from quorate.client.values import Contender
+from quorate.errors import UsageError
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+
+T = TypeVar("T")
+
+
+class Election:
+    """Made by ``Client.election``. Candidates call ``run``; any client can ask who leads."""
+
+    def __init__(self, client: Client, lock: Lock) -> None:
+        self.path: str = lock.path
+        self._client = client
+        self._lock = lock
+
+    async def run(self, work: Callable[[Hold], Awaitable[T]]) -> T:
+        """Be a candidate, and call ``work(term)`` in every term that this candidate wins.
+
+        When a term is lost, a task's work is cancelled; a thread's work must notice and return.
+        The next candidacy begins after the work has ended. If the work returns or raises during
+        its term, the leader resigns and ``run`` returns or raises the same.
+        """
+        given: object = work
+        if not callable(given):
+            raise UsageError(f"run takes a function that is called with each term, not {work!r}")
+        while True:
+            term = None
+            try:
+                async with self._lock as term:
+                    return await checked_work(work(term))
+            except (HoldLost, SessionExpired):
+                if term is None or not term.lost:  # the error is about something else
+                    raise
+
+    async def leader(self, *, timeout_ms: float | None = None) -> Contender | None:
+        """The first candidate, or None. During a ``delay_ms`` it does not lead yet."""
+        return next(iter(await self._lock.contenders(timeout_ms=timeout_ms)), None)
+
+    def leaders(self) -> Changes[Contender | None]:
+        """The leader now and after every change."""
+        return Changes(self._client.watch(self.path), self.leader)

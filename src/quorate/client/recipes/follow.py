@@ -1,0 +1,114 @@
+"""Following a value: set a watch, read, and read again after every event.
+
+Reads of one client never go back in time, even across nodes, so neither do the values.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from types import TracebackType
+from typing import TYPE_CHECKING, Generic, Self, TypeVar
+
+from quorate.client.clock import due, left
+from quorate.client.core import layout
+from quorate.client.errors import ClientClosed, NoNode, Unreachable
+from quorate.client.values import Contender, Znode
+from quorate.client.watch import Watch
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+
+T = TypeVar("T")
+
+
+class Changes(Generic[T]):
+    """An iterator over a value: now, and whenever it differs. It ends when the client is closed.
+
+    Made by ``Client.follow``, ``Election.leaders`` and ``Members.changes``. It waits through
+    outages and expired sessions.
+    """
+
+    def __init__(
+        self,
+        watch: Watch,
+        read: Callable[..., Awaitable[T]],
+        key: Callable[[T], object] = lambda value: value,
+    ) -> None:
+        self._watch = watch
+        self._read = read
+        self._key = key
+        self._last = object()
+        self._is_stale = True  # stays set if a read is cancelled
+
+    async def next(self, *, timeout_ms: float | None = None) -> T:
+        """Wait for the next value.
+
+        Raises:
+            TimedOut: none came within ``timeout_ms``; the iterator goes on.
+            ClientClosed: the iterator or its client is closed.
+        """
+        due_ms = due(timeout_ms)
+        while True:
+            if not self._is_stale:
+                await self._watch.next(timeout_ms=left(due_ms))
+                self._is_stale = True
+            try:
+                await self._watch.skip(timeout_ms=left(due_ms))
+                value = await self._read(timeout_ms=left(due_ms))
+            except Unreachable:
+                continue
+            self._is_stale = False
+            last, self._last = self._last, self._key(value)
+            if last != self._last:
+                return value
+
+    async def close(self) -> None:
+        """Stop following. Garbage collection of the iterator does the same."""
+        await self._watch.close()
+        await self._watch.skip()
+        self._is_stale = False
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        await self.close()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        try:
+            return await self.next()
+        except ClientClosed:
+            raise StopAsyncIteration from None
+
+
+async def get_or_none(client: Client, path: str, timeout_ms: float | None) -> Znode | None:
+    """Read a znode that may be missing."""
+    try:
+        return await client.get(path, timeout_ms=timeout_ms)
+    except NoNode:
+        return None
+
+
+def last_change(znode: Znode | None) -> object:
+    """Differs after every write to the znode itself, but not to its children."""
+    return None if znode is None else (znode.stat.mzxid, znode.data)
+
+
+async def read_queue(
+    client: Client, path: str, labels: tuple[str, ...], timeout_ms: float | None
+) -> list[Contender]:
+    """The live participants of a recipe, oldest first."""
+    try:
+        children = await client.children_data(path, timeout_ms=timeout_ms)
+    except NoNode:
+        return []
+    znodes = (children[place.name] for place in layout.queue(children, *labels))
+    return [Contender(data, stat.fence) for data, stat in znodes if stat.is_ephemeral]

@@ -1,0 +1,63 @@
+"""``Hold``: what the holder of a lock or a permit, or a leader, has in hand."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable
+
+from quorate.client.clock import due, now_ms
+from quorate.client.core.contender import ContenderCore
+from quorate.client.engine import Engine
+from quorate.errors import UsageError
+
+
+class Hold:
+    """One grant. It ends when it is released, or is lost as soon as it can be doubted.
+
+    Attributes:
+        fence: higher than that of every earlier exclusive holder; a fencing token.
+        path: a znode that exists only during this hold; any client's transaction can check it.
+    """
+
+    def __init__(self, engine: Engine, contender: ContenderCore) -> None:
+        self.fence: int = contender.fence
+        self.path: str = contender.path
+        self.engine = engine
+        self.contender = contender
+
+    def __repr__(self) -> str:
+        state = "sure" if self.is_sure else "over"
+        return f"<Hold on {self.contender.parent}, fence {self.fence}, {state}>"
+
+    @property
+    def is_sure(self) -> bool:
+        """Whether the hold still stands. It reads the clock, so it is right after a pause too."""
+        return self.sure_for_ms > 0
+
+    @property
+    def sure_for_ms(self) -> int:
+        """How long the hold would last if the service stopped answering now."""
+        return 0 if self.engine.is_forked else self.contender.sure_for_ms(now_ms())
+
+    @property
+    def lost(self) -> str:
+        """Why the hold was lost; "" if it stands or was released."""
+        return self.contender.lost
+
+    def on_lost(self, call: Callable[[], object]) -> None:
+        """Call ``call()`` once when the hold is lost, or if it already is; not after a release."""
+        given: object = call
+        if not callable(given) or inspect.iscoroutinefunction(given):
+            raise UsageError(f"on_lost takes a plain function without arguments, not {call!r}")
+        self.engine.on_lost(self.contender, call)
+
+    async def wait_over(self, *, timeout_ms: float | None = None) -> bool:
+        """Wait until the hold is lost or released; return False if it outlasts the timeout."""
+        return await self.engine.until(self.contender, lambda: not self.is_sure, due(timeout_ms))
+
+    async def release(self) -> None:
+        """Let the next contender hold; harmless if the hold is over.
+
+        If the service does not answer, this returns and the client keeps trying.
+        """
+        await self.engine.leave(self.contender)

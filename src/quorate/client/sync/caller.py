@@ -1,0 +1,36 @@
+"""The thread that runs the block of a lock. Unlike a task, it cannot be interrupted safely."""
+
+from __future__ import annotations
+
+import inspect
+import threading
+from typing import TypeVar
+
+from quorate.client.sync.recipes.hold import Hold
+from quorate.errors import UsageError
+
+T = TypeVar("T")
+
+
+def current() -> object:
+    """Identifies the caller."""
+    return threading.get_ident()
+
+
+def checked_work(result: T) -> T:
+    """Check what an election's work has returned: a coroutine would run after its term."""
+    if inspect.iscoroutine(result):
+        result.close()
+        raise UsageError("work must be a plain function; for an `async def` use quorate.connect")
+    return result
+
+
+class Interruption:
+    """The counterpart of ``quorate.client.caller.Interruption``: the block runs to its end."""
+
+    def __init__(self, _hold: Hold) -> None:
+        pass  # the block asks the hold itself
+
+    def end(self, _error: BaseException | None) -> bool:
+        """No error of the block is an interruption."""
+        return False

@@ -1,0 +1,56 @@
+# Written by tests/tidy/sync_twin.py from client/recipes/election.py: change that one.
+"""Leader election: a lock that is requested again whenever it is lost."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, TypeVar
+
+from quorate.client.errors import HoldLost, SessionExpired
+from quorate.client.sync.caller import checked_work
+from quorate.client.sync.recipes.follow import Changes
+from quorate.client.sync.recipes.hold import Hold
+from quorate.client.sync.recipes.lock import Lock
+from quorate.client.values import Contender
+from quorate.errors import UsageError
+
+if TYPE_CHECKING:
+    from quorate.client.sync.client import Client
+
+T = TypeVar("T")
+
+
+class Election:
+    """Made by ``Client.election``. Candidates call ``run``; any client can ask who leads."""
+
+    def __init__(self, client: Client, lock: Lock) -> None:
+        self.path: str = lock.path
+        self._client = client
+        self._lock = lock
+
+    def run(self, work: Callable[[Hold], T]) -> T:
+        """Be a candidate, and call ``work(term)`` in every term that this candidate wins.
+
+        When a term is lost, a task's work is cancelled; a thread's work must notice and return.
+        The next candidacy begins after the work has ended. If the work returns or raises during
+        its term, the leader resigns and ``run`` returns or raises the same.
+        """
+        given: object = work
+        if not callable(given):
+            raise UsageError(f"run takes a function that is called with each term, not {work!r}")
+        while True:
+            term = None
+            try:
+                with self._lock as term:
+                    return checked_work(work(term))
+            except (HoldLost, SessionExpired):
+                if term is None or not term.lost:  # the error is about something else
+                    raise
+
+    def leader(self, *, timeout_ms: float | None = None) -> Contender | None:
+        """The first candidate, or None. During a ``delay_ms`` it does not lead yet."""
+        return next(iter(self._lock.contenders(timeout_ms=timeout_ms)), None)
+
+    def leaders(self) -> Changes[Contender | None]:
+        """The leader now and after every change."""
+        return Changes(self._client.watch(self.path), self.leader)

@@ -1,0 +1,83 @@
+# Written by tests/tidy/sync_twin.py from client/recipes/members.py: change that one.
+"""Group membership: which processes are alive, and what each says about itself."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from types import TracebackType
+from typing import TYPE_CHECKING, Self
+
+from quorate.client.clock import due
+from quorate.client.core.groups import MemberCore
+from quorate.client.core.layout import MEMBER
+from quorate.client.sync.engine import Engine
+from quorate.client.sync.recipes.follow import Changes, read_queue
+from quorate.client.values import AclEntry
+from quorate.errors import UsageError
+
+if TYPE_CHECKING:
+    from quorate.client.sync.client import Client
+
+
+class Members:
+    """A group. Made by ``Client.members``."""
+
+    def __init__(
+        self, client: Client, engine: Engine, path: str, root: str, acl: Sequence[AclEntry]
+    ) -> None:
+        self.path = path
+        self._client = client
+        self._engine = engine
+        self._member = partial(MemberCore, path, MEMBER, root=root, acl=acl)
+
+    def join(self, note: bytes = b"", *, timeout_ms: float | None = None) -> Membership:
+        """Be a member during a block: ``with members.join(b"10.0.0.7:80")``."""
+        return Membership(self._engine, partial(self._member, note=note), timeout_ms)
+
+    def get(self, *, timeout_ms: float | None = None) -> list[bytes]:
+        """The members' notes, in the order in which they joined."""
+        members = read_queue(self._client, self.path, (MEMBER,), timeout_ms)
+        return [member.note for member in members]
+
+    def changes(self) -> Changes[list[bytes]]:
+        """The members' notes now and after every change."""
+        return Changes(self._client.watch(self.path), self.get, key=tuple)
+
+
+class Membership:
+    """One member. It joins again by itself if its session expires or its znode is deleted."""
+
+    def __init__(
+        self, engine: Engine, member: Callable[[], MemberCore], timeout_ms: float | None
+    ) -> None:
+        self._engine = engine
+        self._new_member = member
+        self._timeout_ms = timeout_ms
+        self._member: MemberCore | None = None
+
+    def open(self) -> Self:
+        """Join. ``with`` does this, and leaves at the end."""
+        if self._member is not None and not self._member.wants_out:
+            raise UsageError("this member has joined already; call join() for another one")
+        due_ms = due(self._timeout_ms)
+        self._member = self._new_member()
+        self._engine.enter(self._member, due_ms)
+        return self
+
+    def close(self) -> None:
+        """Leave the group."""
+        member, self._member = self._member, None
+        if member is not None:
+            self._engine.leave(member)
+
+    def __enter__(self) -> Self:
+        return self.open()
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        self.close()
