@@ -28,7 +28,7 @@ def mistakes(shown_command: str) -> list[str]:
     """Commands and options in it that ``quorate`` does not know."""
     command: click.Command = cli
     wrong = []
-    words = re.split(r"[\s=]+", shown_command.partition("  #")[0])[1:]
+    words = re.split(r"[\s=]+", re.split("  #| -- ", shown_command)[0])[1:]
     for place, word in enumerate(words):
         if word.startswith("--"):
             known = {name for each in command.params for name in (*each.opts, *each.secondary_opts)}

@@ -7,6 +7,7 @@ Exit codes: 0 success; 1 negative result (``status`` without a quorum, ``up`` lo
 ``simulate`` saw a violation); 2 invalid usage, setting or input file; 3 ``check`` is undecided, or
 the outcome of ``cluster`` or ``shell`` is unknown; 4 ``status --strict``: one more failure would
 lose the quorum; 130 Ctrl-C or a declined confirmation. ``serve.py`` lists a node's other codes.
+``lock`` and ``lead`` pass their command's code on.
 """
 
 from __future__ import annotations
@@ -28,6 +29,8 @@ _COMMANDS = {
         "quorate.cli.shell.group",
         "Read and change znodes, interactively or with one command.",
     ),
+    "lock": ("quorate.cli.locking.commands:lock", "Run a command while holding a lock."),
+    "lead": ("quorate.cli.locking.commands:lead", "Run a service on one machine at a time."),
     "import": (
         "quorate.cli.importing.group",
         "Copy a running ZooKeeper's tree, and follow it until clients move.",
@@ -59,7 +62,8 @@ class _LazyGroup(click.Group):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002
         if cmd_name not in _COMMANDS:
             return None
-        command = importlib.import_module(_COMMANDS[cmd_name][0]).command
+        module, _, attribute = _COMMANDS[cmd_name][0].partition(":")
+        command = getattr(importlib.import_module(module), attribute or "command")
         assert isinstance(command, click.Command)
         return command
 
@@ -74,6 +78,7 @@ _HELP = """Consensus for Python: a replicated coordination service for ZooKeeper
 quorate up                             a cluster of three on this machine
 quorate status                         show the leader and fault tolerance
 quorate shell                          read and change znodes
+quorate lock /backup -- ./backup.sh    run a command while holding a lock
 quorate import --from HOST:PORT        copy a running ZooKeeper's tree
 quorate cluster add 4=HOST:PORT        change membership without downtime
 quorate serve --id 1 --data DIR ...    one node of a real cluster
