@@ -1,0 +1,1 @@
+"""What ``hand_over.py`` and ``lock_faults.py`` share."""
