@@ -46,6 +46,8 @@ _WAIT_SECONDS = 0.01
 _T = TypeVar("_T")
 
 _HAS_WRITE_THROUGH = hasattr(os, "pwritev") and hasattr(os, "RWF_DSYNC")
+_FLAG_REFUSED = (errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL, errno.EPERM)
+"""How old kernels, gVisor, some volumes and seccomp filters refuse ``RWF_DSYNC``."""
 
 _CLOSED = (1 << 31) - 1
 """Never a descriptor: the kernel answers EBADF, and no reused number can be hit."""
@@ -89,6 +91,9 @@ class RealFile:
     def __init__(self, descriptor: int, name: str) -> None:
         self._descriptor = descriptor
         self._name = name
+        self._has_write_through: bool | None = (
+            None if _HAS_WRITE_THROUGH else False
+        )  # None: untried
 
     def read(self, offset: int, size: int) -> bytes:
         """Read up to ``size`` bytes at ``offset``; fewer only at the end of the file."""
@@ -128,18 +133,23 @@ class RealFile:
         """Write and make durable with one system call (``RWF_DSYNC``).
 
         This releases and reacquires the GIL once instead of twice; the disk does the same work.
+        If a file's first such write is refused as unsupported, the file uses two calls instead.
         """
-        if not _HAS_WRITE_THROUGH:
+        if self._has_write_through is False:
             self.write(offset, data)
             self.sync()
             return
         try:  # not ``_failing``: this is on the path of every write of every client
             written = os.pwritev(self._descriptor, (data,), offset, os.RWF_DSYNC)
+            self._has_write_through = True
             while written < len(data):
                 rest = memoryview(data)[written:]
                 written += os.pwritev(self._descriptor, (rest,), offset + written, os.RWF_DSYNC)
         except OSError as error:
-            raise _failure("write", self._name, error) from error
+            if self._has_write_through or error.errno not in _FLAG_REFUSED:
+                raise _failure("write", self._name, error) from error
+            self._has_write_through = False
+            self.write_through(offset, data)
 
     def truncate(self, size: int) -> None:
         """Set the size."""

@@ -194,3 +194,42 @@ def test_a_directory_that_is_looked_at_cannot_be_changed(tmp_path):
     file.close()
     assert (tmp_path / "wal.q").read_bytes() == b"old"
     assert [path.name for path in tmp_path.iterdir()] == ["wal.q"]
+
+
+def refuse_write_through(monkeypatch, code):
+    """Make ``pwritev`` fail; return the list of the calls to it and to ``fdatasync``."""
+    calls = []
+
+    def pwritev(*_):
+        calls.append("pwritev")
+        raise OSError(code, os.strerror(code))
+
+    monkeypatch.setattr(os, "pwritev", pwritev)
+    monkeypatch.setattr(os, "fdatasync", lambda _: calls.append("fdatasync"))
+    return calls
+
+
+@pytest.mark.parametrize("code", [errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL, errno.EPERM])
+def test_without_rwf_dsync_every_write_is_synced_separately(tmp_path, monkeypatch, code):
+    """The flag is tried once."""
+    with (tmp_path / "wal").open("wb") as opened:
+        file = real_disk.RealFile(opened.fileno(), "wal")
+        calls = refuse_write_through(monkeypatch, code)
+        file.write_through(0, b"ab")
+        file.write_through(2, b"cd")
+    assert calls == ["pwritev", "fdatasync", "fdatasync"]
+    assert (tmp_path / "wal").read_bytes() == b"abcd"
+
+
+@pytest.mark.parametrize(("code", "has_worked"), [(errno.EIO, False), (errno.EINVAL, True)])
+def test_a_failed_durable_write_is_not_tried_again(tmp_path, monkeypatch, code, has_worked):
+    """A second sync could succeed although the kernel has dropped the pages."""
+    with (tmp_path / "wal").open("wb") as opened:
+        file = real_disk.RealFile(opened.fileno(), "wal")
+        if has_worked:
+            monkeypatch.setattr(os, "pwritev", lambda *_: 2)
+            file.write_through(0, b"ab")
+        calls = refuse_write_through(monkeypatch, code)
+        with pytest.raises(DiskFailed):
+            file.write_through(2, b"cd")
+    assert calls == ["pwritev"]
