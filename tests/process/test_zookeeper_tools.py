@@ -34,6 +34,8 @@ def test_agents_find_the_leader_its_followers_and_their_figures(tmp_path: Path) 
 
 def monitor(node: Node) -> dict[str, str]:
     """``mntr`` as Telegraf takes it apart."""
+    for line in node.word("mntr").splitlines()[2:]:
+        float(line.split()[1])  # Datadog and exporters expect numbers after version and state
     found = [TELEGRAF.match(line) for line in node.word("mntr").splitlines()]
     assert all(found)
     return {match[1]: match[2] for match in found if match}

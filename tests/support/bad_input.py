@@ -28,9 +28,9 @@ class Case(NamedTuple):
     outcome: str | int
 
 
-def handshake(session_id: int = 0, password: bytes = bytes(16), version: int = 0) -> bytes:
+def handshake(session_id: int = 0, password: bytes = bytes(16)) -> bytes:
     """A ConnectRequest with its length."""
-    body = pack(">iqiq", version, 0, 10_000, session_id) + encode_buffer(password) + b"\0"
+    body = pack(">iqiq", 0, 0, 10_000, session_id) + encode_buffer(password) + b"\0"
     return encode_buffer(body)
 
 
@@ -54,8 +54,7 @@ BEFORE_THE_HANDSHAKE = (
     Case("HTTP", b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", CLOSED),
     Case("TLS", b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03" + bytes(500), CLOSED),
     Case("SSH", b"SSH-2.0-OpenSSH_9.2\r\n", CLOSED),
-    Case("another protocol version", handshake(version=1), CLOSED),
-    Case("a long password", handshake(password=bytes(17)), CLOSED),
+    Case("a very long password", handshake(password=bytes(2_000)), CLOSED),
     Case("a password of negative length", handshake()[:28] + pack(">i", -9) + bytes(17), CLOSED),
     Case("a request instead", request(1, create(b"/early")), CLOSED),
 )
@@ -127,7 +126,7 @@ AFTER_THE_HANDSHAKE = (
         ),
         0,
     ),
-    Case("watches without a list", request(101, pack(">qi", 0, 2**31 - 1)), CLOSED),
+    Case("watches without a list", request(101, pack(">qi", 0, 2**31 - 1)), -5),
     Case(
         "50,000 watches at once",
         request(
@@ -139,7 +138,7 @@ AFTER_THE_HANDSHAKE = (
         ),
         0,
     ),
-    Case("a watch of kind 9", request(106, encode_buffer(b"/") + pack(">i", 9)), -8),
+    Case("a watch of kind 9", request(106, encode_buffer(b"/") + pack(">i", 9)), -5),
     Case(
         "a watch to be removed that is none", request(18, encode_buffer(b"/") + pack(">i", 3)), -121
     ),

@@ -78,16 +78,15 @@ def four_letter_word(
 def mntr(
     address: Address, timeout_seconds: float, context: ssl.SSLContext | None = None
 ) -> dict[str, str] | None:
-    """A server's ``mntr`` metrics; only those in ``_STATE`` if it is not serving."""
+    """A server's ``mntr`` metrics, if it is serving, and those in ``_STATE``."""
     answer = four_letter_word(address, "mntr", timeout_seconds, context)
     if not answer:
         return None
     found = dict(line.split("\t", 1) for line in answer.splitlines() if "\t" in line)
-    if found:
-        return found
+    # The cluster id is not in ``mntr``, where monitoring agents expect numbers.
     answer = four_letter_word(address, "envi", timeout_seconds, context) or ""
     known = dict(line.split("=", 1) for line in answer.splitlines() if "=" in line)
-    return {figure: known[name] for name, figure in _STATE.items() if name in known}
+    return {figure: known[name] for name, figure in _STATE.items() if name in known} | found
 
 
 def why_silent(

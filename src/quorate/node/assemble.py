@@ -194,6 +194,8 @@ def _server_settings(settings: NodeSettings) -> ServerSettings:
             read_only=settings.read_only == "on",
             reconfigurable=settings.reconfig == "on",
             super_digest=settings.super_digest,
+            digest_algorithm=settings.digest_algorithm,
+            exists_needs_read=settings.exists_needs_read == "on",
             superusers=tuple(_identity(text) for text in settings.superusers),
             required_schemes=settings.required_schemes,
         ),

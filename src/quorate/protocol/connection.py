@@ -110,7 +110,7 @@ class ClientConnection:
         short_bytes_max: int = FRAME_SIZE_MAX,
         is_refused: Callable[[bytes], bool] = lambda _frame: False,
     ) -> None:
-        assert frame_bytes_max >= CONNECT_BYTES_MAX
+        assert frame_bytes_max >= CONNECT_BYTES_MIN
         self.frame_bytes_max = frame_bytes_max
         self._number = number
         self._short_bytes_max = min(short_bytes_max, frame_bytes_max)
@@ -167,7 +167,7 @@ class ClientConnection:
         if word in _HTTP:
             self._break(pieces, "it speaks HTTP, which is for the admin address")
             return 0
-        if not CONNECT_BYTES_MIN <= length <= CONNECT_BYTES_MAX:
+        if not CONNECT_BYTES_MIN <= length <= min(CONNECT_BYTES_MAX, self.frame_bytes_max):
             self._break(pieces, f"it opened with a frame of {length} bytes; a handshake has 44-45")
             return 0
         stop: int = 4 + length

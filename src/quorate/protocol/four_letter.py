@@ -27,6 +27,9 @@ from quorate.protocol.listings import EmptyListings, Listings
 COMPATIBLE_WITH = "3.8.0"
 """The ZooKeeper version reported to clients, which enable features based on it."""
 
+_BUILT_ON = "01/01/1970 00:00 UTC"
+"""Builds record no date, but go-zookeeper needs one, in older versions in this format."""
+
 NO_DIGEST_YET = "This node loaded a large snapshot and still computes its digest: ask again soon"
 
 NOT_SERVING = b"This ZooKeeper instance is not currently serving requests\n"
@@ -171,7 +174,7 @@ def answer_word(word: bytes, view: View) -> bytes:
 
 def zookeeper_version(info: ServerInfo) -> str:
     """Name the ZooKeeper we are compatible with first: clients' regular expressions want digits."""
-    return f"{COMPATIBLE_WITH}-quorate-{info.version}, built on quorate"
+    return f"{COMPATIBLE_WITH}-quorate-{info.version}, built on {_BUILT_ON}"
 
 
 def monitor(info: ServerInfo, statistics: ServiceStatistics) -> dict[str, Figure]:

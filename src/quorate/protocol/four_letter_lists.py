@@ -95,7 +95,7 @@ def _details(row: ConnectionRow, clock_offset_ms: int) -> str:
         return ""
     return (
         f",sid=0x{row.session_id:x},lop=NA,est={row.since_ms + clock_offset_ms}"
-        f",to={row.timeout_ms},lzxid=0xffffffffffffffff,lresp=0,llat=0"
+        f",to={row.timeout_ms},lcxid=0x0,lzxid=0xffffffffffffffff,lresp=0,llat=0"
         f",minlat={row.latency_min_ms},avglat={row.latency_average_ms},maxlat={row.latency_max_ms}"
     )
 

@@ -9,7 +9,8 @@ Encoding only: ``service/service.py`` checks the session id, password and zxid.
 Clients from before ZooKeeper 3.4 (and some of today's) leave the read-only byte out, which makes
 44 and 36 bytes instead of 45 and 37. The response has the byte only if the request did.
 
-Invariant: a request of any other length or shape is refused and never reaches a session.
+As in ZooKeeper, the protocol version and trailing bytes are ignored, and a password may have any
+length; one that is not 16 bytes long matches no session.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ PASSWORD_BYTES = 16
 NO_PASSWORD = bytes(PASSWORD_BYTES)
 """What a client without a session sends, and what a refused client gets."""
 
-CONNECT_BYTES_MAX = 45
+CONNECT_BYTES_MAX = 1024
 CONNECT_BYTES_MIN = 28
 """With an empty password, as some clients without a session send it."""
 
@@ -60,16 +61,11 @@ def parse_connect(body: bytes) -> ConnectRequest:
     """
     if not CONNECT_BYTES_MIN <= len(body) <= CONNECT_BYTES_MAX:
         raise RemoteProtocolError(f"a handshake of {len(body)} bytes; expected 44 or 45")
-    version, last_zxid, timeout_ms, session_id, length = _REQUEST.unpack_from(body)
-    if version != 0:
-        raise RemoteProtocolError(f"protocol version {version}; only 0 exists")
-    if length not in (-1, 0, PASSWORD_BYTES):
-        raise RemoteProtocolError(f"a session password of {length} bytes; expected 16")
+    _version, last_zxid, timeout_ms, session_id, length = _REQUEST.unpack_from(body)
     end = _REQUEST.size + max(length, 0)
-    if len(body) - end not in (0, 1):
+    if length < -1 or end > len(body):
         raise RemoteProtocolError("the handshake's length does not match its password length")
-    password = body[_REQUEST.size : end] or NO_PASSWORD
-    assert len(password) == PASSWORD_BYTES
+    password = body[_REQUEST.size : end] if length == PASSWORD_BYTES else NO_PASSWORD
     has_read_only = len(body) > end
     is_read_only = has_read_only and body[end] != 0
     return ConnectRequest(last_zxid, timeout_ms, session_id, password, has_read_only, is_read_only)

@@ -1,4 +1,4 @@
-"""Authentication of clients: by address, certificate, ``auth`` and ``sasl`` requests.
+"""Authenticates clients and, where authentication is required, denies their requests until then.
 
 An identity is a (scheme, id) pair that ACLs can name. A connection starts with the identities of
 its address and certificate, and proves others with ``auth`` and ``sasl`` requests. Identities go
@@ -19,9 +19,9 @@ Invariants:
 
 from __future__ import annotations
 
+import hashlib
 from base64 import b64encode
 from collections.abc import Callable, Iterable, Iterator
-from hashlib import sha1
 from hmac import compare_digest
 from ipaddress import IPv6Address
 from typing import Final
@@ -207,8 +207,8 @@ def _digest_identities(auth: bytes, settings: ServiceSettings) -> list[Identity]
         UnicodeDecodeError: the name is not UTF-8.
     """
     user = auth.partition(b":")[0].decode()
-    # The protocol prescribes SHA-1: ACLs contain these digests.
-    digest = b64encode(sha1(auth, usedforsecurity=False).digest()).decode()
+    hashed = hashlib.new(settings.digest_algorithm, auth, usedforsecurity=False)
+    digest = b64encode(hashed.digest()).decode()
     identity = f"{user}:{digest}"
     expected = settings.super_digest
     if expected and compare_digest(identity.encode(), expected.encode()):

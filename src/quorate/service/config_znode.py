@@ -96,7 +96,7 @@ class ConfigZnodeWriter:
             return known and known._replace(is_observer=member.is_observer)
         if known is not None and known.address == line.address:
             line = line._replace(election_port=known.election_port)
-        if known is not None and not line.client:
+        if known is not None and member.node_id not in self._introduced:
             line = line._replace(client=known.client)
         return line._replace(is_observer=member.is_observer)
 

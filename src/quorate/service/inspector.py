@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 
 from quorate.protocol.listings import ConnectionRow, WatchSummary
+from quorate.service.authenticator import plain_address
 from quorate.service.client import Client
 from quorate.tree.tree import Tree
 from quorate.tree.watches import ClientWatches
@@ -31,7 +32,7 @@ class ServiceInspector:
             traffic = client.traffic
             waiting = len(client.pending) + len(client.held)
             yield ConnectionRow(
-                address=client.address,
+                address=plain_address(client.address),
                 port=client.port,
                 is_read=not client.paused,
                 session_id=client.session.session_id if client.session is not None else 0,

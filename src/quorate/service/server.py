@@ -1,4 +1,6 @@
-"""A whole node without I/O: wires a ``Replica`` (the log) to a ``ClientService`` (the clients).
+"""A whole node without I/O: wires its parts, decides whether it serves, reports health and status.
+
+The parts are a ``Replica`` (the log) and a ``ClientService`` (the clients).
 
 The node process and the simulator drive this object and own all sockets, files, threads and clocks.
 They pass in client bytes and peer messages, then call ``take`` for a *turn*: the I/O to perform.

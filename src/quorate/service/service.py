@@ -1,5 +1,7 @@
 """The client service: handles one node's ZooKeeper requests and applies committed batches.
 
+It also opens and expires sessions, applies backpressure and closes connections.
+
 It is pure, so the node process and the simulator drive the same code. Reads are answered from the
 tree. Writes leave for the log as one payload per turn (one iteration of the driver's loop). When a
 payload is committed it is applied, and each client gets its replies in one write.
@@ -52,6 +54,7 @@ from quorate.protocol.zookeeper import (
     REPLY_SIZE,
     REQUEST_HEADER,
     ErrorCode,
+    Xid,
     encode_reply,
 )
 from quorate.replication.state_machine import ApplyContext
@@ -83,7 +86,7 @@ from quorate.service.read_only_mode import ReadOnlyMode
 from quorate.service.reconfigurations import Reconfigurations
 from quorate.service.session_tracker import SessionTracker
 from quorate.service.settings import ServiceSettings
-from quorate.service.watch_requests import answer_watch_request
+from quorate.service.watch_requests import answer_watch_request, tell_withheld_events
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Owner, Session
 from quorate.tree.tree import Tree
@@ -108,6 +111,11 @@ _AUTH: Final = FrameKind.AUTH
 _WRITES: Final = FrameKind.WRITES
 _CLOSE: Final = FrameKind.CLOSE
 _OK: Final = int(ErrorCode.OK)
+_PING_XID: Final = int(Xid.PING)
+_NO_ZXID: Final = 0
+"""In replies that may precede ``setWatches``. Some clients restore their watches as of the highest
+zxid in any reply, and would miss the changes up to it.
+"""
 
 
 class ClientService:
@@ -162,7 +170,7 @@ class ClientService:
         self._paused: dict[int, Client] = {}
         # Collaborators.
         self.watches = ClientWatches(settings.watches_per_connection_max, settings.watches_max)
-        self.tree = Tree(self.watches)
+        self.tree = Tree(self.watches, exists_needs_read=settings.exists_needs_read)
         self.authenticator = Authenticator(settings, random_bytes)
         self.read_only = ReadOnlyMode(
             node_id, incarnation, random_bytes, is_allowed=settings.read_only
@@ -272,6 +280,8 @@ class ClientService:
         self.now_ms = now_ms
         if self._is_catching_up:
             self._is_catching_up = self.tree.catch_up()
+        if self.watches.unswept:
+            self.watches.sweep()
         due = self._handshake_due_ms
         while due:
             connection = next(iter(due))
@@ -604,6 +614,8 @@ class ClientService:
                 self._close_malformed(client, str(error))
         elif kind is FrameKind.WORD:
             client.traffic.received += 1
+            if piece == b"cons":  # do not list the asker: go-zookeeper needs a session on each line
+                self._close(client, "four-letter word")
             client.notify(self.words.answer(piece))
             self._close(client, "four-letter word")
         else:
@@ -766,7 +778,7 @@ class ClientService:
                 if client.out_bytes > self.settings.output_bytes_max:
                     self._limit_output(client, frame)
             elif kind is _PING:
-                self._reply(client, REQUEST_HEADER.unpack_from(frame)[1], _OK)
+                self._reply(client, _PING_XID, _OK)
             elif client.is_read_only and kind in _NEEDS_QUORUM:
                 self._refuse_writes(client, frame, ErrorCode.NOT_READ_ONLY)
             else:
@@ -791,7 +803,13 @@ class ClientService:
         """Answer a request that is neither a read nor a ping."""
         xid = REQUEST_HEADER.unpack_from(frame)[1]
         if kind is FrameKind.SYNC:
-            self._reply(client, xid, _OK, frame[REQUEST_HEADER.size :])  # echo the path
+            at = REQUEST_HEADER.size  # of the path, which the reply echoes; null has length -1
+            size = int.from_bytes(frame[at : at + 4], signed=True)
+            end = at + 4 + size if size > 0 else at + 4
+            if size < -1 or end > len(frame):
+                self._reply(client, xid, ErrorCode.MARSHALLING_ERROR)
+            else:
+                self._reply(client, xid, _OK, frame[at:end])
         elif kind is _WRITES:
             count = self._refuse_writes(client, frame, ErrorCode.THROTTLED_OP)
             self._counters.writes_refused += count
@@ -806,20 +824,20 @@ class ClientService:
         elif kind is FrameKind.REFUSED:
             self._reply(client, xid, ErrorCode.BAD_ARGUMENTS)
         elif kind is FrameKind.DENIED:
-            self._reply(client, xid, ErrorCode.SESSION_CLOSED_REQUIRE_SASL_AUTH)
+            client.notify(encode_reply(xid, _NO_ZXID, ErrorCode.SESSION_CLOSED_REQUIRE_SASL_AUTH))
             self._close(client, "authentication is required")
         elif kind is _CLOSE:  # of a read-only session; others are closed through the log
             self._reply(client, xid, _OK)
             self._close(client, "the client closed its session")
         else:
             assert kind is FrameKind.UNKNOWN
-            self._reply(client, xid, ErrorCode.UNIMPLEMENTED)
+            client.notify(encode_reply(xid, -1, ErrorCode.UNIMPLEMENTED))
 
     def _negotiate(self, client: Client, xid: int, frame: bytes) -> None:
         asked, settings = parse_negotiate(frame, REQUEST_HEADER.size), self.settings
         hangup_ms = client.hangup_timeout_ms = grant_hangup_ms(client, asked)
         granted = Granted(hangup_ms, settings.frame_bytes_max, settings.reply_bytes_max)
-        client.notify(encode_reply(xid, 0, _OK, encode_granted(granted)))
+        client.notify(encode_reply(xid, _NO_ZXID, _OK, encode_granted(granted)))
 
     def _refuse_writes(self, client: Client, frames: bytes, code: ErrorCode) -> int:
         """Answer each of these frames with ``code``: it did not happen. Returns their number."""
@@ -841,13 +859,15 @@ class ClientService:
                 self._confirm_identities(client, frame)
                 return
         error, body = self.authenticator.answer(client.credentials, frame)
-        self._reply(client, REQUEST_HEADER.unpack_from(frame)[1], error, body)
+        client.notify(encode_reply(REQUEST_HEADER.unpack_from(frame)[1], _NO_ZXID, error, body))
         if error:
             self._close(client, "authentication failed")
 
     def _confirm_identities(self, client: Client, frame: bytes) -> None:
         confirmation = self.authenticator.confirm(client.credentials, frame)
-        self._reply(client, REQUEST_HEADER.unpack_from(frame)[1], _OK, confirmation)
+        xid = REQUEST_HEADER.unpack_from(frame)[1]
+        client.notify(encode_reply(xid, _NO_ZXID, _OK, confirmation))
+        tell_withheld_events(client, self.tree, self.watches)
 
     def _answer_reconfig(self, client: Client, frame: bytes, session: Session) -> None:
         """Forward a ``reconfig`` to the leader, or answer it with its outcome."""

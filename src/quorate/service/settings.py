@@ -1,7 +1,6 @@
 """Settings of the client service: timeouts, limits and access control.
 
-Invariant: every limit on what clients may cost a node, singly or together, is a field here, so that
-a reader can add them up.
+Limits on connections and their unread output are in ``node/client_listener.py``.
 """
 
 from __future__ import annotations
@@ -12,7 +11,7 @@ from quorate.errors import SettingsError
 from quorate.protocol.four_letter import ALLOWED_WORDS
 from quorate.protocol.zookeeper import FRAME_SIZE_MAX
 from quorate.service.session_clock import BUCKET_MS
-from quorate.tree.watches import WATCHES_MAX, WATCHES_PER_CONNECTION_MAX
+from quorate.tree.watches import WATCHES_MAX
 
 OUTPUT_BYTES_MAX = 1 << 20
 OWN_TIMEOUT_MIN_MS = 1_500
@@ -41,14 +40,16 @@ class ServiceSettings:
         overload_bytes: unanswered write bytes above which fair queueing starts; the log's pipeline
             then holds up to eight times as much (``fair_queue.py``).
         output_bytes_max: answers to reads queued on one connection before others wait.
-        watches_per_connection_max: a connection that asks for more is closed.
-        watches_max: the same for all together.
+        watches_per_connection_max: a connection that asks for more is closed; 0 for no limit.
+        watches_max: limit for all together; the connection with the most is closed.
         fresh_reads: every read waits for a read point, so that it is linearizable (docs/reads.md).
         words: four-letter words that are answered.
         list_max: maximum lines per list in four-letter words and on the admin address.
         read_only: without a quorum, serve reads to clients that accept a read-only node.
         reconfigurable: clients may change the members, if they have the permission.
         super_digest: ``user:base64(sha1(user:password))`` of the superuser; empty for none.
+        digest_algorithm: ``hashlib``'s name of the hash in ``digest`` identities.
+        exists_needs_read: ``exists`` needs READ permission, as in ZooKeeper since 3.8.4.
         superusers: further identities that bypass every ACL.
         required_schemes: clients must prove an identity of one of them before anything else.
     """
@@ -69,7 +70,7 @@ class ServiceSettings:
     outstanding_bytes_max: int = 64 << 20
     overload_bytes: int = 256 << 10
     output_bytes_max: int = OUTPUT_BYTES_MAX
-    watches_per_connection_max: int = WATCHES_PER_CONNECTION_MAX
+    watches_per_connection_max: int = 0
     watches_max: int = WATCHES_MAX
     fresh_reads: bool = False
     words: frozenset[bytes] = ALLOWED_WORDS
@@ -77,6 +78,8 @@ class ServiceSettings:
     read_only: bool = False
     reconfigurable: bool = True
     super_digest: str = ""
+    digest_algorithm: str = "sha1"
+    exists_needs_read: bool = True
     superusers: tuple[tuple[str, str], ...] = ()
     required_schemes: tuple[str, ...] = ()
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorate.errors import RemoteProtocolError
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import (
     REQUEST_HEADER,
@@ -36,36 +37,35 @@ _MODES: Final = {
 
 
 def answer_watch_request(client: Client, frame: bytes, tree: Tree, watches: ClientWatches) -> bytes:
-    """Execute a watch request and return the reply. Missed events are queued before it.
-
-    Raises:
-        RemoteProtocolError: the frame is malformed; close the connection.
-    """
+    """Execute a watch request and return the reply. Missed events are queued before it."""
     _length, xid, opcode = REQUEST_HEADER.unpack_from(frame)
-    error = ErrorCode.OK
-    body = b""
+    try:
+        error = _execute(client, opcode, frame, tree, watches)
+    except RemoteProtocolError:
+        error = ErrorCode.MARSHALLING_ERROR
+    body = _NO_ERROR_RESPONSE if opcode == OpCode.ADD_WATCH and not error else b""
+    return encode_reply(xid, tree.zxid, error, body)
+
+
+def _execute(
+    client: Client, opcode: int, frame: bytes, tree: Tree, watches: ClientWatches
+) -> ErrorCode:
     if opcode in (OpCode.SET_WATCHES, OpCode.SET_WATCHES2):
         _set_watches(client, frame, tree, watches, extended=opcode == OpCode.SET_WATCHES2)
-    else:
-        reader = Reader(frame, REQUEST_HEADER.size)
-        path, number = reader.string(), reader.int32()
-        if opcode == OpCode.ADD_WATCH:
-            kind = _MODES.get(number)
-            if kind is None or not path.startswith(b"/"):
-                error = ErrorCode.BAD_ARGUMENTS
-            else:
-                watches.arm(kind, path, client)
-                body = _NO_ERROR_RESPONSE
-        elif number not in tuple(WatchType):
-            error = ErrorCode.BAD_ARGUMENTS
-        elif opcode == OpCode.CHECK_WATCHES:
-            if not watches.holds_any(number, path, client):
-                error = ErrorCode.NO_WATCHER
-        else:
-            assert opcode == OpCode.REMOVE_WATCHES
-            if not watches.remove_all(number, path, client):
-                error = ErrorCode.NO_WATCHER
-    return encode_reply(xid, tree.zxid, error, body)
+        return ErrorCode.OK
+    reader = Reader(frame, REQUEST_HEADER.size)
+    path, number = reader.string(), reader.int32()
+    if opcode == OpCode.ADD_WATCH:
+        if number not in _MODES:
+            return ErrorCode.MARSHALLING_ERROR
+        if not path.startswith(b"/"):
+            return ErrorCode.BAD_ARGUMENTS
+        watches.arm(_MODES[number], path, client)
+        return ErrorCode.OK
+    if number not in tuple(WatchType):
+        return ErrorCode.MARSHALLING_ERROR
+    find = watches.holds_any if opcode == OpCode.CHECK_WATCHES else watches.remove_all
+    return ErrorCode.OK if find(number, path, client) else ErrorCode.NO_WATCHER
 
 
 def _set_watches(
@@ -106,6 +106,16 @@ def _tell_or_arm(
         client.notify(encode_event(event, path))
     else:
         watches.arm(kind, path, client)
+        if event:
+            watches.withhold(kind, path, client, event)
+
+
+def tell_withheld_events(client: Client, tree: Tree, watches: ClientWatches) -> None:
+    """Send the missed events that a client may see now: some restore watches before ``auth``."""
+    for kind, path, event in watches.withheld(client):
+        if _may_read(client, path, tree):
+            watches.remove(kind, path, client)
+            client.notify(encode_event(event, path))
 
 
 def _may_read(client: Client, path: bytes, tree: Tree) -> bool:

@@ -1,8 +1,7 @@
 """Read requests, answered from the local tree: one request frame in, one reply frame out.
 
 A read changes no replicated state, but may arm a watch. The caller decides whether this replica is
-fresh enough. ``exists`` is the only read that arms a watch on a missing path, and the only one that
-needs no permission.
+fresh enough. ``exists`` is the only read that arms a watch on a missing path.
 """
 
 from __future__ import annotations
@@ -201,9 +200,11 @@ def _exists(request: _Request, reader: Reader) -> bytes:
     path, watch = _path_and_watch(reader)
     if b"\0" in path:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
+    znode = request.state.znodes.get(path)
+    if isinstance(znode, Znode) and znode.acl is not OPEN_ACL and request.state.exists_needs_read:
+        require(znode.acl, _READ, request.session)
     if watch and request.watcher is not None:
         request.watches.add(request.watches.data, path, request.watcher)
-    znode = request.state.znodes.get(path)
     if znode is None:
         raise Refused(ErrorCode.NO_NODE)
     if isinstance(znode, bytes):
@@ -281,7 +282,10 @@ def _read_part(request: _Request, opcode: int, path: bytes) -> tuple[bytes, ...]
 
 
 def _get_ephemerals(request: _Request, reader: Reader) -> bytes:
-    prefix = _path(reader)
+    try:
+        prefix = reader.buffer() or b""
+    except RemoteProtocolError:
+        raise Refused(ErrorCode.MARSHALLING_ERROR) from None
     paths = [path for path in sorted(request.session.ephemerals) if path.startswith(prefix)]
     return request.reply(encode_strings(paths))
 

@@ -51,6 +51,7 @@ class State:
         digest_notes: the digest, with the znodes and sessions to rehash.
         capture: the running snapshot, if any.
         excesses: exceeded quota limits; for logs, not state.
+        exists_needs_read: a setting of this node that only reads consult; not state.
         quotas: ``None`` while no subtree is counted and nothing is below ``QUOTA``.
         needs_accounting: whether ``setData`` must call ``account``; one check on the hot path.
         time_ms: the log's time, set for each batch; not the date.
@@ -62,6 +63,7 @@ class State:
         "containers",
         "digest_notes",
         "excesses",
+        "exists_needs_read",
         "needs_accounting",
         "quotas",
         "sessions",
@@ -70,7 +72,8 @@ class State:
         "zxid",
     )
 
-    def __init__(self) -> None:
+    def __init__(self, *, exists_needs_read: bool = True) -> None:
+        self.exists_needs_read = exists_needs_read
         self.acls = InternedAcls()
         self.capture: Capture | None = None
         self.excesses: dict[Excess, None] = {}

@@ -81,13 +81,14 @@ class Tree:
 
     Args:
         watches: notified of changes; must not influence the tree.
+        exists_needs_read: ``exists`` needs READ permission.
     """
 
     __slots__ = ("_state", "watches")
 
-    def __init__(self, watches: Watches | None = None) -> None:
+    def __init__(self, watches: Watches | None = None, *, exists_needs_read: bool = True) -> None:
         self.watches: Watches = watches if watches is not None else NullWatches()
-        self._state = State()
+        self._state = State(exists_needs_read=exists_needs_read)
 
     # ---- reading -------------------------------------------------------------------------------
 

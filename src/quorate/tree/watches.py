@@ -12,6 +12,9 @@ the two); a recursive one reports creations, deletions and data changes in its w
 A connection gets each event at most once. Without READ permission it gets none (CVE-2024-23944),
 but its one-shot watch is still consumed.
 
+Memory is bounded per node. At the limit the connection with the most watches is closed, so that one
+client cannot crowd out the others. A closed connection's watches are removed in slices.
+
 Invariant: the tables agree with ``_held`` (watches by connection), neither keeps empty entries, and
 ``_weights`` and ``_weight`` are sums over ``_held``.
 """
@@ -31,9 +34,11 @@ _PERSISTENT: Final = 2
 _DELETED: Final = int(EventType.DELETED)
 _READ: Final = int(Permission.READ)
 
-WATCHES_PER_CONNECTION_MAX: Final = 100_000
 WATCHES_MAX: Final = 4_000_000
 """About 1 GB."""
+
+SWEEP_WATCHES: Final = 2_000
+"""Watches removed at once: a few milliseconds. A million would delay heartbeats."""
 
 _PATH_BYTES: Final = 256
 """A watch counts once more per this many bytes of its path, which may be as long as a request."""
@@ -81,21 +86,24 @@ class ClientWatches:
     """All watches of this node.
 
     Args:
-        per_connection_max: most watches one connection may hold; those on long paths count more.
-        in_all_max: the same for all together.
+        per_connection_max: most watches one connection may hold; 0 for no separate limit.
+        in_all_max: the same for all together. Watches on long paths count more.
     """
 
     def __init__(
         self,
-        per_connection_max: int = WATCHES_PER_CONNECTION_MAX,
+        per_connection_max: int = 0,
         in_all_max: int = WATCHES_MAX,
     ) -> None:
-        self.per_connection_max = per_connection_max
+        self.per_connection_max = per_connection_max or in_all_max
         self.in_all_max = in_all_max
         self.data: Table = {}
         self.children: Table = {}
         self.recursive: Table = {}
-        self._held: dict[Watcher, dict[tuple[Kind, bytes], None]] = {}
+        self._held: dict[Watcher, dict[tuple[Kind, bytes], int]] = {}  # value: withheld event
+        self._withheld_from: dict[Watcher, None] = {}
+        self._leaving: dict[Watcher, None] = {}  # to be closed, or closed and not swept yet
+        self.unswept: dict[Watcher, list[tuple[Kind, bytes]]] = {}  # of closed connections
         self._count = 0
         self._weights: dict[Watcher, int] = {}  # per connection, counted against the limit
         self._weight = 0
@@ -146,25 +154,55 @@ class ClientWatches:
         self.arm(Kind.DATA if table is self.data else Kind.CHILDREN, path, watcher)
 
     def arm(self, kind: Kind, path: bytes, watcher: Watcher) -> None:
-        """Set a watch. Persistent and recursive watches on one path replace each other."""
+        """Set a watch; it is independent of other kinds on the same path."""
         if self.holds(kind, path, watcher):
             return
         weight = _weight_of(path)
         held_weight = self._weights.get(watcher, 0) + weight
-        if held_weight > self.per_connection_max or self._weight + weight > self.in_all_max:
+        if self.unswept:
+            self.sweep(weight)  # so that the tables do not grow meanwhile
+        if held_weight > self.per_connection_max or (
+            self._weight + weight > self.in_all_max and not self._evict_for(watcher, weight)
+        ):
             watcher.refuse_watch()
             return
-        if kind is Kind.PERSISTENT:
-            self.remove(Kind.RECURSIVE, path, watcher)
-        elif kind is Kind.RECURSIVE:
-            self.remove(Kind.PERSISTENT, path, watcher)
-        self._held.setdefault(watcher, {})[kind, path] = None
+        self._held.setdefault(watcher, {})[kind, path] = 0
         self._count += 1
-        self._weights[watcher] = self._weights.get(watcher, 0) + weight
+        self._weights[watcher] = held_weight
         self._weight += weight
         for table, bit in self._places(kind):
             holders = table.setdefault(path, {})
             holders[watcher] = holders.get(watcher, 0) | bit
+
+    def _evict_for(self, watcher: Watcher, weight: int) -> bool:
+        """Have the connection with the most watches closed; False if that is ``watcher``."""
+        weights, leaving = self._weights, self._leaving
+        if watcher in leaving:
+            return False
+        if self._weight + weight - sum(weights.get(one, 0) for one in leaving) <= self.in_all_max:
+            return True
+        largest, most = watcher, weights.get(watcher, 0) + weight
+        for other, held_weight in weights.items():
+            if held_weight > most and other not in leaving:
+                largest, most = other, held_weight
+        leaving[largest] = None
+        if largest is watcher:
+            return False
+        largest.refuse_watch()
+        return True
+
+    def withhold(self, kind: Kind, path: bytes, watcher: Watcher, event_type: int) -> None:
+        """Note that an armed watch has missed an event that its connection may not see yet."""
+        if self.holds(kind, path, watcher):
+            self._held[watcher][kind, path] = event_type
+            self._withheld_from[watcher] = None
+
+    def withheld(self, watcher: Watcher) -> list[tuple[Kind, bytes, int]]:
+        """The watches of this connection that have such an event, each with its type."""
+        if watcher not in self._withheld_from:
+            return []
+        held = self._held.get(watcher, {})
+        return [(kind, path, event) for (kind, path), event in held.items() if event]
 
     def holds(self, kind: Kind, path: bytes, watcher: Watcher) -> bool:
         """Whether this connection has this watch."""
@@ -196,12 +234,25 @@ class ClientWatches:
         return True
 
     def drop(self, watcher: Watcher) -> None:
-        """Remove all watches of a closed connection."""
-        for kind, path in list(self._held.get(watcher, ())):
-            removed = self.remove(kind, path, watcher)
-            assert removed
-        assert watcher not in self._held
+        """Remove the watches of a closed connection; if it has many, ``sweep`` does the rest."""
         self._notified.pop(watcher, None)
+        self._withheld_from.pop(watcher, None)
+        self._leaving[watcher] = None
+        self.unswept[watcher] = list(self._held.get(watcher, ()))
+        self._sweep(watcher, SWEEP_WATCHES)
+
+    def sweep(self, count: int = SWEEP_WATCHES) -> None:
+        """Remove some of the ``unswept`` watches."""
+        self._sweep(next(iter(self.unswept)), count)
+
+    def _sweep(self, watcher: Watcher, count: int) -> None:
+        remaining = self.unswept[watcher]
+        for kind, path in remaining[-count:]:
+            self.remove(kind, path, watcher)
+        del remaining[-count:]
+        if not remaining:
+            assert watcher not in self._held
+            del self.unswept[watcher], self._leaving[watcher]
 
     # ---- firing --------------------------------------------------------------------------------
 
@@ -229,6 +280,8 @@ class ClientWatches:
             notified = {
                 watcher: bits for watcher, bits in notified.items() if watcher not in self._notified
             }
+        if self.unswept:
+            notified = {one: bits for one, bits in notified.items() if one not in self.unswept}
         if not notified:
             return
         frame = encode_event(event_type, path, zxid)

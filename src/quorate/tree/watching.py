@@ -1,4 +1,4 @@
-"""The interface through which the tree fires watch events.
+"""How the tree fires watches: the interface, the events of create and delete, a multi's buffer.
 
 Watches are local: each replica keeps those of its own clients, they are not in the log, the
 snapshot or the digest, and they must never influence what the tree does. So the tree only sees

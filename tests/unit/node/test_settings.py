@@ -230,7 +230,9 @@ def test_clients_are_told_an_address_that_they_reach() -> None:
         ("0.0.0.0:2181,10.0.0.1:2182", "10.0.0.1:2182"),
         ("127.0.0.1:2181", "127.0.0.1:2181"),
     ):
-        assert load_settings(FLAGS | {"listen": listen}, {}).client_address == told
+        flags = FLAGS | {"listen": listen}
+        assert load_settings(flags | {"client_address": "listen"}, {}).client_address == told
+        assert load_settings(flags, {}).client_address == ""
 
 
 def test_what_readers_of_environment_files_leave_around_values(tmp_path: Path) -> None:
@@ -296,3 +298,11 @@ def test_the_range_of_session_timeouts(flags: dict[str, str], expected: tuple[in
         limits.session_timeout_min_ms,
         limits.session_timeout_max_ms,
     ) == expected
+
+
+def test_hashes_may_be_named_as_in_java() -> None:
+    """So that ``digestAlg`` can be copied."""
+    for text, name in (("SHA1", "sha1"), ("SHA-256", "sha256"), ("SHA3-256", "sha3_256")):
+        assert load_settings(FLAGS | {"digest_algorithm": text}, {}).digest_algorithm == name
+    with pytest.raises(SettingsError, match="choose one of sha1"):
+        load_settings(FLAGS | {"digest_algorithm": "crc32"}, {})

@@ -178,3 +178,10 @@ def test_prometheus_finds_the_names_of_zookeepers_guide() -> None:
     cut_off = render_for_zookeeper(Words(mode="").view, measures)
     assert "znode_count" not in cut_off
     assert "fsynctime_sum" in cut_off
+
+
+@pytest.mark.parametrize("name", ["is_read_only", "server_stats", "stats"])
+def test_commands_show_read_only_mode(name: str) -> None:
+    """As ``isro`` does."""
+    assert ask(name, Words("read-only"))["read_only"] is True
+    assert ask(name)["read_only"] is False

@@ -1,6 +1,7 @@
 """Four-letter words: what agents read in the answers, and how long those may get."""
 
 import re
+import time
 
 import pytest
 
@@ -143,7 +144,7 @@ def test_lists_have_zookeepers_layout():
     cons = ask(b"cons").splitlines()
     first = (
         " /10.0.0.1:4711[1](queued=1,recved=11,sent=10,sid=0x2f,lop=NA,est=1000500,to=10000,"
-        "lzxid=0xffffffffffffffff,lresp=0,llat=0,minlat=0,avglat=5,maxlat=21)"
+        "lcxid=0x0,lzxid=0xffffffffffffffff,lresp=0,llat=0,minlat=0,avglat=5,maxlat=21)"
     )
     assert cons == [
         first,
@@ -215,3 +216,9 @@ def test_conf_isro_and_ruok():
     assert (ask(b"isro"), ask(b"isro", info=ServerInfo())) == ("rw", "null")
     assert ask(b"isro", info=ServerInfo(mode="read-only")) == "ro"
     assert ask(b"ruok") == "imok"
+
+
+def test_the_version_line_has_a_date_that_go_zookeeper_reads():
+    """Without one its parser rejects all of srvr."""
+    found = re.match(r"Zookeeper version: [A-Za-z0-9.-]+, built on (.{20})\n", ask(b"srvr"))
+    assert time.strptime(found[1], "%m/%d/%Y %H:%M UTC")

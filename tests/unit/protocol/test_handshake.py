@@ -41,14 +41,12 @@ def test_an_absent_password_is_a_password_of_zeros(password):
         b"",
         connect()[:27],
         connect()[:43],
-        connect(version=1),
-        connect(password=b"p" * 15, tail=b"\0\0"),
-        connect(password=b"", tail=b"\0\0"),
-        connect(tail=b"\0\0"),
+        connect()[:24] + pack(">i", -2),
+        connect(tail=bytes(2_000)),
     ],
 )
 def test_anything_else_is_refused(body):
-    """Wrong lengths, versions and passwords are no handshake."""
+    """A handshake that is cut short or far too long."""
     with pytest.raises(RemoteProtocolError):
         parse_connect(body)
 
@@ -67,3 +65,12 @@ def test_answers_have_the_form_of_the_question():
     )
     assert encode_connected(1, 2, b"p" * 16, has_read_only=True)[-1:] == b"\0"
     assert encode_refused(has_read_only=True) == pack(">iiiqi", 37, 0, 0, 0, 16) + bytes(17)
+
+
+@pytest.mark.parametrize(
+    "odd", [{"version": 1}, {"password": b"p" * 15}, {"password": b"p" * 64}, {"tail": bytes(9)}]
+)
+def test_what_zookeeper_ignores_is_ignored(odd):
+    """A password of another length is not cut to one that could match."""
+    password = NO_PASSWORD if "password" in odd else b"p" * 16
+    assert parse_connect(connect(**odd)) == ConnectRequest(7, 9, 5, password, True)

@@ -19,7 +19,6 @@ from quorate.service.service import ServiceSettings
         pack(">i", -1),
         pack(">i", 0),
         pack(">i", 2**31 - 1),
-        pack(">i", 44) + bytes(3) + b"\1" + bytes(40),
         pack(">i", 44) + bytes(24) + pack(">i", -7) + bytes(16),
     ],
 )
@@ -195,7 +194,7 @@ def test_any_opcode_with_any_body_is_answered_or_closed(make_cluster, frames, op
     cluster = make_cluster()
     client = cluster.connected()
     replies = [r for r in client.ask(frames.request(7, opcode, body)) if r.xid != -1]
-    assert client.closed or [reply.xid for reply in replies] in ([7], [-4])
+    assert client.closed or [reply.xid for reply in replies] in ([7], [-2], [-4])
 
 
 def test_impossible_settings_are_refused_with_a_reason():

@@ -109,7 +109,7 @@ def test_every_reason_is_counted_from_zero():
     [
         (b"GET / HTTP/1.1\r\n\r\n", "it speaks HTTP, which is for the admin address"),
         (pack(">i", 2**31 - 1), "it opened with a frame of 2147483647 bytes"),
-        (pack(">ii", 44, 7) + bytes(40), "protocol version 7; only 0 exists"),
+        (pack(">i24xi16x", 44, 17), "the handshake's length does not match its password length"),
     ],
 )
 def test_who_speaks_something_else_is_told_apart_in_the_log(cluster, sent, words):

@@ -107,3 +107,14 @@ def test_every_word_is_short_on_a_node_with_many_clients(make_cluster, frames):
     for word in (b"cons", b"dump", b"wchc", b"wchp"):
         assert any("there is more" in line for line in answers[word])
     assert "Clients not shown: 951" in answers[b"stat"]
+
+
+def test_cons_has_only_lines_that_go_zookeeper_reads(open_cluster):
+    """Its parser needs an IPv4 address and every field, in this order, on every line."""
+    open_cluster.client(address="::ffff:10.0.0.1").connect()
+    (line,) = ask(open_cluster, b"cons").strip("\n").splitlines()
+    head, _, fields = line.partition("(")
+    assert head == " /10.0.0.1:0[1]"
+    assert " ".join(field.partition("=")[0] for field in fields.split(",")) == (
+        "queued recved sent sid lop est to lcxid lzxid lresp llat minlat avglat maxlat"
+    )

@@ -117,6 +117,16 @@ def test_what_only_the_present_text_knows_is_kept(cluster):
     assert data == b"server.2=b:2:3:participant;b:4\nversion=6"
 
 
+def test_a_client_address_goes_when_its_node_no_longer_advertises_it(cluster):
+    """Otherwise an upgraded cluster would show the old addresses for ever."""
+    members = cluster.service().members
+    members.introduce(2, "b:2", "")
+    data = members.compose(
+        [Member(2, False, "b:2")], 1, b"server.2=b:2:3:participant;b:4\nversion=1"
+    )
+    assert data == b"server.2=b:2:3:participant\nversion=1"
+
+
 # ---- reconfig ------------------------------------------------------------------------------------
 
 

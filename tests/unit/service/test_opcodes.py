@@ -65,7 +65,8 @@ def test_a_request_has_the_answer_that_clients_expect(cluster, frames, opcode, b
     client = cluster.connected()
     client.ask(frames.create(1, b"/a", b"value"))
     (reply,) = client.ask(frames.request(2, opcode, body))
-    assert (reply.xid, reply.error, len(reply.body)) == (2, error, length)
+    xid = -2 if opcode == OpCode.PING else 2
+    assert (reply.xid, reply.error, len(reply.body)) == (xid, error, length)
 
 
 def test_every_opcode_has_its_row():

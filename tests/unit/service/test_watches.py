@@ -65,8 +65,6 @@ def test_the_tables_follow_the_rules_and_leave_nothing_behind(steps):
         holder = holders[who]
         if action == "arm":
             watches.arm(what, path, holder)
-            other = {Kind.PERSISTENT: Kind.RECURSIVE, Kind.RECURSIVE: Kind.PERSISTENT}.get(what)
-            model.discard((who, other, path))
             model.add((who, what, path))
         elif action == "remove":
             assert watches.remove(what, path, holder) == ((who, what, path) in model)

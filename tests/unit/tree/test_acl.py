@@ -93,13 +93,13 @@ def test_each_permission_guards_its_requests(client, new_client):
         assert ask(new_client(), path) == NO_AUTH, needed
 
 
-def test_reads_of_children_need_read_and_exists_needs_nothing(client):
-    """getChildren, getChildren2 and multi's check need READ; exists answers anybody."""
+def test_reads_of_children_and_exists_need_read(client):
+    """getChildren, getChildren2, exists and multi's check need READ."""
     client.create(b"/p", acl=world(W))
     assert client.read(OpCode.GET_CHILDREN, b"/p").error == NO_AUTH
     assert client.read(OpCode.GET_CHILDREN2, b"/p").error == NO_AUTH
     assert client.read(OpCode.GET_ALL_CHILDREN_NUMBER, b"/p").error == NO_AUTH
-    assert client.read(OpCode.EXISTS, b"/p").error == 0
+    assert client.read(OpCode.EXISTS, b"/p").error == NO_AUTH
     reply = client.write(wire.multi([wire.check(b"/p", 0)]))
     assert reply.results() == [(-1, NO_AUTH, None)]
 

@@ -83,8 +83,9 @@ def test_zk_4_the_event_comes_before_the_reply(client):
 def test_events_carry_the_acl_that_decides_who_is_told(client):
     """The ACL of the znode itself, or of the parent for child-changed, also after a deletion."""
     closed = wire.encode_acl((31, "digest", "u:h"))
-    client.create(b"/a", acl=closed)
+    client.create(b"/a")
     client.read(OpCode.EXISTS, b"/a", watcher="me")
+    client.write(wire.set_acl(b"/a", closed))
     client.read(OpCode.GET_CHILDREN, b"/", watcher="me")
     client.write(wire.delete(b"/a"))
     told, root = client.tree.watches.acls

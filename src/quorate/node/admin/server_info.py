@@ -68,7 +68,7 @@ def make_server_info(
             configuration=configuration,
             members=_members(status),
             environment=environment | _state(status, cluster_id),
-            figures={**_figures(status, measures), "quorate_cluster_id": cluster_id},
+            figures=_figures(status, measures),
             directory_bytes=lambda: _directory_bytes(settings.data),
         )
 

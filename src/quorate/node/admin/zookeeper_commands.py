@@ -26,6 +26,7 @@ from quorate.protocol.four_letter import (
     zookeeper_version,
 )
 from quorate.protocol.listings import ConnectionRow, first, path_text
+from quorate.service.read_only_mode import READ_ONLY_MODE
 
 Content: TypeAlias = dict[str, Any]
 
@@ -120,7 +121,7 @@ def _server_stats(sources: Sources, info: ServerInfo) -> Content:
     snapshots, log = info.directory_bytes()
     return {
         "version": zookeeper_version(info),
-        "read_only": False,
+        "read_only": info.mode == READ_ONLY_MODE,
         "server_stats": {
             "packets_sent": figures["packets_sent"],
             "packets_received": figures["packets_received"],
@@ -318,7 +319,7 @@ _COMMANDS: dict[str, Callable[[Sources, ServerInfo], Content]] = {
     "get_trace_mask": lambda _sources, _info: {"tracemask": 0},
     "hash": _hash,
     "initial_configuration": lambda _sources, _info: {"initial_configuration": None},
-    "is_read_only": lambda _sources, _info: {"read_only": False},
+    "is_read_only": lambda _sources, info: {"read_only": info.mode == READ_ONLY_MODE},
     "last_snapshot": _last_snapshot,
     "leader": _leader,
     "monitor": _monitor,

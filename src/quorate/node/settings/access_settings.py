@@ -1,4 +1,4 @@
-"""Client authentication settings: SASL users, superusers and required schemes (docs/access.md).
+"""Access settings: SASL users, superusers, required schemes and ACL checks (docs/access.md).
 
 Invariant: if authentication is required, the node starts only if it offers a required scheme.
 """
@@ -8,11 +8,23 @@ from __future__ import annotations
 import re
 
 from quorate.errors import SettingsError
-from quorate.node.settings.setting import Setting
+from quorate.node.settings.setting import OneOf, Setting
 from quorate.node.tls.sasl_users import UsersFile
 from quorate.node.tls.settings import TlsSettings
 
 _SCHEMES = ("digest", "sasl", "x509")
+_HASHES = (
+    "sha1",
+    "sha224",
+    "sha256",
+    "sha384",
+    "sha512",
+    "sha3_224",
+    "sha3_256",
+    "sha3_384",
+    "sha3_512",
+    "md5",
+)
 _SUPERUSER = re.compile(r"(sasl|x509):.+", re.DOTALL)
 
 
@@ -24,6 +36,16 @@ def _parse_schemes(text: str) -> tuple[str, ...]:
                 f"{scheme!r} is not an authentication scheme; choose from {', '.join(_SCHEMES)}"
             )
     return schemes
+
+
+def _parse_hash(text: str) -> str:
+    """Return ``hashlib``'s name for a hash; Java's spellings (``SHA-256``) are accepted too."""
+    name = text.strip().lower().replace("sha-", "sha").replace("-", "_")
+    if name == "sha":
+        return "sha1"
+    if name not in _HASHES:
+        raise SettingsError(f"{text!r} is not a supported hash; choose one of {', '.join(_HASHES)}")
+    return name
 
 
 def _parse_superusers(text: str) -> tuple[str, ...]:
@@ -63,6 +85,22 @@ ACCESS_SETTINGS: tuple[Setting, ...] = (
         "",
         "SCHEME:ID;...",
         "Identities that bypass every ACL, as in sasl:admin or x509:CN=ops (default: none).",
+    ),
+    Setting(
+        "digest_algorithm",
+        "digest_algorithm",
+        _parse_hash,
+        "sha1",
+        "HASH",
+        "Hash of digest identities and of --super-digest (ZooKeeper: digestAlg).",
+    ),
+    Setting(
+        "exists_needs_read",
+        "exists_needs_read",
+        OneOf("on", "off"),
+        "on",
+        "on|off",
+        "Require read permission for exists, as ZooKeeper does since 3.8.4.",
     ),
 )
 

@@ -79,9 +79,10 @@ LIMIT_SETTINGS: tuple[Setting, ...] = (
     _count("connection_requests_max", "10000", "Maximum queued requests per connection."),
     _size("outstanding_max", "64MiB", "Maximum bytes of unanswered requests on this node."),
     _size("client_buffer_max", "64MiB", "Disconnect a client with this much unread output."),
-    _count("watches_per_connection_max", "100000",
-           "Maximum watches per connection; a client that sets more is disconnected."),
-    _count("watches_max", "4000000", "Maximum number of watches on this node."),
+    _count("watches_per_connection_max", "0",
+           "Maximum watches per connection (0: no separate limit)."),
+    _count("watches_max", "4000000",
+           "Maximum watches on this node; above it the client with the most is disconnected."),
     Setting("four_letter_words", "words", parse_words,
             ",".join(sorted(word.decode() for word in ALLOWED_WORDS)), "WORD,...",
             "Enabled four-letter words; * for all (ZooKeeper: 4lw.commands.whitelist)."),
@@ -126,7 +127,7 @@ def take_client_limits(known: dict[str, Any], *, is_tick_given: bool) -> ClientL
     """
     values = {setting.field: known.pop(setting.field, None) for setting in LIMIT_SETTINGS}
     for setting in LIMIT_SETTINGS:
-        if values[setting.field] == 0 and setting.key != "connections_per_address_max":
+        if values[setting.field] == 0 and setting.default != "0":
             raise SettingsError(f"{setting.flag} must be at least 1: nothing would work with 0")
     # A silent leader is replaced within two election timeouts, and a client pings every third.
     own_ms = max(OWN_TIMEOUT_MIN_MS, 3 * known["election_timeout_ms"])

@@ -14,6 +14,7 @@ COMPARED = (
     *("tick", "session_timeout_min", "session_timeout_max"),
     *("request_max", "path_max", "reply_max"),
     *("require_auth", "superusers", "super_digest", "reconfig", "read_only"),
+    *("digest_algorithm", "exists_needs_read"),
     *("peer_tls", "client_tls"),
 )
 

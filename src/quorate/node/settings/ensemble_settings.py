@@ -9,15 +9,17 @@ from quorate.node.settings.units import parse_address
 
 SWITCH: Final = ("on", "off")
 NOT_ADVERTISED: Final = "none"
+AS_LISTEN: Final = "listen"
 
 
 def parse_client_address(text: str) -> str:
-    """``HOST:PORT``, or ``none``.
+    """``HOST:PORT``, ``listen`` or ``none``.
 
     Raises:
-        SettingsError: it is neither.
+        SettingsError: it is none of these.
     """
-    return NOT_ADVERTISED if text.strip().lower() == NOT_ADVERTISED else str(parse_address(text))
+    word = text.strip().lower()
+    return word if word in (NOT_ADVERTISED, AS_LISTEN) else str(parse_address(text))
 
 
 ENSEMBLE_SETTINGS: Final[tuple[Setting, ...]] = (
@@ -27,7 +29,7 @@ ENSEMBLE_SETTINGS: Final[tuple[Setting, ...]] = (
         parse_client_address,
         None,
         "HOST:PORT",
-        "Client address advertised in /zookeeper/config, or none (default: --listen).",
+        "Client address advertised in /zookeeper/config; listen means --listen (default: none).",
     ),
     Setting(
         "reconfig",

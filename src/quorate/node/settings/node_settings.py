@@ -27,7 +27,7 @@ from quorate.node.settings.client_limits import (
     take_client_limits,
     words_text,
 )
-from quorate.node.settings.ensemble_settings import ENSEMBLE_SETTINGS, NOT_ADVERTISED
+from quorate.node.settings.ensemble_settings import AS_LISTEN, ENSEMBLE_SETTINGS, NOT_ADVERTISED
 from quorate.node.settings.setting import OneOf, Setting
 from quorate.node.settings.units import (
     Address,
@@ -340,6 +340,8 @@ class NodeSettings:
     sasl_users: UsersFile | None
     required_schemes: tuple[str, ...]
     superusers: tuple[str, ...]
+    digest_algorithm: str
+    exists_needs_read: str
     slow_disk_ms: int
     profile: Path | None
     log_level: str
@@ -376,7 +378,7 @@ def describe(settings: NodeSettings) -> dict[str, str]:
             value = ",".join(f"{node}={address}" for node, address in sorted(value.items()))
         elif isinstance(value, tuple) and not isinstance(value, Address):
             value = _SEPARATORS.get(setting.separator, ",").join(map(str, value)) or "none"
-        elif value is None:
+        elif value is None or (setting.key == "client_address" and not value):
             value = "none"
         elif setting.key == "clock_drift_bound":
             value = value / 100
@@ -430,7 +432,9 @@ def complete(values: Mapping[str, Any], *, is_tick_given: bool) -> NodeSettings:
     known["tls"] = take_tls_settings(known)
     known["limits"] = take_client_limits(known, is_tick_given=is_tick_given)
     listen = known.get("listen") or known["tls"].client_tls_listen
-    told = known.get("client_address") or _advertised_address(listen)
+    told = known.get("client_address") or NOT_ADVERTISED
+    if told == AS_LISTEN:
+        told = _advertised_address(listen)
     known["client_address"] = "" if told == NOT_ADVERTISED else told
     settings = NodeSettings(**known)
     _check(settings)
