@@ -1,50 +1,40 @@
 """Leader election with two candidates: when the leader leaves, the other takes over.
 
-Each candidate's znode is ephemeral, so it is deleted when the session ends. A crashed leader is
-replaced after its session timeout, and one that exits cleanly is replaced at once.
+A leader that returns is replaced at once, and a killed one after half a second. One that is cut off
+has its work cancelled before another begins, and becomes a candidate again.
 """
 
 from __future__ import annotations
 
+import asyncio
 import sys
-import threading
 
-from kazoo.client import KazooClient
+import quorate
 
 HOSTS = "127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183"
 
 
-def candidate(name: str, hosts: str, elected: threading.Event, leave: threading.Event) -> None:
-    """Join the election; once elected, lead until told to leave."""
+async def candidate(name: str, hosts: str, elected: asyncio.Event) -> None:
+    """Join the election; once elected, lead for a moment."""
 
-    def lead() -> None:
+    async def lead(term: quorate.Hold) -> None:
         print(f"{name} leads")
         elected.set()
-        leave.wait()
+        await asyncio.sleep(0.2)
         print(f"{name} leaves")
 
-    client = KazooClient(hosts)
-    client.start()
-    client.Election("/examples/leader", name).run(lead)
-    client.stop()
-    client.close()
+    async with quorate.connect(hosts) as client:
+        await client.election("/examples/leader", note=name.encode()).run(lead)
 
 
-def main(hosts: str) -> None:
-    """Elect ann, then stop her so that bob takes over."""
-    candidates = []
-    for name in ("ann", "bob"):
-        elected, leave = threading.Event(), threading.Event()
-        thread = threading.Thread(target=candidate, args=(name, hosts, elected, leave))
-        thread.start()
-        candidates.append((thread, elected, leave))
-        if name == "ann":
-            elected.wait()  # keeps the output deterministic
-    for thread, elected, leave in candidates:
-        elected.wait()
-        leave.set()
-        thread.join()
+async def main(hosts: str) -> None:
+    """Elect ann; bob takes over when she leaves."""
+    elected = asyncio.Event()
+    async with asyncio.TaskGroup() as candidates:
+        candidates.create_task(candidate("ann", hosts, elected))
+        await elected.wait()
+        candidates.create_task(candidate("bob", hosts, elected))
 
 
 if __name__ == "__main__":
-    main(sys.argv[1] if len(sys.argv) > 1 else HOSTS)
+    asyncio.run(main(sys.argv[1] if len(sys.argv) > 1 else HOSTS))

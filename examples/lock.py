@@ -1,16 +1,16 @@
 """A lock that is safe even when its holder is slow: every grant comes with a fencing token.
 
 Three workers append to one store. Only the holder of the lock may write, but a holder that paused
-too long no longer holds it and does not know. So the store checks a *fence*: the czxid of the
-holder's znode, which rises with every grant, and refuses an older one.
+too long no longer holds it and does not know. So the store checks a *fence*, which rises with
+every grant, and refuses an older one.
 """
 
 from __future__ import annotations
 
+import asyncio
 import sys
-import threading
 
-from kazoo.client import KazooClient
+import quorate
 
 HOSTS = "127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183"
 
@@ -30,27 +30,16 @@ class Store:
         self.lines.append(line)
 
 
-def work(name: str, hosts: str, store: Store) -> None:
+async def work(name: str, hosts: str, store: Store) -> None:
     """Take the lock once and write one line under its fence."""
-    client = KazooClient(hosts)
-    client.start()
-    lock = client.Lock("/examples/lock", name)
-    with lock:
-        fence = client.exists(f"{lock.path}/{lock.node}").czxid
-        store.append(f"{name} wrote with a fence of its own", fence)
-    client.stop()
-    client.close()
+    async with quorate.connect(hosts) as client, client.lock("/examples/lock") as hold:
+        store.append(f"{name} wrote with a fence of its own", hold.fence)
 
 
-def main(hosts: str) -> None:
+async def main(hosts: str) -> None:
     """Let three workers compete, then show that a stale holder is refused."""
     store = Store()
-    names = ("ann", "bob", "cay")
-    workers = [threading.Thread(target=work, args=(name, hosts, store)) for name in names]
-    for worker in workers:
-        worker.start()
-    for worker in workers:
-        worker.join()
+    await asyncio.gather(*(work(name, hosts, store) for name in ("ann", "bob", "cay")))
     for line in sorted(store.lines):
         print(line)
     try:
@@ -60,4 +49,4 @@ def main(hosts: str) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1] if len(sys.argv) > 1 else HOSTS)
+    asyncio.run(main(sys.argv[1] if len(sys.argv) > 1 else HOSTS))

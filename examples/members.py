@@ -1,7 +1,6 @@
 """Group membership: track which workers are alive.
 
-Each worker has an ephemeral znode, which lives as long as its session. A client that watches the
-parent sees workers join and leave, even by crashing. This program uses the blocking client.
+A worker is a member until it leaves the block or dies. This program uses the blocking client.
 """
 
 from __future__ import annotations
@@ -16,21 +15,12 @@ PATH = "/examples/workers"
 
 def main(hosts: str) -> None:
     """Let two workers join and one of them leave."""
-    with (
-        quorate.connect_sync(hosts) as observer,
-        quorate.connect_sync(hosts) as ann,
-        quorate.connect_sync(hosts) as bob,
-    ):
-        observer.ensure(PATH)
-        with observer.watch(PATH, recursive=True) as events:
-            ann.create(f"{PATH}/ann", b"machine 7", ephemeral=True)
-            print("came:", next(events).path)
-            bob.create(f"{PATH}/bob", b"machine 9", ephemeral=True)
-            print("came:", next(events).path)
-            bob.close()
-            print("went:", next(events).path)
-            print("still there:", observer.children(PATH))
-        observer.delete(PATH, recursive=True)
+    with quorate.connect_sync(hosts) as ann, ann.members(PATH).join(b"ann"):
+        changes = ann.members(PATH).changes()
+        print("workers:", next(changes))
+        with quorate.connect_sync(hosts) as bob, bob.members(PATH).join(b"bob"):
+            print("workers:", next(changes))
+        print("workers:", next(changes))
 
 
 if __name__ == "__main__":

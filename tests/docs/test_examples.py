@@ -20,15 +20,15 @@ STORIES = {
     ],
     "leader_election.py": ["ann leads", "ann leaves", "bob leads", "bob leaves"],
     "members.py": [
-        "came: /examples/workers/ann",
-        "came: /examples/workers/bob",
-        "went: /examples/workers/bob",
-        "still there: ['ann']",
+        "workers: [b'ann']",
+        "workers: [b'ann', b'bob']",
+        "workers: [b'ann']",
     ],
     "watch_settings.py": [
+        "a process sees no settings",
         "a process sees workers=4",
-        "a process sees workers=8",
-        "a change from an old copy was refused",
+        "a process sees workers=4 retries=2",
+        "a process sees no settings",
     ],
 }
 
@@ -44,7 +44,7 @@ def hosts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 def test_zk_8_example_tells_its_story(name: str, hosts: str) -> None:
     """A recipe made of client code alone does what its docstring says."""
     done = subprocess.run(
-        [sys.executable, str(EXAMPLES / name), hosts],
+        [sys.executable, "-X", "dev", "-W", "error", str(EXAMPLES / name), hosts],
         env=environment(),
         capture_output=True,
         text=True,
@@ -53,6 +53,8 @@ def test_zk_8_example_tells_its_story(name: str, hosts: str) -> None:
     )
     assert done.returncode == 0, done.stdout + done.stderr
     assert done.stdout.splitlines() == STORIES[name]
+    # asyncio's debug mode also reports steps that a busy machine made slow.
+    assert [line for line in done.stderr.splitlines() if not line.startswith("Executing <")] == []
 
 
 def test_every_example_has_a_story() -> None:

@@ -78,13 +78,13 @@ class Story:
             self.turn()
         self.now_ms = end_ms
 
-    def accept(self, session_id=7, timeout_ms=9_000):
+    def accept(self, session_id=7, timeout_ms=9_000, password=PASSWORD):
         """Let the connection succeed, and answer the handshake; session 0 refuses it."""
         self.asked.clear()
         self.handshake = None
         self.core.opened(self.now_ms)
         self.turn()
-        self.say(encode_connected(timeout_ms, session_id, PASSWORD, has_read_only=True))
+        self.say(encode_connected(timeout_ms, session_id, password, has_read_only=True))
 
     def break_off(self):
         """The connection ends."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ssl
-import weakref
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from functools import partial
 from types import TracebackType
@@ -111,10 +110,15 @@ class Client:
     that takes longer than its ``timeout_ms`` raises ``TimedOut``.
     """
 
+    _was_opened = False
+
     def __init__(self, engine: Engine, root: str = "") -> None:
         self._engine = engine
         self._root = root
-        self._was_opened = False
+
+    def __del__(self) -> None:
+        if self._was_opened:
+            self._engine.warn_if_open()
 
     # ---- the session ---------------------------------------------------------------------------
 
@@ -127,7 +131,6 @@ class Client:
         """
         await self._engine.start()
         self._was_opened = True
-        weakref.finalize(self, self._engine.warn_if_open).atexit = False
         return self
 
     async def close(self) -> None:

@@ -31,6 +31,7 @@ class Rng(Protocol):
 
     def randrange(self, stop: int, /) -> int:
         """A number in ``range(stop)``."""
+        ...
 
 
 class HostSelector:

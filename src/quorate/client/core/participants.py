@@ -75,7 +75,7 @@ class Participants:
         if run.answers is None:
             run.is_woken = False
         try:
-            wanted = run.steps.send(run.answers)
+            wanted = next(run.steps) if run.answers is None else run.steps.send(run.answers)
         except StopIteration:
             del self._runs[participant], self.ready[participant]
             return

@@ -373,6 +373,10 @@ class SessionCore:
         known = self.session.id
         if known and session_id != known:  # expired; some services silently start a new one
             self.session = Session(0, self.settings.timeout_ms)
+            if is_own_session(self._password):
+                # The cluster may have been restored. Reads cannot go back otherwise, because
+                # quorate's handshakes pass through the log.
+                self.traffic.last_zxid = 0
             self._password = OWN_CLIENT
             self._set_state(State.LOST)
             self.participants.end_session()

@@ -287,7 +287,6 @@ class Traffic:
         design, or on an earlier write that fails here.
         """
         self.numbering.begin_session()
-        self.last_zxid = 0  # the service may have been restored from a backup
         must_fail, self._has_ephemerals = self._has_ephemerals, False
         for request in self._queue:
             if request.kind is not _WRITE or request.is_settled:

@@ -7,7 +7,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.client.caller import Interruption, current
-from quorate.client.clock import due
+from quorate.client.clock import due, now_ms
 from quorate.client.core import layout
 from quorate.client.core.contender import ContenderCore
 from quorate.client.engine import Engine
@@ -71,6 +71,8 @@ class Lock:
 
     async def _contend(self, timeout_ms: float | None, *, wait: bool) -> Hold | None:
         due_ms = due(timeout_ms)
+        if due_ms is None and not wait:  # the search after an unanswered create has no limit
+            due_ms = now_ms() + 2 * self._engine.core.settings.request_timeout_ms
         while True:
             contender = self._contender(wait=wait)
             if not await self._engine.enter(contender, due_ms):

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeVar
 
-from quorate.client.errors import HoldLost, SessionExpired
+from quorate.client.errors import ConnectionLost, HoldLost, SessionExpired, TimedOut, Unreachable
 from quorate.client.sync.caller import checked_work
 from quorate.client.sync.recipes.follow import Changes
 from quorate.client.sync.recipes.hold import Hold
@@ -43,8 +43,8 @@ class Election:
             try:
                 with self._lock as term:
                     return checked_work(work(term))
-            except (HoldLost, SessionExpired):
-                if term is None or not term.lost:  # the error is about something else
+            except Exception as error:
+                if term is None or not term.lost or not _comes_with_a_loss(error):
                     raise
 
     def leader(self, *, timeout_ms: float | None = None) -> Contender | None:
@@ -54,3 +54,10 @@ class Election:
     def leaders(self) -> Changes[Contender | None]:
         """The leader now and after every change."""
         return Changes(self._client.watch(self.path), self.leader)
+
+
+def _comes_with_a_loss(error: Exception) -> bool:
+    """Whether the outage that ended a term explains this error of its work."""
+    if isinstance(error, ExceptionGroup):
+        return all(_comes_with_a_loss(each) for each in error.exceptions)
+    return isinstance(error, (HoldLost, SessionExpired, Unreachable, ConnectionLost, TimedOut))

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import TYPE_CHECKING, NamedTuple
 
-from quorate.client.clock import due
+from quorate.client.clock import due, now_ms
 from quorate.client.core import layout
 from quorate.client.core.contender import ContenderCore
 from quorate.client.errors import HoldLost, HoldLostMeanwhile, TimedOutBefore
@@ -72,6 +72,8 @@ class Lock:
 
     def _contend(self, timeout_ms: float | None, *, wait: bool) -> Hold | None:
         due_ms = due(timeout_ms)
+        if due_ms is None and not wait:  # the search after an unanswered create has no limit
+            due_ms = now_ms() + 2 * self._engine.core.settings.request_timeout_ms
         while True:
             contender = self._contender(wait=wait)
             if not self._engine.enter(contender, due_ms):
