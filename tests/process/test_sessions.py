@@ -53,9 +53,12 @@ def test_short_sessions_hangups_and_clients_from_another_history(tmp_path: Path)
             _, session_id, password = parse_connected(
                 ask(sock, encode_connect(0, 60_000, 0, OWN_CLIENT))
             )
-            with dial(node) as ahead:
-                reply = ask(ahead, encode_connect(1 << 40, 60_000, session_id, password))
-                assert parse_connected(reply)[:2] == (0, 0)
+
+            def resume_ahead() -> bytes:
+                with dial(node) as ahead:
+                    return ask(ahead, encode_connect(1 << 40, 60_000, session_id, password))
+
+            assert parse_connected(wait_until(resume_ahead, 30, "an answer"))[:2] == (0, 0)
             body = encode_negotiate(500, sock.getsockname(), sock.getpeername())
             reply = ask(sock, encode_request(1, OpCode.NEGOTIATE, body))
             assert parse_granted(reply, REPLY_HEADER.size) == (500, 2 << 20, 64 << 20)

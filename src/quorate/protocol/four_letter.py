@@ -247,8 +247,8 @@ def _stat(info: ServerInfo, view: View) -> str:
 
 
 def _state(info: ServerInfo, statistics: ServiceStatistics) -> str:
-    latency = (
-        f"{statistics.latency_min_ms}/{statistics.latency_average_ms:.4f}"
+    latency = (  # whole numbers: older versions of go-zookeeper read no others
+        f"{statistics.latency_min_ms}/{statistics.latency_average_ms:.0f}"
         f"/{statistics.latency_max_ms}"
     )
     return (

@@ -82,6 +82,7 @@ from quorate.service.fair_queue import FairQueue
 from quorate.service.four_letter_words import FourLetterWords
 from quorate.service.hangups import CLOSE_FRAME, HangupTimers, grant_hangup_ms
 from quorate.service.inspector import ServiceInspector
+from quorate.service.lost_history import LostHistory
 from quorate.service.read_only_mode import ReadOnlyMode
 from quorate.service.reconfigurations import Reconfigurations
 from quorate.service.session_tracker import SessionTracker
@@ -157,7 +158,6 @@ class ClientService:
         self._token_open = False  # that read point is not requested yet
         self._barriers: dict[int, list[Client]] = {}  # by token: clients with a sync or reconfig
         self._readers: dict[int, list[Client]] = {}  # by token: clients with reads, each once
-        self._ahead: dict[int, tuple[int, ConnectRequest]] = {}  # by connection: token, handshake
         # Towards the driver.
         self.changed_timeouts: list[ChangedTimeout] = []
         self._dirty: list[Client] = []  # have output
@@ -178,6 +178,7 @@ class ClientService:
         self.reconfigurations = Reconfigurations(is_allowed=settings.reconfigurable)
         self.members = ConfigZnodeWriter(random_bytes, settings.session_timeout_min_ms)
         self._session_tracker = SessionTracker(settings)
+        self._lost_history = LostHistory(settings.sessions_max)
         self._hangups = HangupTimers(settings.sessions_max)
         self._admission = AdmissionControl(settings)
         self._counters = Counters()
@@ -403,8 +404,8 @@ class ClientService:
         for client in (*waiting, *self._readers.pop(token, ())):
             if not client.ended:
                 client.advance(self)
-        if self._ahead:
-            self._connect_ahead(token)
+        if self._lost_history.waiting:
+            self._lost_history.judge(token, self.tree.zxid)
 
     def update_config_znode(self, wanted: bytes | None) -> bool:
         """Update ``/zookeeper/config``; return whether work remains.
@@ -634,28 +635,15 @@ class ClientService:
             self._connect_read_only(client, request)
         elif request.last_zxid_seen <= self.tree.zxid:
             self._connect_through_log(client, request)
-        elif self._unserved_since_ms is None:
-            self._ahead[client.number] = (self._open_token(), request)
-        else:
+        elif not self._lost_history.is_lost(request):
+            if self._unserved_since_ms is None:
+                self._lost_history.suspect(request, self._open_token())
             self._close(client, "it has seen what this node has not yet")
-
-    def _connect_ahead(self, token: int) -> None:
-        """Decide about clients that were ahead of this node, now that it has caught up.
-
-        The read point was requested after the handshake arrived. If the client is still ahead, it
-        has seen a history that this cluster does not have: the cluster was restored or rebuilt.
-        """
-        for number, (awaited, request) in list(self._ahead.items()):
-            if awaited != token:
-                continue
-            del self._ahead[number]
-            client, seen, zxid = self._clients[number], request.last_zxid_seen, self.tree.zxid
-            if request.session_id and seen > zxid:
-                self._refuse_session(
-                    client, f"it has seen zxid {seen:#x}, but the cluster is at {zxid:#x}"
-                )
-            else:
-                self._connect_through_log(client, request)
+        elif request.session_id:
+            seen = request.last_zxid_seen
+            self._refuse_session(client, f"it has seen zxid {seen:#x}, which this cluster has lost")
+        else:
+            self._connect_through_log(client, request)
 
     def _connect_through_log(self, client: Client, request: ConnectRequest) -> None:
         session_id = request.session_id
@@ -1013,7 +1001,6 @@ class ClientService:
         del self._clients[client.number]
         self._handshake_due_ms.pop(client.number, None)
         self._paused.pop(client.number, None)
-        self._ahead.pop(client.number, None)
         self._admission.leave()
         self.reconfigurations.forget(client.number)
         client.drop_requests()

@@ -1,5 +1,6 @@
 """Settings of the client service: timeouts, limits and access control.
 
+Invariant: every limit that the service enforces is a field here, unless it is fixed.
 Limits on connections and their unread output are in ``node/client_listener.py``.
 """
 

@@ -101,7 +101,7 @@ def test_srvr_has_the_lines_that_agents_look_for():
     lines = ask(b"srvr").splitlines()
     assert lines[0].startswith("Zookeeper version: 3.8.0-quorate-")
     assert lines[1:] == [
-        "Latency min/avg/max: 0/1.5000/0",
+        "Latency min/avg/max: 0/2/0",
         "Received: 5",
         "Sent: 0",
         "Connections: 2",

@@ -49,7 +49,6 @@ def test_a_goodbye_names_address_and_session(cluster):
 def test_a_handshake_that_fails_says_why(cluster, frames, reason, sent):
     """Nonsense, a client that is ahead of this node, a session that nobody has."""
     cluster.connected().ask(frames.create(1, b"/a"))
-    cluster.service().set_serving(sent != "future", cluster.now_ms)
     sent = {
         "future": frames.connect(zxid=1 << 40),
         "unknown": frames.connect(session_id=2),

@@ -27,8 +27,7 @@ def test_the_timeout_is_clamped(cluster, wanted, granted):
 
 
 def test_a_client_that_has_seen_more_is_closed_without_an_answer_zk_5(cluster, frames):
-    """A node that is behind the client's last zxid and has no leader does not serve it."""
-    cluster.service().set_serving(False, cluster.now_ms)
+    """A node behind the client's last zxid does not serve it."""
     client = cluster.client()
     assert client.connect(zxid=cluster.service().tree.zxid + 1) == b""
     assert client.closed
@@ -333,19 +332,28 @@ def test_no_write_is_answered_between_the_two_entries_of_an_expiry(make_cluster,
 def test_a_client_that_is_ahead_of_the_whole_cluster_is_told_its_session_is_over(cluster):
     """After a restore even a session that is in the backup has seen what is now lost."""
     old = cluster.connected()
+    resume = {"session_id": old.session_id, "password": old.password, "zxid": 1_000}
+    assert cluster.client().connect(**resume) == b""
     client = cluster.client()
-    assert client.connect(session_id=old.session_id, password=old.password, zxid=1_000)
+    assert client.connect(**resume)
     assert (client.session_id, client.closed) == (0, True)
+    assert cluster.client().connect(zxid=1_000) == b""
     assert cluster.connected(zxid=1_000).session_id != old.session_id
 
 
 def test_a_client_that_is_only_ahead_of_its_node_keeps_its_session(cluster, frames):
-    """The node catches up before it decides."""
+    """A read point that was requested before the handshake proves nothing."""
     old = cluster.connected()
+    cluster.connected().send(frames.sync(1))
+    cluster.gather()
     old.send(frames.create(1, b"/a"))
     seen = cluster.service().tree.zxid + 1
-    gone = cluster.client()
-    gone.send(frames.connect(zxid=seen))
-    gone.hang_up()
-    client = cluster.connected(session_id=old.session_id, password=old.password, zxid=seen)
-    assert client.session_id == old.session_id
+    resume = {"session_id": old.session_id, "password": old.password, "zxid": seen}
+    for _ in range(2):
+        client = cluster.client()
+        client.send(frames.connect(**resume))
+        cluster.release()
+        cluster.flush()
+        assert (client.closed, client.received) == (True, b"")
+    cluster.run()
+    assert cluster.connected(**resume).session_id == old.session_id
