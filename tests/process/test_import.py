@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from harness import environment, quorate_command, run_quorate, wait_until
+from harness import Cluster, environment, quorate_command, run_quorate, wait_until
 from services import SYSTEMS, Ensemble
 
 import quorate
@@ -119,3 +119,81 @@ def test_a_part_is_copied_to_a_place_of_its_own(target: Ensemble) -> None:
         copied = run_quorate("import", "--from", target.hosts + "/part", *place)
         assert copied.returncode == 0, copied.stderr
         assert client.get("/copies/part/a").data == b"1"
+
+
+def import_once(source: str, target: str, *options: str) -> subprocess.CompletedProcess[str]:
+    return run_quorate("import", "--once", "--from", source, "--to", target, *options, seconds=120)
+
+
+def test_an_empty_queue_keeps_its_counter(target: Ensemble) -> None:
+    """Numbers go on although no numbered child is left, however long the parent's path is."""
+    with quorate.connect_sync(target.hosts) as client:
+        client.create("/drained")
+        with client.transaction() as change:
+            for _ in range(500):
+                change.create("/drained/item")
+                change.delete("/drained/item")
+        place = "/" + "long" * 500
+        done = import_once(target.hosts + "/drained", target.hosts + place)
+        assert done.returncode == 0, done.stderr
+        assert client.create(f"{place}/n-", sequential=True) == f"{place}/n-0000000500"
+
+
+def test_hidden_hashes_are_not_copied(source: Ensemble, target: Ensemble) -> None:
+    """Without admin permission a client reads bob:x, which no password would match."""
+    acl = (AclEntry(Permission.READ, "world", "anyone"), AclEntry.digest("bob", "secret"))
+    with quorate.connect_sync(source.hosts) as old:
+        old.create("/public", acl=acl)
+    place = f"{target.hosts}/hidden-{source.system}"
+    refused = import_once(source.hosts, place)
+    assert refused.returncode == 1
+    assert "/public: reading the hashes in its ACL needs admin permission" in refused.stderr
+    done = import_once(source.hosts, place, "--from-auth", "bob:secret", "--auth", "bob:secret")
+    assert done.returncode == 0, done.stderr
+    assert "warning" not in done.stderr
+    with quorate.connect_sync(place, auth=("bob", "secret")) as new:
+        assert new.get_acl("/public").entries == acl
+
+
+@pytest.fixture(scope="module")
+def tuned(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """A node with larger requests and another hash than the defaults."""
+    options = ["--request-max", "4MiB", "--digest-algorithm", "SHA-256"]
+    with Cluster(tmp_path_factory.mktemp("tuned"), 1, options) as cluster:
+        cluster.start()
+        yield cluster.servers
+
+
+def test_shell_and_import_follow_the_limit_of_the_node(tuned: str, target: Ensemble) -> None:
+    """3 MB pass where they are allowed; elsewhere the error names the znode and the setting."""
+
+    def create(servers: str) -> subprocess.CompletedProcess[bytes]:
+        command = quorate_command("shell", "--servers", servers, "create", "-p", "/large/a", "-")
+        return subprocess.run(
+            command, input=data, env=environment(), capture_output=True, timeout=60, check=False
+        )
+
+    data = b"x" * 3_000_000
+    assert b"raise request_max" in create(target.hosts).stderr
+    assert create(tuned).returncode == 0
+    refused = import_once(f"{tuned}/large", f"{target.hosts}/large").stderr
+    assert "/a" in refused
+    assert "raise request_max" in refused
+    with quorate.connect_sync(tuned) as client:
+        for number in range(24):  # more than a node buffers for one client
+            client.create(f"/large/{number}", data)
+        done = import_once(f"{tuned}/large", f"{tuned}/large-copy")
+        assert done.returncode == 0, done.stderr
+        assert client.get("/large-copy/a").data == data
+
+
+def test_owners_keep_access_with_another_digest_algorithm(tuned: str, target: Ensemble) -> None:
+    """The shell hashes as it is told, and the import names the setting that the target needs."""
+    shell = ("shell", "--servers", tuned, "--digest-algorithm", "SHA-256", "--auth", "bob:secret")
+    run_quorate(*shell, "create", "-p", "--acl", "user:bob:secret:cdrwa", "/owned/a", "his")
+    as_bob = ("--from-auth", "bob:secret", "--auth", "bob:secret")
+    assert import_once(f"{tuned}/owned", f"{tuned}/moved", *as_bob).returncode == 0
+    assert run_quorate(*shell, "get", "/moved/a").stdout == "his"
+    mismatched = import_once(f"{tuned}/owned", f"{target.hosts}/moved", *as_bob)
+    assert mismatched.returncode == 1
+    assert "SHA-256; its users are locked out" in mismatched.stderr

@@ -15,7 +15,7 @@ from quorate.cli.shell.access import format_entry, parse_entries
 from quorate.cli.shell.completion import complete
 from quorate.cli.shell.group import COMMANDS, run_line, run_lines
 from quorate.cli.shell.shell import Shell, readable
-from quorate.client import AclEntry, BadVersion, Created, NoNode, Permission, Stat, Znode
+from quorate.client import AclEntry, BadVersion, Created, NoAuth, NoNode, Permission, Stat, Znode
 from quorate.errors import UsageError
 
 
@@ -25,6 +25,7 @@ class Tree:
     def __init__(self) -> None:
         self.data: dict[str, bytes] = {"/": b"", "/app": b"", "/app/a": b"1", "/app/b b": b"\xff"}
         self.state = None
+        self.request_bytes_max = 1000
 
     def stat(self, path: str) -> Stat:
         below = len(self.children(path)) if path in self.data else 0
@@ -222,3 +223,22 @@ def test_passwords_are_not_kept_in_the_history(tmp_path: Any) -> None:
 def test_every_command_explains_itself() -> None:
     """The list shows the first line of each help."""
     assert all(isinstance(each, click.Command) and each.help for each in COMMANDS.values())
+
+
+def test_an_unreadable_znode_does_not_hide_its_siblings(capsys: pytest.CaptureFixture[str]) -> None:
+    """``exists`` needs read permission; listings mark the znode and go on, and ``cd`` enters it."""
+
+    class Guarded(Tree):
+        def children(self, path: str) -> list[str]:  # exists calls it too
+            if path == "/app/a":
+                raise NoAuth(path)
+            return super().children(path)
+
+    shell = Shell(Guarded())  # type: ignore[arg-type]
+    for line in ("ls -l /app", "tree /app", "tree --depth 1 /app"):
+        run_line(shell, line)
+        _, first, second = capsys.readouterr().out.splitlines()
+        assert "no read permission" in first
+        assert "b b" in second
+    run_line(shell, "cd /app/a")
+    assert shell.place == "/app/a"

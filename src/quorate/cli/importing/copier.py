@@ -15,12 +15,12 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, TypeVar
 
-from quorate.client import AclEntry, Client, NodeExists, NoNode, NotEmpty, Stat
+from quorate.client import AclEntry, Client, NoAuth, NodeExists, NoNode, NotEmpty, Stat
+from quorate.errors import UsageError
 
 CONCURRENCY_MAX: Final = 128
 """Maximum number of znodes copied concurrently."""
@@ -28,8 +28,11 @@ CONCURRENCY_MAX: Final = 128
 STEP: Final = 400
 """Maximum increase of a sequence counter per transaction."""
 
+_T = TypeVar("_T")
+
 SYSTEM: Final = "/zookeeper"
-_NUMBERED: Final = re.compile(r"\d{10}\Z")
+_HIDDEN_HASH: Final = "x"
+_PAIR_BYTES_MAX: Final = 128  # a create and a delete in a transaction, without their paths
 
 
 @dataclass(slots=True)
@@ -57,6 +60,8 @@ class Copier:
         source: what is copied.
         target: where to.
         excluded: a path that is not copied, with all below it.
+        target_root: the chroot of ``target``, which counts towards the size of its requests.
+        hash_lengths: for each length of hash in digest ACLs, the first path that has one.
         copied: paths that this object wrote, or found equal.
         tally: since the last ``compare`` began.
     """
@@ -64,9 +69,11 @@ class Copier:
     source: Client
     target: Client
     excluded: str = SYSTEM
+    target_root: str = ""
+    hash_lengths: dict[int, str] = field(default_factory=dict)
     copied: set[str] = field(default_factory=set)
     tally: Tally = field(default_factory=Tally)
-    _counters: dict[str, int] = field(default_factory=dict)  # of parents of numbered children
+    _counters: dict[str, int] = field(default_factory=dict)  # that may be behind at the target
 
     async def compare(self) -> Tally:
         """Synchronise the whole tree; return the counts of what was done.
@@ -78,7 +85,7 @@ class Copier:
         seen: set[str] = set()
         level = ["/"]
         while level:
-            found = await _copy_concurrently(level, self._copy)
+            found = await _concurrently(level, self._copy)
             seen.update(path for path, names in zip(level, found, strict=True) if names is not None)
             level = [
                 _join(path, name)
@@ -89,8 +96,7 @@ class Copier:
         for path in sorted(self.copied - seen, key=len, reverse=True):
             await self._delete(path)
         counters, self._counters = self._counters, {}
-        for path, number in counters.items():
-            await self._raise_counter(path, number)
+        await _concurrently(counters, lambda path: self._raise_counter(path, counters[path]))
         return self.tally
 
     async def refresh(self, path: str) -> None:
@@ -117,6 +123,7 @@ class Copier:
             names = await self.source.children(path)
         except NoNode:
             return None
+        self._check_hashes(path, entries)
         self.tally.seen += 1
         self.tally.size_bytes += len(data)
         try:
@@ -129,10 +136,19 @@ class Copier:
             if await self._copy(parent) is None:
                 return None
             await self._write(path, data, entries)
+        except UsageError as error:
+            raise UsageError(f"{error}; raise request_max on the target's nodes") from None
         self.copied.add(path)
-        if any(_NUMBERED.search(name) for name in names):
+        if creates(stat):  # even without children now: an empty queue must not reuse its numbers
             self._counters[path] = creates(stat)
         return names
+
+    def _check_hashes(self, path: str, entries: tuple[AclEntry, ...]) -> None:
+        """Refuse an ACL with hidden hashes: its copy would lock its users out."""
+        for hashed in (each.id.rpartition(":")[2] for each in entries if each.scheme == "digest"):
+            if hashed == _HIDDEN_HASH:
+                raise NoAuth(f"{path}: reading the hashes in its ACL needs admin permission", path)
+            self.hash_lengths.setdefault(len(hashed), path)
 
     async def _write(self, path: str, data: bytes, entries: tuple[AclEntry, ...]) -> None:
         """Create or change one znode at the target."""
@@ -171,8 +187,9 @@ class Copier:
         by = number - creates(stat) if stat is not None else 0
         self.tally.changed += by > 0
         name = _join(path, "quorate-import")
+        pair_bytes = _PAIR_BYTES_MAX + 2 * len((self.target_root + name).encode())
         while by > 0:
-            step = min(by, STEP)
+            step = min(by, STEP, max(1, self.target.request_bytes_max // pair_bytes))
             async with self.target.transaction() as transaction:
                 for _ in range(step):
                     transaction.create(name)
@@ -192,15 +209,13 @@ def _join(path: str, name: str) -> str:
     return f"{path.rstrip('/')}/{name}"
 
 
-async def _copy_concurrently(
-    paths: Iterable[str], copy: Callable[[str], Awaitable[list[str] | None]]
-) -> list[list[str] | None]:
-    """Copy paths with bounded concurrency; return the results in order."""
+async def _concurrently(paths: Iterable[str], call: Callable[[str], Awaitable[_T]]) -> list[_T]:
+    """Process paths with bounded concurrency; return the results in order."""
     bound = asyncio.Semaphore(CONCURRENCY_MAX)
 
-    async def one(path: str) -> list[str] | None:
+    async def one(path: str) -> _T:
         async with bound:
-            return await copy(path)
+            return await call(path)
 
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(one(path)) for path in paths]

@@ -28,6 +28,8 @@ POLL_SECONDS = 10.0
 _SHOW_SECONDS = 1.0
 _FROM_TLS = "--from-tls"
 _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+_OTHER_HASHES = {24: "MD5", 40: "SHA-224", 44: "SHA-256", 64: "SHA-384", 88: "SHA-512"}
+"""By their length in base 64. SHA-3 has the same lengths."""
 
 _HELP = """Copy a running ZooKeeper's tree, and follow it until its clients have moved.
 
@@ -98,7 +100,9 @@ def command(
         connect(target, auth=auth, tls=tls),
     )
     are_parts = all(parse_hosts(hosts)[1] for hosts in (source, target))
-    copier = Copier(*clients, excluded="" if are_parts else SYSTEM)
+    copier = Copier(
+        *clients, excluded="" if are_parts else SYSTEM, target_root=parse_hosts(target)[1]
+    )
     try:
         tally = asyncio.run(_import(copier, once=once, merge=merge))
     except (QuorateError, BaseExceptionGroup) as error:  # a TaskGroup raises a group
@@ -137,12 +141,24 @@ async def _import(copier: Copier, *, once: bool, merge: bool) -> Tally:
         watch = source.watch("/", recursive=True)
         with suppress(Unsupported):  # ZooKeeper before 3.6 is polled instead
             await watch.open()
-        await _compare_with_progress(copier, "copying")
+        try:
+            await _compare_with_progress(copier, "copying")
+        finally:  # the wrong algorithm may be why the target refused something
+            _warn_of_hashes(copier)
         if not once:
             await _follow(copier, watch)
         while (await _compare_with_progress(copier, "comparing")).differences:
             pass  # the source may have changed again during this comparison
         return copier.tally
+
+
+def _warn_of_hashes(copier: Copier) -> None:
+    for length, path in copier.hash_lengths.items():
+        if name := _OTHER_HASHES.get(length):
+            _say(
+                f"warning: the ACL of {path} has a hash as long as {name}; its users are locked "
+                "out unless the target's digest_algorithm equals the source's digestAlg"
+            )
 
 
 async def _follow(copier: Copier, watch: Watch) -> None:

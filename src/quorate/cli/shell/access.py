@@ -34,16 +34,16 @@ def format_entry(entry: AclEntry) -> str:
     return f"{entry.scheme}:{entry.id}:{letters}"
 
 
-def parse_entries(texts: Iterable[str]) -> list[AclEntry]:
-    """Read entries.
+def parse_entries(texts: Iterable[str], algorithm: str = "sha1") -> list[AclEntry]:
+    """Read entries; passwords are hashed with ``algorithm``.
 
     Raises:
         UsageError: an entry is invalid; the message says what is wrong with it.
     """
-    return [_parse(text) for text in texts]
+    return [_parse(text, algorithm) for text in texts]
 
 
-def _parse(text: str) -> AclEntry:
+def _parse(text: str, algorithm: str) -> AclEntry:
     scheme, colon, rest = text.partition(":")
     name, second, letters = rest.rpartition(":")
     if not colon or not second:
@@ -59,5 +59,5 @@ def _parse(text: str) -> AclEntry:
         user, separator, password = name.partition(":")
         if not separator:
             raise UsageError(f"{text!r} needs a password: user:NAME:PASSWORD:{letters}")
-        return AclEntry.digest(user, password, permissions)
+        return AclEntry.digest(user, password, permissions, algorithm=algorithm)
     return AclEntry(permissions, scheme, name)

@@ -76,12 +76,21 @@ quorate shell --json stat /app          for programs
     metavar="USER:PASSWORD",
     help="Credentials for access control lists (QUORATE_AUTH).",
 )
+@click.option(
+    "--digest-algorithm",
+    default="sha1",
+    show_default=True,
+    envvar="QUORATE_DIGEST_ALGORITHM",
+    metavar="HASH",
+    help="The nodes' hash, for user:NAME:PASSWORD in ACLs (QUORATE_DIGEST_ALGORITHM).",
+)
 @click.option("--json", "as_json", is_flag=True, help="One JSON object per answer.")
 @tls_options
 @click.argument("words", nargs=-1, type=click.UNPROCESSED, metavar="[COMMAND [ARGS]...]")
 def command(
     servers: str,
     auth: tuple[str, str] | None,
+    digest_algorithm: str,
     as_json: bool,
     tls_ca: Path | None,
     tls_cert: Path | None,
@@ -106,6 +115,7 @@ def command(
                 as_json=as_json,
                 is_exact=bool(words) and not is_terminal,
                 is_scripted=not words,
+                digest_algorithm=digest_algorithm,
             )
             if words:
                 run_words(shell, list(words))

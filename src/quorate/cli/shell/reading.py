@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import click
 
 from quorate.cli.shell.access import format_entry
 from quorate.cli.shell.shell import Shell, describe
-from quorate.client import EventKind, NoNode, Stat
+from quorate.client import EventKind, NoAuth, NoNode, Stat
 
 DEPTH_MAX = 64
+_UNREADABLE = "no read permission"
 _WORDS = {
     EventKind.CREATED: "created",
     EventKind.DELETED: "deleted",
@@ -35,22 +38,31 @@ def ls(shell: Shell, is_long: bool, path: str) -> None:
     if not is_long:
         shell.say("\n".join(names), path=place, children=names)
         return
-    stats = {name: shell.client.exists(shell.path(f"{place}/{name}")) for name in names}
-    found = {name: stat for name, stat in stats.items() if stat is not None}
+    found: dict[str, Stat | None] = {}
+    for name in names:
+        try:
+            if stat := shell.client.exists(shell.path(f"{place}/{name}")):
+                found[name] = stat
+        except NoAuth:
+            found[name] = None
     if shell.as_json:
-        shell.say("", path=place, children={name: stat._asdict() for name, stat in found.items()})
+        stats = {name: stat._asdict() if stat else None for name, stat in found.items()}
+        shell.say("", path=place, children=stats)
         return
-    rows = [
-        (
-            name + ("*" if stat.is_ephemeral else "/" if stat.num_children else ""),
-            str(stat.data_length),
-            str(stat.version),
-            str(stat.num_children),
-            f"{stat.modified_at:%Y-%m-%d %H:%M:%S}",
-        )
-        for name, stat in found.items()
-    ]
+    rows = [_row(name, stat) for name, stat in found.items()]
     shell.table(("name", "bytes", "version", "children", "modified (UTC)"), rows)
+
+
+def _row(name: str, stat: Stat | None) -> tuple[str, ...]:
+    if stat is None:
+        return name, "?", "?", "?", _UNREADABLE
+    return (
+        name + ("*" if stat.is_ephemeral else "/" if stat.num_children else ""),
+        str(stat.data_length),
+        str(stat.version),
+        str(stat.num_children),
+        f"{stat.modified_at:%Y-%m-%d %H:%M:%S}",
+    )
 
 
 @click.command("tree")
@@ -81,12 +93,16 @@ def _draw_subtree(
         below: dict[str, object] = {}
         found[name] = below
         child = shell.path(f"{path}/{name}")
-        if depth > 1:
-            _draw_subtree(
-                shell, child, indent + ("    " if is_last else "│   "), depth - 1, lines, below
-            )
-        elif (stat := shell.client.exists(child)) is not None and stat.num_children:
-            lines[-1] += f"  ({stat.num_children} more)"
+        try:
+            if depth > 1:
+                _draw_subtree(
+                    shell, child, indent + ("    " if is_last else "│   "), depth - 1, lines, below
+                )
+            elif (stat := shell.client.exists(child)) is not None and stat.num_children:
+                lines[-1] += f"  ({stat.num_children} more)"
+        except NoAuth:
+            lines[-1] += f"  ({_UNREADABLE})"
+            found[name] = None
 
 
 @click.command("get")
@@ -150,7 +166,8 @@ def acl(shell: Shell, path: str) -> None:
 def cd(shell: Shell, path: str) -> None:
     """Change the base of relative paths."""
     place = shell.path(path)
-    _known(place, shell.client.exists(place))
+    with suppress(NoAuth):  # it exists, and its children may be readable
+        _known(place, shell.client.exists(place))
     shell.place = place
 
 

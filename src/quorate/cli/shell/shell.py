@@ -29,6 +29,7 @@ class Shell:
         as_json: print JSON.
         is_exact: data is written raw, without a trailing newline.
         is_scripted: commands come from standard input, so data cannot.
+        digest_algorithm: the service's hash for digest ACLs.
         place: the base of relative paths.
     """
 
@@ -39,11 +40,13 @@ class Shell:
         as_json: bool = False,
         is_exact: bool = False,
         is_scripted: bool = False,
+        digest_algorithm: str = "sha1",
     ) -> None:
         self.client = client
         self.as_json = as_json
         self.is_exact = is_exact
         self.is_scripted = is_scripted
+        self.digest_algorithm = digest_algorithm
         self.place = "/"
 
     def path(self, path: str) -> str:

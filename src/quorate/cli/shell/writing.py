@@ -24,7 +24,13 @@ def _data(shell: Shell, text: str) -> bytes:
     if shell.is_scripted or sys.stdin.isatty():
         reason = "commands come from there" if shell.is_scripted else "this is a terminal"
         raise UsageError(f"- takes the data from standard input, but {reason}")
-    return sys.stdin.buffer.read()
+    bytes_max = shell.client.request_bytes_max
+    data = sys.stdin.buffer.read(bytes_max + 1)
+    if len(data) > bytes_max:
+        raise UsageError(
+            f"standard input exceeds {bytes_max:,} bytes; raise request_max on the nodes"
+        )
+    return data
 
 
 @click.command("create")
@@ -59,7 +65,7 @@ def create(
         container=container,
         make_parents=make_parents,
         ttl_ms=ttl_ms,
-        acl=parse_entries(entries) if entries else OPEN_ACL,
+        acl=parse_entries(entries, shell.digest_algorithm) if entries else OPEN_ACL,
     )
     shell.say(str(created), path=str(created), fence=created.fence, stat=created.stat._asdict())
 
@@ -110,7 +116,9 @@ Permissions: c create and d delete children, r read, w write, a change this list
 def chacl(shell: Shell, version: int | None, path: str, entries: tuple[str, ...]) -> None:
     """Replace the access control list."""
     place = shell.path(path)
-    stat = shell.client.set_acl(place, parse_entries(entries), version=version)
+    stat = shell.client.set_acl(
+        place, parse_entries(entries, shell.digest_algorithm), version=version
+    )
     shell.say("", path=place, stat=stat._asdict())
 
 
