@@ -12,7 +12,7 @@ BIN  := $(VENV)/bin
 PIP  := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 PURE := not process and not conformance
 
-.PHONY: help up compiled test lint types unit process conformance acceptance bench bench-peers promtool clean
+.PHONY: help up compiled test lint types unit process conformance applications acceptance bench bench-peers promtool clean
 .DELETE_ON_ERROR:
 
 help:
@@ -24,6 +24,7 @@ help:
 	@echo "make unit          tests without processes, two at a time"
 	@echo "make process       tests that start real nodes"
 	@echo "make conformance   other people's clients against real nodes"
+	@echo "make applications  install Patroni, ClickHouse, Solr and clients for these tests (1.5 GB)"
 	@echo "make acceptance    write docs/acceptance.md again from the tests"
 	@echo "make promtool      fetch what checks the alert rules (Debian, Ubuntu; 19 MB)"
 	@echo "make bench         quorate beside ZooKeeper, etcd and Redis on this machine, in ten minutes"
@@ -90,6 +91,9 @@ $(BIN)/promtool: | $(VENV)/.run
 	@place=$$(mktemp -d) && trap 'rm -rf "$$place"' EXIT && chmod 755 "$$place" && cd "$$place" && \
 	{ $(FETCH) prometheus || { apt-get update -qq && $(FETCH) prometheus; }; } && \
 	dpkg-deb --extract prometheus_*.deb . && cp usr/bin/promtool "$(abspath $@)"
+
+applications: | $(VENV)/.run
+	@tests/conformance/install_applications $(VENV)
 
 acceptance: $(VENV)/.test
 	$(BIN)/python tests/tidy/acceptance.py --write

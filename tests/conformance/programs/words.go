@@ -1,0 +1,17 @@
+// Prints as JSON what the Go client's parsers make of srvr, cons and ruok. Arguments: servers.
+package main
+
+import (
+	"encoding/json"
+	"os"
+	"time"
+
+	"github.com/samuel/go-zookeeper/zk"
+)
+
+func main() {
+	servers, timeout := os.Args[1:], 10*time.Second
+	srvr, _ := zk.FLWSrvr(servers, timeout)
+	cons, _ := zk.FLWCons(servers, timeout)
+	json.NewEncoder(os.Stdout).Encode([]interface{}{srvr, cons, zk.FLWRuok(servers, timeout)})
+}

@@ -1,0 +1,180 @@
+"""Clients of each language miss changes while they are disconnected, and resume on another node.
+
+A program in ``programs/`` takes ``SERVER ROOT [USER:PASSWORD]``, watches the znodes named below,
+prints ``ready``, and then prints ``TYPE PATH`` for each event. The same tests run on ZooKeeper,
+which shows that they expect the right events.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections import defaultdict
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from applications import PROGRAMS, build, running
+from harness import HOST, started, wait_until
+from kazoo.client import KazooClient
+from relay import Relay
+from services import SYSTEMS, Ensemble
+
+import quorate
+from quorate.client import OPEN_ACL, AclEntry, sync
+
+pytestmark = pytest.mark.conformance
+
+USER = ("bob", "secret")
+CREATED, DELETED, CHANGED, CHILDREN = 1, 2, 3, 4
+MISSED = {
+    "changed": CHANGED,
+    "deleted": DELETED,
+    "created": CREATED,
+    "grown": CHILDREN,
+    "shrunk": CHILDREN,
+}
+LATER = {"same": CHANGED, "absent": CREATED, "childless": CHILDREN}
+
+
+class Story:
+    """The znodes of one test, and the client that changes them. Only ``user`` may read them."""
+
+    def __init__(self, servers: Ensemble, writer: sync.Client, relay: Relay, user: str) -> None:
+        self.writer, self.address, self.user = writer, relay.address, user
+        self.first_connection = relay.to(servers.ports[max(servers.ports)][0])
+        self.second_connection = relay.to(servers.ports[1][0])
+        self.root = str(writer.create("/watches-", sequential=True))
+        self.create("changed", "deleted", "same", "grown", "shrunk", "shrunk/a", "childless")
+
+    def create(self, *names: str) -> None:
+        acl = [AclEntry.digest(*USER)] if self.user else OPEN_ACL
+        for name in names:
+            self.writer.create(f"{self.root}/{name}", b"old", acl=acl)
+
+    def cause_missed(self) -> None:
+        self.writer.set(f"{self.root}/changed", b"between")
+        self.writer.set(f"{self.root}/changed", b"new")
+        self.writer.delete(f"{self.root}/deleted")
+        self.writer.delete(f"{self.root}/shrunk/a")
+        self.create("created", "grown/a")
+
+    def cause_later(self) -> None:
+        self.writer.set(f"{self.root}/same", b"new")
+        self.create("absent", "childless/a")
+
+    def lines(self, events: dict[str, int]) -> list[str]:
+        return [f"{kind} {self.root}/{name}" for name, kind in events.items()]
+
+
+@pytest.fixture(scope="module", params=SYSTEMS)
+def servers(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Ensemble]:
+    size = 3 if request.param == "quorate" else 1
+    with Ensemble(request.param, tmp_path_factory.mktemp("servers"), size) as ensemble:
+        yield ensemble
+
+
+@pytest.fixture(params=["", ":".join(USER)], ids=["anonymous", "auth"])
+def story(request: pytest.FixtureRequest, servers: Ensemble) -> Iterator[Story]:
+    # The writer uses the node of the second connection, which has thus applied all missed changes.
+    with (
+        quorate.connect_sync(f"{HOST}:{servers.ports[1][0]}", auth=USER) as writer,
+        contextlib.closing(Relay()) as relay,
+    ):
+        yield Story(servers, writer, relay, request.param)
+
+
+@pytest.fixture(scope="module")
+def built() -> dict[str, list[str | Path]]:
+    return {}
+
+
+@pytest.mark.parametrize(
+    "name", ["Watches.java", "CuratorWatches.java", "watches.c", "watches.go", "watches.js"]
+)
+def test_every_missed_event_arrives_once(
+    name: str, story: Story, built: dict[str, list[str | Path]], tmp_path: Path
+) -> None:
+    """Watches that missed a change fire and are used up; the others fire at their next change."""
+    if name not in built:
+        built[name] = build(PROGRAMS / name, tmp_path)
+    command = [*built[name], story.address, story.root, *story.user.split()]
+    printed = tmp_path / "events"
+
+    def lines(count: int) -> list[str]:
+        with contextlib.suppress(TimeoutError):  # the assertion shows which are missing
+            wait_until(lambda: printed.read_text().count("\n") >= count, 30, "all events")
+        return printed.read_text().splitlines()
+
+    with printed.open("wb") as file, running(command, tmp_path / "log", stdout=file):
+        with story.first_connection:
+            assert lines(1) == ["ready"]
+        story.cause_missed()
+        with story.second_connection:
+            count = 1 + len(MISSED)
+            assert sorted(lines(count)[1:]) == sorted(story.lines(MISSED))
+            story.writer.set(f"{story.root}/changed", b"unwatched")
+            story.create("deleted", "grown/b")
+            story.cause_later()
+            assert lines(count + len(LATER))[count:] == story.lines(LATER)
+
+
+def test_kazoo_reads_every_new_state(story: Story) -> None:
+    """kazoo restores no watches, but its recipes read again in the same session."""
+    states = defaultdict(list)
+    kazoo = KazooClient(story.address, 20, auth_data=[("digest", story.user)] if story.user else [])
+
+    def note_children(name: str, children: list[str]) -> None:
+        if states[name][-1:] != [children]:  # ChildrenWatch also reports an unchanged list
+            states[name].append(children)
+
+    with contextlib.ExitStack() as stack:
+        with story.first_connection:
+            session = stack.enter_context(started(kazoo)).client_id
+            for name, kind in (MISSED | LATER).items():
+                path = f"{story.root}/{name}"
+                if kind == CHILDREN:
+                    kazoo.ChildrenWatch(path, lambda found, name=name: note_children(name, found))
+                else:
+                    kazoo.DataWatch(path, lambda data, *_, name=name: states[name].append(data))
+        story.cause_missed()
+        with story.second_connection, stack:
+            wait_until(lambda: all(states[name][1:] for name in MISSED), 30, "missed changes")
+            story.cause_later()
+            wait_until(lambda: all(states[name][1:] for name in LATER), 30, "later changes")
+            assert kazoo.client_id == session
+    assert states == {
+        "changed": [b"old", b"new"],
+        "same": [b"old", b"new"],
+        "created": [None, b"old"],
+        "absent": [None, b"old"],
+        "grown": [[], ["a"]],
+        "childless": [[], ["a"]],
+        "deleted": [b"old", None],
+        "shrunk": [["a"], []],
+    }
+
+
+def test_our_client_reports_every_gap_once(story: Story) -> None:
+    """A znode that changed or is absent gets one MISSED, and every watch stays set."""
+    client = quorate.connect_sync(story.address, auth=USER if story.user else None)
+    with contextlib.ExitStack() as stack:
+        with story.first_connection:
+            stack.enter_context(client)
+            watches = {
+                name: stack.enter_context(client.watch(f"{story.root}/{name}"))
+                for name in MISSED | LATER
+            }
+        story.cause_missed()
+        with story.second_connection, stack:
+
+            def kinds(*names: str) -> list[str]:
+                return [next(watches[name]).kind.name for name in names]
+
+            assert set(kinds(*MISSED, "absent")) == {"MISSED"}
+            client.sync("/")  # answered after the client has probed the other znodes
+            story.cause_later()
+            assert kinds(*LATER) == ["CHANGED", "CREATED", "CHILDREN"]
+            story.create("deleted", "changed/b", "created/b", "grown/b", "shrunk/b")
+            assert kinds(*MISSED) == ["CHILDREN", "CREATED", *["CHILDREN"] * 3]
