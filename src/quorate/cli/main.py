@@ -31,6 +31,7 @@ _COMMANDS = {
     ),
     "lock": ("quorate.cli.locking.commands:lock", "Run a command while holding a lock."),
     "lead": ("quorate.cli.locking.commands:lead", "Run a service on one machine at a time."),
+    "convert": ("quorate.cli.convert.group", "Print the settings that correspond to a zoo.cfg."),
     "import": (
         "quorate.cli.importing.group",
         "Copy a running ZooKeeper's tree, and follow it until clients move.",

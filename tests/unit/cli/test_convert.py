@@ -1,0 +1,162 @@
+"""``quorate convert``: from zoo.cfg to settings that a node accepts."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from quorate.cli.convert.conversion import Conversion
+from quorate.cli.convert.counterparts import COUNTERPARTS
+from quorate.cli.convert.group import command
+from quorate.cli.convert.properties import parse_properties
+from quorate.errors import UsageError
+from quorate.node.settings.node_settings import BY_KEY
+from quorate.node.settings.sources import load_settings
+
+PAGE = (Path(__file__).parents[3] / "docs" / "moving-from-zookeeper.md").read_text(encoding="utf-8")
+BASE = "dataDir=/zk\nclientPort=2181\n"
+
+
+def convert(words: str) -> Conversion:
+    """Convert ``BASE`` and further properties; those with -D are system properties."""
+    lines = [word for word in words.split() if not word.startswith("-D")]
+    defined = dict(word[2:].split("=", 1) for word in words.split() if word.startswith("-D"))
+    return Conversion(parse_properties(BASE + "\n".join(lines)), defined, 1)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "latin-1"])
+def test_the_example_of_the_page(tmp_path: Path, encoding: str) -> None:
+    """However an editor saved the file, the output is as shown and a node accepts it."""
+    shown = dict(re.findall(r"^```(\w+)\n(.*?)^```", PAGE, re.MULTILINE | re.DOTALL))
+    file = tmp_path / "zoo.cfg"
+    file.write_text(shown["properties"] + "# Zürich", encoding, newline="\r\n")
+    done = CliRunner().invoke(command, [str(file), "--id", "1", "-Djute.maxbuffer=4194304"])
+    assert (done.exit_code, done.output) == (0, shown["toml"])
+    file.write_text(done.output)
+    assert load_settings({}, {}, file).limits.session_timeout_max_ms == 40_000
+
+
+def test_the_page_shows_the_table_of_the_converter() -> None:
+    """Every row is on the page, and names only settings that exist."""
+    for row in COUNTERPARTS:
+        keys = ", ".join(f"`{key}`" for key in row.keys.split())
+        assert f"| {keys} | {row.text} |" in PAGE
+        assert set(re.findall(r"`(\w+)`", row.text)) <= BY_KEY.keys()
+
+
+def test_properties_are_read_as_java_reads_them() -> None:
+    """Three separators, two kinds of comment, continued lines and escapes."""
+    text = "a=0\n a = 1 \nb:2\nc 3\n! d=4\n# e\\\nf=x,\\\n  y\ng=h\\:1\\u00e4\\\\\nh\ni=5 # no\\"
+    found = {"a": "1", "b": "2", "c": "3", "f": "x,y", "g": "h:1ä\\", "h": "", "i": "5 # no"}
+    assert parse_properties(text) == found
+
+
+@pytest.mark.parametrize(
+    ("properties", "expected"),
+    [
+        ("minSessionTimeout=-1", {"tick": "3000ms", "session_timeout_min": None}),
+        ("tickTime=200", {"election_timeout": "100ms", "heartbeat": "20ms"}),
+        ("clientPortAddress=::1 dataLogDir=/log/",
+         {"listen": "[::1]:2181", "data": "/log-quorate"}),
+        ("server.1=a:1:2 server.2=b:1:2:observer", {"cluster": "1=a:1", "client_address": None}),
+        ("server.1=a:1:2:observer server.2=b:1:2 peerType=observer",
+         {"join": "b:1", "join_as": "learner", "peer_listen": "a:1", "cluster": None}),
+        ("clientPort=0 server.1=[::1]:1:2:participant;5",
+         {"listen": "[::]:5", "client_address": "listen"}),
+        ("server.0=a:1:2 server.1=b:1:2 quorumListenOnAllIPs=true",
+         {"cluster": "1=b:1,2=a:1", "peer_listen": "[::]:1"}),
+        ("-Djute.maxbuffer=0x200000 maxCnxns=0",
+         {"request_max": "2097152B", "connections_max": None}),
+        ("-Dzookeeper.maxCnxns=1 maxCnxns=2", {"connections_max": "2"}),
+        ("4lw.commands.whitelist=cons,kill", {"four_letter_words": "cons,isro,mntr,srvr"}),
+        ("admin.enableServer=false admin.serverPort=9", {"admin_listen": None}),
+        ("admin.serverAddress=a", {"admin_listen": "a:8080"}),
+        ("superUser=a -Dzookeeper.superUser.1=b X509AuthenticationProvider.superUser=CN=c",
+         {"superusers": "sasl:b; sasl:a; x509:CN=c"}),
+        ("DigestAuthenticationProvider.digestAlg=SHA3-256", {"digest_algorithm": "SHA3-256"}),
+        ("enforce.auth.schemes=digest skipACL=no", {"require_auth": None}),
+        ("enforce.auth.schemes=digest enforce.auth.enabled=TRUE", {"require_auth": "digest"}),
+        (("sessionRequireClientSASLAuth=true -Djava.security.auth.login.config=/jaas "
+          "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider"),
+         {"require_auth": "sasl", "sasl_users": "/jaas"}),
+        ("-Dreadonlymode.enabled=true reconfigEnabled=true", {"read_only": "on", "reconfig": "on"}),
+    ],
+)  # fmt: skip
+def test_properties_become_settings(properties: str, expected: dict[str, str | None]) -> None:
+    """No warning means that the settings also passed a node's checks."""
+    conversion = convert(properties)
+    assert conversion.warnings == []
+    assert {key: conversion.settings.get(key) for key in expected} == expected
+
+
+@pytest.mark.parametrize(
+    ("properties", "warning"),
+    [
+        ("skipACL=yes", "ACLs are always checked"),
+        ("quorum.auth.enableSasl=true", "peer_tls"),
+        ("authProvider.1=com.example.Ldap", "no plug-ins"),
+        ("tikTime=hunter2", "not a known setting"),
+        ("zookeeper.superUser=hunter2", "ZooKeeper ignores it"),
+        ("-Djute.maxbuffer=50000000", "at most 16MiB"),
+        ("server.1=0.0.0.0:1:2", "that other nodes dial"),
+        ("secureClientPort=2282 ssl.keyStore.password=hunter2", "PEM"),
+        ("sslQuorum=true", "create tls_cert"),
+    ],
+)
+def test_what_cannot_be_converted_gets_a_warning(properties: str, warning: str) -> None:
+    """The warning is in the file too, and the dropped value is not."""
+    conversion = convert(properties)
+    (found,) = conversion.warnings
+    assert warning in found
+    assert found in conversion.toml()
+    assert "hunter2" not in conversion.toml()
+
+
+@pytest.mark.parametrize(
+    ("properties", "error"),
+    [
+        ("tickTime=2s", "tickTime is '2s'"),
+        ("dataDir=", "dataDir is missing"),
+        ("server.1=a", "is not server.ID="),
+        ("server.1=a:99999:2", "server.1: .* the port"),
+        ("server.2=a:1:2", "--id with one of 2"),
+        ("enforce.auth.enabled=true", "set enforce.auth.schemes"),
+    ],
+)
+def test_invalid_properties_are_named(properties: str, error: str) -> None:
+    """The error says which line is wrong."""
+    with pytest.raises(UsageError, match=error):
+        convert(properties)
+
+
+def test_the_id_and_the_dynamic_file_are_found(tmp_path: Path) -> None:
+    """The id comes from myid, members from a file beside zoo.cfg; a warning exits with 1."""
+    file = tmp_path / "zoo.cfg"
+    file.write_text(f"dataDir={tmp_path}\ndynamicConfigFile={tmp_path}/old/dynamic\nskipACL=yes")
+    (tmp_path / "dynamic").write_text("server.7=a:1:2:participant;0.0.0.0:3\nversion=1f")
+    assert "pass --id" in str(CliRunner().invoke(command, [str(file)]).exception)
+    (tmp_path / "myid").write_text("7\n")
+    done = CliRunner().invoke(command, [str(file)])
+    assert done.exit_code == 1
+    assert 'cluster = "7=a:1"\nlisten = "0.0.0.0:3"' in done.output
+
+
+KEYS = [key.replace("*", "1") for row in COUNTERPARTS for key in row.keys.split()]
+VALUES = st.sampled_from(["true", "1", "70000", "a:1:2", "a:1:2:observer;3", '"\n\x7f'])
+
+
+@settings(deadline=None, derandomize=True)
+@given(st.dictionaries(st.sampled_from(KEYS) | st.text(), VALUES | st.text()))
+def test_any_input_gives_toml_or_a_usage_error(properties: dict[str, str]) -> None:
+    """No key or value can break out of its line."""
+    try:
+        conversion = Conversion(parse_properties(BASE) | properties, {}, 1)
+    except UsageError:
+        return
+    assert tomllib.loads(conversion.toml()) == conversion.settings
