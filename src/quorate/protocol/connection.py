@@ -52,6 +52,7 @@ class FrameKind(IntEnum):
     BROKEN = 10  # a protocol error; the bytes are the error message
     REFUSED = 11  # a write rejected before the log
     DENIED = 13  # needs authentication first; set by GuardedConnection, never here
+    NEGOTIATE = 14  # from quorate's own client
 
 
 Pieces: TypeAlias = list[tuple[FrameKind, bytes]]
@@ -73,6 +74,7 @@ _PIECES: dict[int, FrameKind] = {
     int(OpCode.PING): FrameKind.PING,
     int(OpCode.AUTH): FrameKind.AUTH,
     int(OpCode.SASL): FrameKind.AUTH,
+    int(OpCode.NEGOTIATE): FrameKind.NEGOTIATE,
     int(OpCode.CHECK): FrameKind.BROKEN,  # only inside a multi; ZooKeeper 3.8 hangs up
 }
 
@@ -108,7 +110,7 @@ class ClientConnection:
         short_bytes_max: int = FRAME_SIZE_MAX,
         is_refused: Callable[[bytes], bool] = lambda _frame: False,
     ) -> None:
-        assert frame_bytes_max >= CONNECT_BYTES_MAX
+        assert frame_bytes_max >= CONNECT_BYTES_MIN
         self.frame_bytes_max = frame_bytes_max
         self._number = number
         self._short_bytes_max = min(short_bytes_max, frame_bytes_max)
@@ -165,7 +167,7 @@ class ClientConnection:
         if word in _HTTP:
             self._break(pieces, "it speaks HTTP, which is for the admin address")
             return 0
-        if not CONNECT_BYTES_MIN <= length <= CONNECT_BYTES_MAX:
+        if not CONNECT_BYTES_MIN <= length <= min(CONNECT_BYTES_MAX, self.frame_bytes_max):
             self._break(pieces, f"it opened with a frame of {length} bytes; a handshake has 44-45")
             return 0
         stop: int = 4 + length

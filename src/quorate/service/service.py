@@ -1,5 +1,7 @@
 """The client service: handles one node's ZooKeeper requests and applies committed batches.
 
+It also opens and expires sessions, applies backpressure and closes connections.
+
 It is pure, so the node process and the simulator drive the same code. Reads are answered from the
 tree. Writes leave for the log as one payload per turn (one iteration of the driver's loop). When a
 payload is committed it is applied, and each client gets its replies in one write.
@@ -29,6 +31,15 @@ from typing import Final
 
 from quorate.errors import InvariantBroken, RemoteProtocolError
 from quorate.protocol.connection import FrameKind
+from quorate.protocol.extensions import (
+    OWN_CLIENT,
+    OWN_SESSION_PREFIX,
+    Granted,
+    SocketAddress,
+    encode_granted,
+    is_own_session,
+    parse_negotiate,
+)
 from quorate.protocol.four_letter import ServerInfo, ServiceStatistics
 from quorate.protocol.handshake import (
     PASSWORD_BYTES,
@@ -43,12 +54,14 @@ from quorate.protocol.zookeeper import (
     REPLY_SIZE,
     REQUEST_HEADER,
     ErrorCode,
+    Xid,
     encode_reply,
 )
 from quorate.replication.state_machine import ApplyContext
 from quorate.service.admission import AdmissionControl
 from quorate.service.authenticator import Authenticator, Credentials
 from quorate.service.batch import (
+    DISCONNECT_ONLY,
     FRAMES,
     FRAMES_HEAD,
     AddIdentities,
@@ -64,15 +77,17 @@ from quorate.service.batch import (
 )
 from quorate.service.client import Client
 from quorate.service.config_znode import WRITER_CONNECTION, ConfigZnodeWriter, members_znode
-from quorate.service.counters import ClosedConnection, Counters
+from quorate.service.counters import ChangedTimeout, ClosedConnection, Counters
 from quorate.service.fair_queue import FairQueue
 from quorate.service.four_letter_words import FourLetterWords
+from quorate.service.hangups import CLOSE_FRAME, HangupTimers, grant_hangup_ms
 from quorate.service.inspector import ServiceInspector
+from quorate.service.lost_history import LostHistory
 from quorate.service.read_only_mode import ReadOnlyMode
 from quorate.service.reconfigurations import Reconfigurations
 from quorate.service.session_tracker import SessionTracker
 from quorate.service.settings import ServiceSettings
-from quorate.service.watch_requests import answer_watch_request
+from quorate.service.watch_requests import answer_watch_request, tell_withheld_events
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Owner, Session
 from quorate.tree.tree import Tree
@@ -86,6 +101,7 @@ READ_POINTS_MAX: Final = 2
 reads.
 """
 
+_CHANGED_TIMEOUTS_MAX: Final = 100  # between two ticks; the log is rate-limited anyway
 _FRAMES_HEAD_BYTES: Final = FRAMES_HEAD.size
 _BEFORE_SESSION: Final = frozenset({FrameKind.CONNECT, FrameKind.WORD, FrameKind.BROKEN})
 _NEEDS_QUORUM: Final = frozenset({FrameKind.WRITES, FrameKind.SYNC, FrameKind.RECONFIG})
@@ -96,6 +112,11 @@ _AUTH: Final = FrameKind.AUTH
 _WRITES: Final = FrameKind.WRITES
 _CLOSE: Final = FrameKind.CLOSE
 _OK: Final = int(ErrorCode.OK)
+_PING_XID: Final = int(Xid.PING)
+_NO_ZXID: Final = 0
+"""In replies that may precede ``setWatches``. Some clients restore their watches as of the highest
+zxid in any reply, and would miss the changes up to it.
+"""
 
 
 class ClientService:
@@ -138,6 +159,7 @@ class ClientService:
         self._barriers: dict[int, list[Client]] = {}  # by token: clients with a sync or reconfig
         self._readers: dict[int, list[Client]] = {}  # by token: clients with reads, each once
         # Towards the driver.
+        self.changed_timeouts: list[ChangedTimeout] = []
         self._dirty: list[Client] = []  # have output
         self._to_close: list[Client] = []  # to be closed at the end of the turn
         self._full: list[Client] = []  # filled their output this turn
@@ -148,7 +170,7 @@ class ClientService:
         self._paused: dict[int, Client] = {}
         # Collaborators.
         self.watches = ClientWatches(settings.watches_per_connection_max, settings.watches_max)
-        self.tree = Tree(self.watches)
+        self.tree = Tree(self.watches, exists_needs_read=settings.exists_needs_read)
         self.authenticator = Authenticator(settings, random_bytes)
         self.read_only = ReadOnlyMode(
             node_id, incarnation, random_bytes, is_allowed=settings.read_only
@@ -156,6 +178,8 @@ class ClientService:
         self.reconfigurations = Reconfigurations(is_allowed=settings.reconfigurable)
         self.members = ConfigZnodeWriter(random_bytes, settings.session_timeout_min_ms)
         self._session_tracker = SessionTracker(settings)
+        self._lost_history = LostHistory(settings.sessions_max)
+        self._hangups = HangupTimers(settings.sessions_max)
         self._admission = AdmissionControl(settings)
         self._counters = Counters()
         inspector = ServiceInspector(self._clients, self.tree, self.watches)
@@ -165,7 +189,14 @@ class ClientService:
 
     # ---- driver input: clients --- -------------------------------------------------------------
 
-    def client_opened(self, connection: int, address: str, now_ms: int, port: int = 0) -> None:
+    def client_opened(
+        self,
+        connection: int,
+        address: str,
+        now_ms: int,
+        port: int = 0,
+        local: SocketAddress = ("", 0),
+    ) -> None:
         """A client connected from this host; the number is never used again in this process."""
         assert connection not in self._clients
         self.now_ms = self._admission.unfinished.now_ms = now_ms
@@ -179,6 +210,7 @@ class ClientService:
             to_close=self._to_close,
             is_fresh=self.settings.fresh_reads,
             port=port,
+            local=local,
             since_ms=now_ms,
         )
         self._handshake_due_ms[connection] = now_ms + self.settings.handshake_timeout_ms
@@ -220,10 +252,12 @@ class ClientService:
         ):
             self._pause(client)
 
-    def client_closed(self, connection: int) -> None:
-        """A client's connection is gone. Its session stays."""
+    def client_closed(self, connection: int, by_client: bool = False) -> None:
+        """A connection is gone. Its session stays, unless the client has a hang-up timeout."""
         client = self._clients.get(connection)
         if client is not None:
+            if by_client and client.hangup_timeout_ms and client.session is not None:
+                self._hangups.start(client.session.session_id, connection, client.hangup_timeout_ms)
             self._end(client, "hung up")
             client.out.clear()
 
@@ -247,6 +281,8 @@ class ClientService:
         self.now_ms = now_ms
         if self._is_catching_up:
             self._is_catching_up = self.tree.catch_up()
+        if self.watches.unswept:
+            self.watches.sweep()
         due = self._handshake_due_ms
         while due:
             connection = next(iter(due))
@@ -256,14 +292,25 @@ class ClientService:
         self._admission.unfinished.now_ms = now_ms
         if self._admission.unfinished.since_ms:
             self._close_unfinished()
-        self._session_tracker.listen(now_ms, self.tree.time_ms)
+        passed_ms = self._session_tracker.listen(now_ms, self.tree.time_ms)
         if not self._is_disk_full:  # on a full disk, proposals would only pile up
             for run in self._session_tracker.proposals(self.tree, now_ms):
                 self._submit_run(run)
+            # Without a leader no client can resume its session, so that time does not count.
+            if self._hangups.count and self._unserved_since_ms is None:
+                self._close_abandoned_sessions(passed_ms)
         if self._unserved_since_ms is not None:
             self._on_unserved(now_ms - self._unserved_since_ms)
         if self.reconfigurations.outstanding:
             self._answer_reconfigurations()
+
+    def _close_abandoned_sessions(self, passed_ms: int) -> None:
+        """Close the sessions of clients that hung up and did not come back in time."""
+        for session_id, connection in self._hangups.advance(passed_ms):
+            session = self.tree.sessions.get(session_id)
+            owner = Owner(self.node_id, self.incarnation, connection)
+            if session is not None and session.owner == owner:
+                self._submit_frames(session_id, connection, CLOSE_FRAME)
 
     def set_leading(self, leading: bool, now_ms: int, epoch: int = 0) -> None:
         """Report whether this node is the established leader; a new one resets session timers."""
@@ -357,6 +404,8 @@ class ClientService:
         for client in (*waiting, *self._readers.pop(token, ())):
             if not client.ended:
                 client.advance(self)
+        if self._lost_history.waiting:
+            self._lost_history.judge(token, self.tree.zxid)
 
     def update_config_znode(self, wanted: bytes | None) -> bool:
         """Update ``/zookeeper/config``; return whether work remains.
@@ -536,13 +585,17 @@ class ClientService:
             session = self.tree.sessions.get(session_id)
             if session is None or session.owner != tuple(holder):
                 continue  # already ended, or the client has reconnected
-            if context.time_ms > run.as_of_ms + session.timeout_ms // 2:
-                continue  # the proposal is stale
-            owner = session.owner
-            self.tree.expire_session(session_id)
-            self._counters.expired += 1
-            self._session_tracker.ended(session_id)
-            self._close_attachment(owner)
+            if run.as_of_ms == DISCONNECT_ONLY:
+                self._close_attachment(session.owner)
+            elif context.time_ms <= run.as_of_ms + session.timeout_ms // 2:  # else it is stale
+                self.tree.expire_session(session_id)
+                self._counters.expired += 1
+                self._session_tracker.ended(session_id)
+                self._close_attachment(session.owner)
+        if run.as_of_ms == DISCONNECT_ONLY:
+            confirmed = self._session_tracker.confirm(run, context.time_ms)
+            if confirmed is not None:
+                self._submit_run(confirmed)
 
     def _close_attachment(self, owner: Owner) -> None:
         """Close the connection of a session that ended or moved, if it is on this node."""
@@ -562,6 +615,8 @@ class ClientService:
                 self._close_malformed(client, str(error))
         elif kind is FrameKind.WORD:
             client.traffic.received += 1
+            if piece == b"cons":  # do not list the asker: go-zookeeper needs a session on each line
+                self._close(client, "four-letter word")
             client.notify(self.words.answer(piece))
             self._close(client, "four-letter word")
         else:
@@ -571,14 +626,28 @@ class ClientService:
     def _connect(self, client: Client, request: ConnectRequest) -> None:
         client.has_read_only = request.has_read_only
         client.asks_read_only = request.is_read_only
-        client.timeout_ms = self.settings.negotiate_timeout_ms(request.timeout_ms)
+        is_own = request.password == OWN_CLIENT or is_own_session(request.password)
+        client.timeout_ms = self.settings.negotiate_timeout_ms(
+            request.timeout_ms, is_own_client=is_own
+        )
         self._handshake_due_ms.pop(client.number, None)
-        session_id = request.session_id
         if self.read_only.accepts(request, self.tree.zxid):
             self._connect_read_only(client, request)
-        elif request.last_zxid_seen > self.tree.zxid:
+        elif request.last_zxid_seen <= self.tree.zxid:
+            self._connect_through_log(client, request)
+        elif not self._lost_history.is_lost(request):
+            if self._unserved_since_ms is None:
+                self._lost_history.suspect(request, self._open_token())
             self._close(client, "it has seen what this node has not yet")
-        elif self._is_unserved_too_long(client.timeout_ms):
+        elif request.session_id:
+            seen = request.last_zxid_seen
+            self._refuse_session(client, f"it has seen zxid {seen:#x}, which this cluster has lost")
+        else:
+            self._connect_through_log(client, request)
+
+    def _connect_through_log(self, client: Client, request: ConnectRequest) -> None:
+        session_id = request.session_id
+        if self._is_unserved_too_long(client.timeout_ms):
             self._close(client, "nobody leads")  # handshakes would only pile up
         elif self._is_disk_full:  # opening or moving a session is a write
             self._close(client, "the disk is full")
@@ -593,8 +662,12 @@ class ClientService:
         identities = self.authenticator.introduce(client.credentials, client.address)
         session_id, number, timeout_ms = request.session_id, client.number, client.timeout_ms
         if session_id == 0:
-            password = self._random_bytes(PASSWORD_BYTES)
+            prefix = OWN_SESSION_PREFIX if request.password == OWN_CLIENT else b""
+            password = prefix + self._random_bytes(PASSWORD_BYTES - len(prefix))
             self._submit_run(Open(number, timeout_ms, password, identities))
+            changed = self.changed_timeouts
+            if timeout_ms != request.timeout_ms and len(changed) < _CHANGED_TIMEOUTS_MAX:
+                changed.append(ChangedTimeout(client.address, request.timeout_ms, timeout_ms))
         else:
             self._submit_run(Attach(session_id, number, timeout_ms, request.password, identities))
 
@@ -625,9 +698,9 @@ class ClientService:
         )
         client.advance(self)
 
-    def _refuse_session(self, client: Client) -> None:
+    def _refuse_session(self, client: Client, details: str = "") -> None:
         client.notify(encode_refused(has_read_only=client.has_read_only))
-        self._close(client, "its session is over")
+        self._close(client, "its session is over", details)
 
     # ---- RequestHandler: what a client's requests need -----------------------------------------
 
@@ -693,7 +766,7 @@ class ClientService:
                 if client.out_bytes > self.settings.output_bytes_max:
                     self._limit_output(client, frame)
             elif kind is _PING:
-                self._reply(client, REQUEST_HEADER.unpack_from(frame)[1], _OK)
+                self._reply(client, _PING_XID, _OK)
             elif client.is_read_only and kind in _NEEDS_QUORUM:
                 self._refuse_writes(client, frame, ErrorCode.NOT_READ_ONLY)
             else:
@@ -718,7 +791,13 @@ class ClientService:
         """Answer a request that is neither a read nor a ping."""
         xid = REQUEST_HEADER.unpack_from(frame)[1]
         if kind is FrameKind.SYNC:
-            self._reply(client, xid, _OK, frame[REQUEST_HEADER.size :])  # echo the path
+            at = REQUEST_HEADER.size  # of the path, which the reply echoes; null has length -1
+            size = int.from_bytes(frame[at : at + 4], signed=True)
+            end = at + 4 + size if size > 0 else at + 4
+            if size < -1 or end > len(frame):
+                self._reply(client, xid, ErrorCode.MARSHALLING_ERROR)
+            else:
+                self._reply(client, xid, _OK, frame[at:end])
         elif kind is _WRITES:
             count = self._refuse_writes(client, frame, ErrorCode.THROTTLED_OP)
             self._counters.writes_refused += count
@@ -728,17 +807,25 @@ class ClientService:
             self._answer_reconfig(client, frame, session)
         elif kind is _AUTH:
             self._answer_auth(client, frame, session)
+        elif kind is FrameKind.NEGOTIATE:
+            self._negotiate(client, xid, frame)
         elif kind is FrameKind.REFUSED:
             self._reply(client, xid, ErrorCode.BAD_ARGUMENTS)
         elif kind is FrameKind.DENIED:
-            self._reply(client, xid, ErrorCode.SESSION_CLOSED_REQUIRE_SASL_AUTH)
+            client.notify(encode_reply(xid, _NO_ZXID, ErrorCode.SESSION_CLOSED_REQUIRE_SASL_AUTH))
             self._close(client, "authentication is required")
         elif kind is _CLOSE:  # of a read-only session; others are closed through the log
             self._reply(client, xid, _OK)
             self._close(client, "the client closed its session")
         else:
             assert kind is FrameKind.UNKNOWN
-            self._reply(client, xid, ErrorCode.UNIMPLEMENTED)
+            client.notify(encode_reply(xid, -1, ErrorCode.UNIMPLEMENTED))
+
+    def _negotiate(self, client: Client, xid: int, frame: bytes) -> None:
+        asked, settings = parse_negotiate(frame, REQUEST_HEADER.size), self.settings
+        hangup_ms = client.hangup_timeout_ms = grant_hangup_ms(client, asked)
+        granted = Granted(hangup_ms, settings.frame_bytes_max, settings.reply_bytes_max)
+        client.notify(encode_reply(xid, _NO_ZXID, _OK, encode_granted(granted)))
 
     def _refuse_writes(self, client: Client, frames: bytes, code: ErrorCode) -> int:
         """Answer each of these frames with ``code``: it did not happen. Returns their number."""
@@ -760,13 +847,15 @@ class ClientService:
                 self._confirm_identities(client, frame)
                 return
         error, body = self.authenticator.answer(client.credentials, frame)
-        self._reply(client, REQUEST_HEADER.unpack_from(frame)[1], error, body)
+        client.notify(encode_reply(REQUEST_HEADER.unpack_from(frame)[1], _NO_ZXID, error, body))
         if error:
             self._close(client, "authentication failed")
 
     def _confirm_identities(self, client: Client, frame: bytes) -> None:
         confirmation = self.authenticator.confirm(client.credentials, frame)
-        self._reply(client, REQUEST_HEADER.unpack_from(frame)[1], _OK, confirmation)
+        xid = REQUEST_HEADER.unpack_from(frame)[1]
+        client.notify(encode_reply(xid, _NO_ZXID, _OK, confirmation))
+        tell_withheld_events(client, self.tree, self.watches)
 
     def _answer_reconfig(self, client: Client, frame: bytes, session: Session) -> None:
         """Forward a ``reconfig`` to the leader, or answer it with its outcome."""
@@ -940,7 +1029,7 @@ class ClientService:
         since_ms = self._unserved_since_ms
         if since_ms is None:
             return False
-        return self.now_ms - since_ms >= max(timeout_ms, self.settings.session_timeout_min_ms) // 3
+        return self.now_ms - since_ms >= timeout_ms // 3
 
     def _close_unfinished(self) -> None:
         for number in self._admission.too_many_unfinished():

@@ -1,7 +1,7 @@
 """Settings of the client service: timeouts, limits and access control.
 
-Invariant: every limit on what clients may cost a node, singly or together, is a field here, so that
-a reader can add them up.
+Invariant: every limit that the service enforces is a field here, unless it is fixed.
+Limits on connections and their unread output are in ``node/client_listener.py``.
 """
 
 from __future__ import annotations
@@ -11,9 +11,11 @@ from dataclasses import dataclass
 from quorate.errors import SettingsError
 from quorate.protocol.four_letter import ALLOWED_WORDS
 from quorate.protocol.zookeeper import FRAME_SIZE_MAX
-from quorate.tree.watches import WATCHES_MAX, WATCHES_PER_CONNECTION_MAX
+from quorate.service.session_clock import BUCKET_MS
+from quorate.tree.watches import WATCHES_MAX
 
 OUTPUT_BYTES_MAX = 1 << 20
+OWN_TIMEOUT_MIN_MS = 1_500
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,6 +25,7 @@ class ServiceSettings:
     Attributes:
         session_timeout_min_ms: shortest session timeout granted (ZooKeeper: two ticks).
         session_timeout_max_ms: longest session timeout granted (ZooKeeper: twenty ticks).
+        own_timeout_min_ms: quorate's own client may have this timeout, even below the minimum.
         handshake_timeout_ms: how long a connection may stay without a handshake.
         notice_interval_ms: how often a follower tells the leader which sessions it heard.
         reap_interval_ms: how often the leader looks for empty containers.
@@ -38,22 +41,25 @@ class ServiceSettings:
         overload_bytes: unanswered write bytes above which fair queueing starts; the log's pipeline
             then holds up to eight times as much (``fair_queue.py``).
         output_bytes_max: answers to reads queued on one connection before others wait.
-        watches_per_connection_max: a connection that asks for more is closed.
-        watches_max: the same for all together.
+        watches_per_connection_max: a connection that asks for more is closed; 0 for no limit.
+        watches_max: limit for all together; the connection with the most is closed.
         fresh_reads: every read waits for a read point, so that it is linearizable (docs/reads.md).
         words: four-letter words that are answered.
         list_max: maximum lines per list in four-letter words and on the admin address.
         read_only: without a quorum, serve reads to clients that accept a read-only node.
         reconfigurable: clients may change the members, if they have the permission.
         super_digest: ``user:base64(sha1(user:password))`` of the superuser; empty for none.
+        digest_algorithm: ``hashlib``'s name of the hash in ``digest`` identities.
+        exists_needs_read: ``exists`` needs READ permission, as in ZooKeeper since 3.8.4.
         superusers: further identities that bypass every ACL.
         required_schemes: clients must prove an identity of one of them before anything else.
     """
 
     session_timeout_min_ms: int = 4_000
-    session_timeout_max_ms: int = 40_000
+    session_timeout_max_ms: int = 60_000
+    own_timeout_min_ms: int = OWN_TIMEOUT_MIN_MS
     handshake_timeout_ms: int = 10_000
-    notice_interval_ms: int = 500
+    notice_interval_ms: int = 100
     reap_interval_ms: int = 60_000
     ttl_interval_ms: int = 5_000
     frame_bytes_max: int = FRAME_SIZE_MAX
@@ -65,7 +71,7 @@ class ServiceSettings:
     outstanding_bytes_max: int = 64 << 20
     overload_bytes: int = 256 << 10
     output_bytes_max: int = OUTPUT_BYTES_MAX
-    watches_per_connection_max: int = WATCHES_PER_CONNECTION_MAX
+    watches_per_connection_max: int = 0
     watches_max: int = WATCHES_MAX
     fresh_reads: bool = False
     words: frozenset[bytes] = ALLOWED_WORDS
@@ -73,6 +79,8 @@ class ServiceSettings:
     read_only: bool = False
     reconfigurable: bool = True
     super_digest: str = ""
+    digest_algorithm: str = "sha1"
+    exists_needs_read: bool = True
     superusers: tuple[tuple[str, str], ...] = ()
     required_schemes: tuple[str, ...] = ()
 
@@ -92,14 +100,20 @@ class ServiceSettings:
         if self.super_digest and ":" not in self.super_digest:
             raise SettingsError("super_digest must have the form user:base64(sha1(user:password))")
 
-    def negotiate_timeout_ms(self, wanted_ms: int) -> int:
+    def negotiate_timeout_ms(self, wanted_ms: int, *, is_own_client: bool) -> int:
         """Clamp a requested session timeout to the allowed range."""
-        return min(max(wanted_ms, self.session_timeout_min_ms), self.session_timeout_max_ms)
+        shortest_ms = self.shortest_timeout_ms if is_own_client else self.session_timeout_min_ms
+        return min(max(wanted_ms, shortest_ms), self.session_timeout_max_ms)
+
+    @property
+    def shortest_timeout_ms(self) -> int:
+        """The shortest session timeout that any client gets."""
+        return min(self.own_timeout_min_ms, self.session_timeout_min_ms)
 
     @property
     def notice_every_ms(self) -> int:
         """Notice interval: at most an eighth of the shortest timeout, to allow for delay."""
-        return max(1, min(self.notice_interval_ms, self.session_timeout_min_ms // 8))
+        return max(1, min(self.notice_interval_ms, self.shortest_timeout_ms // 8))
 
     @property
     def stall_ms(self) -> int:
@@ -109,4 +123,4 @@ class ServiceSettings:
     @property
     def clock_bucket_ms(self) -> int:
         """Granularity of expiry: a small part of the shortest timeout."""
-        return max(1, min(100, self.session_timeout_min_ms // 20))
+        return max(1, min(BUCKET_MS, self.shortest_timeout_ms // 20))

@@ -83,7 +83,7 @@ def test_cluster_as_text_or_as_table(tmp_path: Path) -> None:
         ),
         ({"four_letter_words": "kill"}, {}, "", "stop a node with SIGTERM"),
         ({"connections_max": "0"}, {}, "", "--connections-max must be at least 1"),
-        ({"session_timeout_min": "50s"}, {}, "", "the minimum must not exceed the maximum"),
+        ({"session_timeout_min": "70s"}, {}, "", "the minimum must not exceed the maximum"),
         ({"request_max": "17MiB"}, {}, "", "at most 16MiB: nodes could not send"),
         ({"admin_changes": "maybe"}, {}, "", "choose one of loopback, always, never"),
     ],
@@ -230,7 +230,9 @@ def test_clients_are_told_an_address_that_they_reach() -> None:
         ("0.0.0.0:2181,10.0.0.1:2182", "10.0.0.1:2182"),
         ("127.0.0.1:2181", "127.0.0.1:2181"),
     ):
-        assert load_settings(FLAGS | {"listen": listen}, {}).client_address == told
+        flags = FLAGS | {"listen": listen}
+        assert load_settings(flags | {"client_address": "listen"}, {}).client_address == told
+        assert load_settings(flags, {}).client_address == ""
 
 
 def test_what_readers_of_environment_files_leave_around_values(tmp_path: Path) -> None:
@@ -277,3 +279,30 @@ def test_every_interface_for_both_families() -> None:
     """``[::]`` takes IPv4 too, as it does elsewhere; any other address is itself."""
     assert Address("::", 1).hosts == Address("*", 1).hosts == ("0.0.0.0", "::")
     assert Address("0.0.0.0", 1).hosts == ("0.0.0.0",)
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"),
+    [
+        ({}, (1_500, 4_000, 60_000)),
+        ({"tick": "2s"}, (1_500, 4_000, 40_000)),
+        ({"election_timeout": "1s"}, (3_000, 4_000, 60_000)),
+        ({"session_timeout_min": "10s"}, (10_000, 10_000, 60_000)),
+    ],
+)
+def test_the_range_of_session_timeouts(flags: dict[str, str], expected: tuple[int, ...]) -> None:
+    """The minimum for quorate's client, that for others, and the maximum."""
+    limits = load_settings(FLAGS | flags, {}).limits
+    assert (
+        limits.own_timeout_min_ms,
+        limits.session_timeout_min_ms,
+        limits.session_timeout_max_ms,
+    ) == expected
+
+
+def test_hashes_may_be_named_as_in_java() -> None:
+    """So that ``digestAlg`` can be copied."""
+    for text, name in (("SHA1", "sha1"), ("SHA-256", "sha256"), ("SHA3-256", "sha3_256")):
+        assert load_settings(FLAGS | {"digest_algorithm": text}, {}).digest_algorithm == name
+    with pytest.raises(SettingsError, match="choose one of sha1"):
+        load_settings(FLAGS | {"digest_algorithm": "crc32"}, {})

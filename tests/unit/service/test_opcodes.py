@@ -50,6 +50,7 @@ ROWS = [
     (OpCode.SET_WATCHES2, pack(">qiiiii", 0, 0, 0, 0, 0, 0), 0, 0),
     (OpCode.ADD_WATCH, text(b"/a") + pack(">i", 1), 0, 4),
     (OpCode.WHO_AM_I, b"", 0, 4 + 4 + 2 + 4 + 8),
+    (OpCode.NEGOTIATE, bytes(20), 0, 20),
     (OpCode.CLOSE_SESSION, b"", 0, 0),
 ]
 ELSEWHERE = {OpCode.CHECK, OpCode.AUTH, OpCode.SASL, OpCode.ONCE}
@@ -64,7 +65,8 @@ def test_a_request_has_the_answer_that_clients_expect(cluster, frames, opcode, b
     client = cluster.connected()
     client.ask(frames.create(1, b"/a", b"value"))
     (reply,) = client.ask(frames.request(2, opcode, body))
-    assert (reply.xid, reply.error, len(reply.body)) == (2, error, length)
+    xid = -2 if opcode == OpCode.PING else 2
+    assert (reply.xid, reply.error, len(reply.body)) == (xid, error, length)
 
 
 def test_every_opcode_has_its_row():
