@@ -7,7 +7,7 @@ class CuratorChroot {
     try (var client = CuratorFrameworkFactory.newClient(arguments[0], new RetryNTimes(40, 200))) {
       client.start();
       client.create().forPath("/first");
-      while (client.getCurrentConfig().getAllMembers().isEmpty()) Thread.sleep(10);
+      Thread.sleep(1500); // Curator reads /zookeeper/config in the background, and gives no signal
       client.getZookeeperClient().getZooKeeper().getTestable().injectSessionExpiration();
       client.create().forPath("/second");
     }

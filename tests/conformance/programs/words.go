@@ -13,5 +13,11 @@ func main() {
 	servers, timeout := os.Args[1:], 10*time.Second
 	srvr, _ := zk.FLWSrvr(servers, timeout)
 	cons, _ := zk.FLWCons(servers, timeout)
+	for _, server := range cons {
+		for _, client := range server.Clients {
+			// The parser takes milliseconds for seconds, and JSON refuses such years.
+			client.Established, client.LastResponse = time.Time{}, time.Time{}
+		}
+	}
 	json.NewEncoder(os.Stdout).Encode([]interface{}{srvr, cons, zk.FLWRuok(servers, timeout)})
 }
