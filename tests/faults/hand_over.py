@@ -11,6 +11,7 @@ Exit code 1 if a median exceeds its limit or a waiter took over too early.
 
 from __future__ import annotations
 
+import random
 import signal
 import statistics
 import tempfile
@@ -62,11 +63,12 @@ def measure(
         holders = [enqueue(path, faults[0], 1) for path in paths]
         for fault, following in zip(faults, [*faults[1:], ""], strict=True):
             waiters = [enqueue(path, following, 2) for path in paths]
-            struck = []
-            for pid, route in holders:
+            struck = {}
+            # In the order of their grants, all would be struck at the same point of a heartbeat.
+            for pid, route in random.sample(holders, rounds):
                 working_since(pid)
                 time.sleep(timeout_seconds / 3 / rounds)
-                struck.append(time.monotonic())
+                struck[pid] = time.monotonic()
                 if fault == "cut-off":
                     bed.cut(route)
                 elif fault == "kill":
@@ -74,8 +76,8 @@ def measure(
                 else:
                     bed.processes[pid].send_signal(SIGNALS[fault])
             times[fault] = [
-                1000 * (working_since(pid) - begin)
-                for (pid, _), begin in zip(waiters, struck, strict=True)
+                1000 * (working_since(new) - struck[old])
+                for (old, _), (new, _) in zip(holders, waiters, strict=True)
             ]
             ends = {hold.pid: hold.end for hold in holds(list(bed.events))}
             for (old, _), (new, _) in zip(holders, waiters, strict=True):

@@ -119,7 +119,10 @@ class Run:
             if step.nodes:
                 self._strike_nodes(step.nodes, faults)
             time.sleep(step.seconds)
-            served = time.monotonic() if step.nodes == "kill all" else begin
+            served = begin
+            if step.nodes == "kill all":
+                bed.cluster.start()
+                served = time.monotonic()
         self.allowed.append((begin, served + stated_seconds(step, bed.session_timeout_ms)))
 
     def _strike_holders(self, fault: str, faults: ExitStack) -> None:

@@ -195,7 +195,8 @@ def test_a_terminal(start, client):
     keyboard, terminal = os.openpty()
     with os.fdopen(keyboard, "wb", buffering=0) as keys, os.fdopen(terminal, "rb") as stdin:
         script = f"exec '{sys.executable}' -uc '{program}'"
-        process = start("lock /a", script, ("setsid", "-c"), stdin=stdin, start_new_session=False)
+        before = "setsid", "--ctty", "env", "--default-signal"  # the tests may run under nohup
+        process = start("lock /a", script, before, stdin=stdin, start_new_session=False)
         keys.write(b"typed\n")
         assert line(process) == "typed"
         keys.write(b"\x03")

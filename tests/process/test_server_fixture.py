@@ -88,6 +88,17 @@ def test_restart_and_disconnect_keep_the_session(quorate_server):
         assert kazoo.command(b"ruok") == "imok"
 
 
+def test_the_hangup_timeout_is_granted_and_no_fault_triggers_it(quorate_server):
+    """The relay is invisible to the node, so it must not hang up in a client's name."""
+    hosts = quorate_server.hosts
+    with quorate.connect_sync(hosts) as client, client.lock("/a") as hold:
+        assert client.hangup_timeout_ms == 500
+        with quorate_server.cut(client), quorate.connect_sync(hosts) as other:
+            quorate_server.disconnect(client)
+            assert not hold.wait_over(timeout_ms=1000)
+            assert other.exists(hold.path)
+
+
 def test_mistakes_are_refused_at_once(quorate_server):
     """Each message says what to do."""
     with pytest.raises(quorate.UsageError, match="not a quorate client"):
