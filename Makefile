@@ -24,7 +24,7 @@ help:
 	@echo "make unit          tests without processes, two at a time"
 	@echo "make process       tests that start real nodes"
 	@echo "make conformance   other people's clients against real nodes"
-	@echo "make applications  install Patroni, ClickHouse, Solr and clients for these tests (1.5 GB)"
+	@echo "make applications  install Patroni, ClickHouse, Solr and clients for these tests"
 	@echo "make acceptance    write docs/acceptance.md again from the tests"
 	@echo "make promtool      fetch what checks the alert rules (Debian, Ubuntu; 19 MB)"
 	@echo "make bench         quorate beside ZooKeeper, etcd and Redis on this machine, in ten minutes"
