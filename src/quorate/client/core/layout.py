@@ -19,9 +19,8 @@ SHARED: Final = "__rlock__"
 MEMBER: Final = "__member__"
 PARTY: Final = "__party__"
 
-_NAME: Final = re.compile(
-    r"(?:-of([0-9]{1,10}))?(__[a-z]+__)([0-9]{10}|-[0-9]{9,10})(?:\.delay([0-9]{1,10}))?$"
-)
+_NAME: Final = re.compile(r"(__[a-z]+__)([0-9]{10}|-[0-9]{9,10})(?:\.delay([0-9]{1,10}))?$")
+_COUNT: Final = re.compile(r"-of([0-9]{1,10})__")  # apart, because a literal prefix is found fast
 
 
 class Place(NamedTuple):
@@ -39,6 +38,11 @@ def label_of(label: str, count_max: int) -> str:
     return label if count_max == 1 else f"-of{count_max}{label}"
 
 
+def _count_max(name: str) -> int:
+    found = _COUNT.search(name) if "-of" in name else None
+    return int(found[1]) if found else 1
+
+
 def marker_of(name: str, delay_ms: int) -> str:
     """The name of a holder's delay marker."""
     return f"{name}.delay{delay_ms}"
@@ -47,9 +51,9 @@ def marker_of(name: str, delay_ms: int) -> str:
 def queue(names: Iterable[str], *labels: str) -> list[Place]:
     """The names with one of these labels, oldest first."""
     places = sorted(
-        Place(int(found[3]), int(found[4] or 0), name, found[2], int(found[1] or 1))
+        Place(int(found[2]), int(found[3] or 0), name, found[1], _count_max(name))
         for name in names
-        if (found := _NAME.search(name)) and found[2] in labels
+        if (found := _NAME.search(name)) and found[1] in labels
     )
     if places and places[-1].number - places[0].number > 1 << 31:  # the 32-bit counter has wrapped
         places.sort(key=lambda place: place.number < 0)
