@@ -193,6 +193,8 @@ async def test_foreign_and_deleted_znodes_block_nobody(ann, bob):
     """Znodes without an owner are ignored, and a deleted waiter queues again."""
     await ann.create("/l/readme", make_parents=True)
     await ann.create("/l/copied__lock__", sequential=True)
+    async with ann.semaphore("/l", permits=2), ann.semaphore("/l", permits=2):
+        pass
     async with ann.lock("/l"):
         waiter = asyncio.create_task(bob.lock("/l").acquire())
         await queued(ann, "/l", 4)
@@ -333,6 +335,12 @@ async def test_a_barrier_opens_for_whole_groups_again_and_again(ann, bob):
     await asyncio.gather(party(ann), party(bob), party(bob))
     await asyncio.gather(*(ann.barrier("/b", parties=3).wait() for _ in range(9)))
     await queued(ann, "/b", 0)
+    first = asyncio.create_task(ann.barrier("/b", parties=2).wait())
+    await queued(bob, "/b", 1)
+    with pytest.raises(quorate.UsageError, match="parties=2, not 3"):
+        await bob.barrier("/b", parties=3).wait()
+    await queued(bob, "/b", 1)
+    await asyncio.gather(first, bob.barrier("/b", parties=2).wait())
 
 
 @with_two_clients

@@ -21,7 +21,7 @@ from quorate.client.core.lease import MARGIN_PARTS
 from quorate.client.core.participant import Participant, Stage, Steps, ask
 from quorate.client.errors import BadVersion, NodeExists, NoNode, Refused, Unreachable
 from quorate.client.values import OPEN_ACL, AclEntry, Stat
-from quorate.errors import Overloaded, QuorateError, UsageError
+from quorate.errors import Overloaded, QuorateError
 
 
 class ContenderCore(Participant):
@@ -131,11 +131,14 @@ class ContenderCore(Participant):
             names = yield from self._list(watch=[self._name])
             if self._name not in names:
                 break
-            ahead = self._ahead(names)
+            ahead = yield from self._alike(self._ahead(names), "permits", self.permits)
             if len(ahead) < self.permits:
                 return True
             # Its turn cannot come before one of these leaves, so a release wakes few waiters.
-            yield from self._wait_for_one_of(ahead[-self.permits :])
+            nearest = ahead[-self.permits :]
+            # The delays of several dead readers run side by side.
+            markers = [place for place in ahead[: -self.permits] if place.delay_ms]
+            yield from self._wait_for_one_of(markers + nearest)
         return False
 
     def _ahead(self, names: list[str]) -> list[Place]:
@@ -146,11 +149,6 @@ class ContenderCore(Participant):
                 break
             if place.name in self._foreign or (self.shared and place.label == SHARED):
                 continue
-            if place.count_max != self.permits:
-                raise UsageError(
-                    f"{self.parent} is in use with permits={place.count_max}, not {self.permits}; "
-                    "use the same number in every client, or another path"
-                )
             if not (place.delay_ms and place.name.rpartition(".")[0] in names):
                 ahead.append(place)
         return ahead
@@ -160,19 +158,19 @@ class ContenderCore(Participant):
         names = [place.name for place in places]
         self._unwatch(keep=[self._name, *names])
         stats = yield from self._stats(names, watch=names if self.wait else ())
-        due_ms = None
+        ends_ms = []
         for place, stat in zip(places, stats, strict=True):
             if stat is None:
                 return
             if place.delay_ms:
-                due_ms = yield from self._end_of_delay(place, stat)
-                if due_ms <= self.core.now_ms:
+                ends_ms.append((yield from self._end_of_delay(place, stat)))
+                if ends_ms[-1] <= self.core.now_ms:
                     return (yield from self._delete(place.name))
             elif not stat.is_ephemeral:
                 self._foreign.add(place.name)
                 return
         if self.wait:
-            yield due_ms
+            yield min(ends_ms, default=None)
         else:
             self._set_stage(Stage.LEAVING)
 
@@ -192,7 +190,7 @@ class ContenderCore(Participant):
 
     def _confirm(self) -> Steps[bool]:
         """Write the delay marker and renew the lease; return whether it may hold now."""
-        lease = self.core.lease
+        lease, slow_probes = self.core.lease, 0
         try:
             if self.delay_ms and self._is_present:
                 wire_path, path = self._at(layout.marker_of(self._name, self.delay_ms))
@@ -204,6 +202,9 @@ class ContenderCore(Participant):
                 sent_ms = self.core.now_ms
                 yield from ask(self.probe())
                 lease.prove(sent_ms, self.core.now_ms)
+                slow_probes += self.core.now_ms - sent_ms >= lease.span_ms // 2
+                if slow_probes > 1:  # too slow to keep a lease: let the others go first
+                    return False
         except NoNode:
             return False
         return self._is_present

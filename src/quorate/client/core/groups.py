@@ -10,12 +10,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import takewhile
 
 from quorate.client.core import layout, requests
 from quorate.client.core.participant import Participant, Stage, Steps, ask
 from quorate.client.errors import BadVersion, ExpiredMeanwhile, NoNode
 from quorate.client.values import OPEN_ACL, AclEntry
-from quorate.errors import UsageError
 
 
 class MemberCore(Participant):
@@ -54,11 +54,8 @@ class PartyCore(Participant):
     def _open_if_complete(self) -> Steps[bool]:
         """Try to let the oldest parties pass; return False if too few are waiting."""
         places = layout.queue((yield from self._list()), layout.PARTY)
-        if places and places[0].count_max != self._parties:
-            raise UsageError(
-                f"{self.parent} is in use with parties={places[0].count_max}, not {self._parties}; "
-                "use the same number in every client, or another path"
-            )
+        ahead = list(takewhile(lambda place: place.name != self._name, places))
+        yield from self._alike(ahead, "parties", self._parties)
         names = [place.name for place in places if place.count_max == self._parties]
         if len(names) < self._parties:
             return False

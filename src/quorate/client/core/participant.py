@@ -22,11 +22,12 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, cast
 
 from quorate.client.address import encode_path, join
 from quorate.client.core import requests
+from quorate.client.core.layout import Place
 from quorate.client.core.requests import Request
 from quorate.client.core.watching import WatchInbox
 from quorate.client.errors import NoAuth, NodeExists, NoNode, SessionExpired, Unreachable
 from quorate.client.values import OPEN_ACL, AclEntry, EventKind, Stat
-from quorate.errors import OutcomeUnknown, Overloaded, QuorateError
+from quorate.errors import OutcomeUnknown, Overloaded, QuorateError, UsageError
 
 if TYPE_CHECKING:
     from quorate.client.core.session import SessionCore
@@ -262,6 +263,18 @@ class Participant(ABC):
             self._unwatch(keep=())  # the next attempt must not rely on them
             raise
         return values[len(added) :]
+
+    def _alike(self, places: list[Place], argument: str, count: int) -> Steps[list[Place]]:
+        """The places with this number of permits or parties; raises if a live one differs."""
+        others = [place for place in places if place.count_max != count]
+        stats = yield from self._stats(place.name for place in others)
+        for place, stat in zip(others, stats, strict=True):
+            if stat is not None and stat.is_ephemeral:
+                raise UsageError(
+                    f"{self.parent} is in use with {argument}={place.count_max}, not {count}; "
+                    "use the same number in every client, or another path"
+                )
+        return [place for place in places if place.count_max == count]
 
     def _unwatch(self, keep: Sequence[str]) -> None:
         for name in [name for name in self._watches if name not in keep]:

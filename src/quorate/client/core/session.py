@@ -129,6 +129,7 @@ class SessionCore:
             if self._phase is Phase.READY and is_own_session(self._password):
                 self._negotiate()
         self.participants.add(participant)
+        self._limit_backoff()
 
     def leave(self, participant: Participant, now_ms: int) -> None:
         """Release a participant or cancel its wait. It cleans up by itself; idempotent."""
@@ -313,10 +314,8 @@ class SessionCore:
             self._hosts.succeeded()
         self.last_failure = f"{self.endpoint}: {reason}"
         self._phase = Phase.BACKOFF
-        wait_ms = self._hosts.wait_ms()
-        if self.participants:  # a long backoff would cost holds, and keep other clients waiting
-            wait_ms = min(wait_ms, self.session.timeout_ms // 16)
-        self._phase_due_ms = self.now_ms + wait_ms
+        self._phase_due_ms = self.now_ms + self._hosts.wait_ms()
+        self._limit_backoff()
         self.participants.disconnected()
         self._frames = Frames()
         self._dial = None
@@ -325,6 +324,12 @@ class SessionCore:
             self._end()
         elif self.state is State.CONNECTED:
             self._set_state(State.SUSPENDED)
+
+    def _limit_backoff(self) -> None:
+        """A long backoff would cost holds, and keep other clients waiting."""
+        if self.participants and self._phase is Phase.BACKOFF:
+            due_ms = self.now_ms + self.session.timeout_ms // 16
+            self._phase_due_ms = min(self._phase_due_ms, due_ms)
 
     def _set_state(self, state: State) -> None:
         self.state = state
