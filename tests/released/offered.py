@@ -185,7 +185,8 @@ def _default(name: str, text: str) -> Facts:
 
 def _models() -> Iterator[tuple[str, Facts]]:
     model = ""
-    for line in CliRunner().invoke(cli, ["check", "--models"]).output.splitlines():
+    table, _, _footer = CliRunner().invoke(cli, ["check", "--models"]).output.rpartition("\n\n")
+    for line in table.splitlines():
         if line.startswith(" "):
             yield f"{model} {line.split()[0]}", {}
         else:
