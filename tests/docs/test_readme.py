@@ -82,7 +82,7 @@ def base_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
 def test_python_blocks_run_in_order_and_print_what_they_promise(
     readme: str, tutorial: str, base_port: int
 ) -> None:
-    """The first write and the kazoo lock work as shown (ZK-12, RF-1)."""
+    """The first lock and the kazoo lock work as shown (ZK-12, RF-1)."""
     program = "\n".join(blocks(readme, "python"))
     out = run([sys.executable, "-"], input=on_ports(program, base_port))
     assert out.splitlines() == promised_output(program) != []
