@@ -64,6 +64,7 @@ def test_a_collection_survives_both_leaders(tmp_path: Path) -> None:
         (survivor,) = (port for port in servers if f":{port}_solr" not in leader)
         cluster.leader().kill()
         cluster.leader()
+        eventually(lambda: all(ask(each, "admin/info/health") for each in servers), "reconnected")
         (stopped,) = (process for port, process in servers.items() if port != survivor)
         stopped.terminate()
         eventually(lambda: stopped.poll() is not None, "the shard leader has stopped")
