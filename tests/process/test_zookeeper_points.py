@@ -91,6 +91,8 @@ def test_zk_6_a_session_lives_by_its_heartbeats_moves_and_ends_once(tmp_path: Pa
         others.append(cluster.leader().server)
         session = WireSession([hung], random.Random(1), reports.append, SHORT_MS)
         session.ask(create(b"/here"), create(b"/here/me", flags=1))
+        # This client counts its two thirds from the ping, real ones from the last reply.
+        session.timeout_seconds /= 2
         session.listen(2 * SHORT_MS / 1000)
         assert session.connections == 1
         identity, session.servers = session.identity, others

@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 
 import pytest
-from harness import Cluster, Node
+from harness import Cluster, Node, wait_until
 from workloads import client
 
 pytestmark = pytest.mark.process
@@ -27,8 +27,8 @@ def test_agents_find_the_leader_its_followers_and_their_figures(tmp_path: Path) 
                 kazoo.sync("/")
                 check_node(node, leader, session)
             assert f"0x{session:x}\n\t/mine\n" in cluster.followers()[0].word("wchc")
-        figures = monitor(leader)
-        assert (figures["synced_followers"], figures["quorum_size"]) == ("2", "3")
+        wait_until(lambda: monitor(leader)["synced_followers"] == "2", 30, "both are in sync")
+        assert monitor(leader)["quorum_size"] == "3"
         assert 0 < len(leader.word("mntr")) < 4096  # all that collectd reads
 
 

@@ -116,7 +116,7 @@ def test_words_show_what_the_node_is_now() -> None:
         "zk_quorate_failures_tolerated\t1",
     ):
         assert line in monitor
-    assert b"maxSessionTimeout=40000" in answer_word(b"conf", view)
+    assert b"maxSessionTimeout=60000" in answer_word(b"conf", view)
     assert b"server.5=e:1:observer\n" in answer_word(b"conf", view)
     assert 0 < len(monitor) < 4096 - 500  # collectd reads no more; numbers grow
     now = picture(serving=False)
