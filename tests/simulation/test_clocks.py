@@ -115,7 +115,7 @@ def believes_the_latest_clock(clocks, _voters):
     [
         (LogClock, "tick", counts_by_the_wall_clock, 1, "ended early"),
         (LogClock, "tick", counts_by_the_wall_clock, 3, "ended early"),
-        (Tree, "_is_over", counts_from_the_date, 1, "did not come true in time"),
+        (Tree, "_is_reapable", counts_from_the_date, 1, "did not come true in time"),
         (timekeeper, "agreed_clock", believes_the_latest_clock, 3, "a minority set the date"),
     ],
 )
