@@ -1,4 +1,4 @@
-"""Connection options shared by ``shell``, ``import`` and ``status``: servers, auth and TLS."""
+"""Connection options of the commands that act as clients: servers, auth and TLS."""
 
 from __future__ import annotations
 
@@ -29,6 +29,23 @@ def read_user(
     if not colon:
         raise UsageError(f"{option.opts[0]} must be USER:PASSWORD")
     return name, password
+
+
+servers_option = click.option(
+    "--servers",
+    default=DEFAULT_SERVERS,
+    show_default=True,
+    envvar="QUORATE_SERVERS",
+    metavar="HOST:PORT,...[/PATH]",
+    help="Client addresses, with an optional chroot (QUORATE_SERVERS).",
+)
+auth_option = click.option(
+    "--auth",
+    callback=read_user,
+    envvar="QUORATE_AUTH",
+    metavar="USER:PASSWORD",
+    help="Credentials for access control lists (QUORATE_AUTH).",
+)
 
 
 def client_tls(

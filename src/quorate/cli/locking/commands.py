@@ -20,7 +20,11 @@ from typing import Any, Final, NoReturn
 
 import click
 
-from quorate.cli.client_options import DEFAULT_SERVERS, client_tls, read_user
+from quorate.cli.client_options import (
+    auth_option,
+    client_tls,
+    servers_option,
+)
 from quorate.cli.locking.job import Job
 from quorate.cli.tls_options import tls_options
 from quorate.client import Client, Lock, TimedOut, connect
@@ -132,21 +136,8 @@ def _common_options(function: Callable[..., None]) -> Callable[..., None]:
         ),
         click.option("--note", metavar="TEXT", help="Shown to other clients (default: HOST:PID)."),
         click.option("--verbose", "-v", is_flag=True, help="Report waiting and holding."),
-        click.option(
-            "--servers",
-            default=DEFAULT_SERVERS,
-            show_default=True,
-            envvar="QUORATE_SERVERS",
-            metavar="HOST:PORT,...[/PATH]",
-            help="Client addresses, with an optional chroot (QUORATE_SERVERS).",
-        ),
-        click.option(
-            "--auth",
-            callback=read_user,
-            envvar="QUORATE_AUTH",
-            metavar="USER:PASSWORD",
-            help="Credentials for access control lists (QUORATE_AUTH).",
-        ),
+        servers_option,
+        auth_option,
     )
     function = tls_options(function)
     for option in reversed(options):

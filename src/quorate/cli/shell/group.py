@@ -17,7 +17,11 @@ from pathlib import Path
 
 import click
 
-from quorate.cli.client_options import DEFAULT_SERVERS, client_tls, read_user
+from quorate.cli.client_options import (
+    auth_option,
+    client_tls,
+    servers_option,
+)
 from quorate.cli.shell import reading, writing
 from quorate.cli.shell.access import may_hold_password
 from quorate.cli.shell.shell import EXIT_COMMANDS, Shell
@@ -61,21 +65,8 @@ quorate shell --json stat /app          for programs
     help=_HELP,
     context_settings={"allow_interspersed_args": False, "max_content_width": 100},
 )
-@click.option(
-    "--servers",
-    default=DEFAULT_SERVERS,
-    show_default=True,
-    envvar="QUORATE_SERVERS",
-    metavar="HOST:PORT,...[/PATH]",
-    help="Client addresses, with an optional chroot (QUORATE_SERVERS).",
-)
-@click.option(
-    "--auth",
-    callback=read_user,
-    envvar="QUORATE_AUTH",
-    metavar="USER:PASSWORD",
-    help="Credentials for access control lists (QUORATE_AUTH).",
-)
+@servers_option
+@auth_option
 @click.option(
     "--digest-algorithm",
     default="sha1",
