@@ -286,7 +286,8 @@ class WireSession:
     def _frame(self) -> bytes:
         while len(self._buffer) < 4 or len(self._buffer) < 4 + self._length():
             assert self._socket is not None
-            self._socket.settimeout(self.timeout_seconds * 2 / 3)
+            # A ping is sent after one third; the last third is left to find another node.
+            self._socket.settimeout(self.timeout_seconds / 3)
             chunk = self._socket.recv(262_144)
             if not chunk:
                 raise EOFError
