@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 from harness import Cluster, Node, free_ports, wait_until
 
+import quorate
+
 pytestmark = pytest.mark.process
 
 HAS_IPV6 = socket.has_ipv6 and Path("/proc/net/if_inet6").exists()
@@ -65,3 +67,21 @@ def test_a_pod_in_a_namespace_with_a_service_called_quorate(tmp_path: Path) -> N
         cluster.start()
         assert "enableServiceLinks: false" in node.log
         assert "QUORATE_PORT_2181_TCP" in node.log
+
+
+def test_client_addresses_are_advertised_on_request_and_stay(tmp_path: Path) -> None:
+    """A cluster that has them, as those of earlier releases do, keeps them without the setting."""
+
+    def config() -> str:
+        with quorate.connect_sync(node.server) as client:
+            return client.get("/zookeeper/config").data.decode()
+
+    with Cluster(tmp_path, 1) as cluster:
+        node = cluster.nodes[1]
+        for setting, is_advertised in ("", False), ("listen", True), ("", True), ("none", False):
+            node.options = ["--client-address", setting] if setting else []
+            (node.client_port,) = free_ports(1)
+            cluster.start()
+            end = f"participant;{node.server}\n" if is_advertised else "participant\n"
+            wait_until(lambda end=end: end in config(), 20, f"the line ends with {end!r}")
+            node.terminate()

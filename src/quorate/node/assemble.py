@@ -193,6 +193,8 @@ def _server_settings(settings: NodeSettings) -> ServerSettings:
             fresh_reads=settings.reads != "local",
             read_only=settings.read_only == "on",
             reconfigurable=settings.reconfig == "on",
+            adds_client_addresses=settings.is_client_address_given
+            and bool(settings.client_address),
             super_digest=settings.super_digest,
             digest_algorithm=settings.digest_algorithm,
             exists_needs_read=settings.exists_needs_read == "on",

@@ -8,6 +8,9 @@ Addresses missing from the configuration come from, in this order: the nodes' he
 (``introduce``), a ``reconfig`` request (``note``), the current text. Unknown ones are omitted. A
 node on which ``introduce`` was never called writes nothing. ``server.py`` decides when to write.
 
+Client addresses make older Curator lose its chroot, so they are added only on request. A cluster
+that has them keeps them, because its clients may follow them.
+
 Invariant: each write is conditional on the znode version that it was derived from, so a write
 delayed by a leader change cannot overwrite a newer one.
 """
@@ -30,6 +33,7 @@ from quorate.protocol.members_text import (
 )
 from quorate.protocol.zookeeper import OpCode, encode_request
 from quorate.service.batch import Frames, Open
+from quorate.service.settings import ServiceSettings
 from quorate.tree.sessions import Session
 from quorate.tree.state import CONFIG
 from quorate.tree.tree import Tree
@@ -59,12 +63,13 @@ class ConfigZnodeWriter:
 
     Args:
         random_bytes: secure random source for session passwords.
-        timeout_ms: of these sessions, should this node die before it has closed one.
+        settings: of this node.
     """
 
-    def __init__(self, random_bytes: Callable[[int], bytes], timeout_ms: int) -> None:
+    def __init__(self, random_bytes: Callable[[int], bytes], settings: ServiceSettings) -> None:
         self._random_bytes = random_bytes
-        self._timeout_ms = timeout_ms
+        self._timeout_ms = settings.session_timeout_min_ms  # in case this node dies meanwhile
+        self._adds_client_addresses = settings.adds_client_addresses
         self._introduced: dict[int, tuple[str, str]] = {}
         self._noted: dict[int, ServerLine] = {}
         self._session_id = 0
@@ -86,12 +91,15 @@ class ConfigZnodeWriter:
     def compose(self, members: Iterable[Member], version: int, present: bytes | None) -> bytes:
         """The new text for these members; ``present`` is the current one."""
         known = {line.node_id: line for line in decode_members(present)[0]} | self._noted
-        lines = [self._line(member, known.get(member.node_id)) for member in members]
+        adds_client = self._adds_client_addresses or any(line.client for line in known.values())
+        lines = [self._line(member, known.get(member.node_id), adds_client) for member in members]
         return encode_members([line for line in lines if line is not None], version)
 
-    def _line(self, member: Member, known: ServerLine | None) -> ServerLine | None:
+    def _line(
+        self, member: Member, known: ServerLine | None, adds_client: bool
+    ) -> ServerLine | None:
         announced, client = self._introduced.get(member.node_id, ("", ""))
-        line = _read(member.node_id, member.address or announced, client)
+        line = _read(member.node_id, member.address or announced, client if adds_client else "")
         if line is None:
             return known and known._replace(is_observer=member.is_observer)
         if known is not None and known.address == line.address:

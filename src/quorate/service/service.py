@@ -176,7 +176,7 @@ class ClientService:
             node_id, incarnation, random_bytes, is_allowed=settings.read_only
         )
         self.reconfigurations = Reconfigurations(is_allowed=settings.reconfigurable)
-        self.members = ConfigZnodeWriter(random_bytes, settings.session_timeout_min_ms)
+        self.members = ConfigZnodeWriter(random_bytes, settings)
         self._session_tracker = SessionTracker(settings)
         self._lost_history = LostHistory(settings.sessions_max)
         self._hangups = HangupTimers(settings.sessions_max)

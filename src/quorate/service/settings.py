@@ -48,6 +48,7 @@ class ServiceSettings:
         list_max: maximum lines per list in four-letter words and on the admin address.
         read_only: without a quorum, serve reads to clients that accept a read-only node.
         reconfigurable: clients may change the members, if they have the permission.
+        adds_client_addresses: add them to a ``/zookeeper/config`` that has none.
         super_digest: ``user:base64(sha1(user:password))`` of the superuser; empty for none.
         digest_algorithm: ``hashlib``'s name of the hash in ``digest`` identities.
         exists_needs_read: ``exists`` needs READ permission, as in ZooKeeper since 3.8.4.
@@ -78,6 +79,7 @@ class ServiceSettings:
     list_max: int = 2_000
     read_only: bool = False
     reconfigurable: bool = True
+    adds_client_addresses: bool = True
     super_digest: str = ""
     digest_algorithm: str = "sha1"
     exists_needs_read: bool = True

@@ -232,7 +232,7 @@ def test_clients_are_told_an_address_that_they_reach() -> None:
     ):
         flags = FLAGS | {"listen": listen}
         assert load_settings(flags | {"client_address": "listen"}, {}).client_address == told
-        assert load_settings(flags, {}).client_address == ""
+        assert load_settings(flags | {"client_address": "none"}, {}).client_address == ""
 
 
 def test_what_readers_of_environment_files_leave_around_values(tmp_path: Path) -> None:

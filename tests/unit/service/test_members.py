@@ -118,7 +118,7 @@ def test_what_only_the_present_text_knows_is_kept(cluster):
 
 
 def test_a_client_address_goes_when_its_node_no_longer_advertises_it(cluster):
-    """Otherwise an upgraded cluster would show the old addresses for ever."""
+    """So ``client_address = "none"`` removes the addresses of a running cluster."""
     members = cluster.service().members
     members.introduce(2, "b:2", "")
     data = members.compose(

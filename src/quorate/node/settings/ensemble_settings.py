@@ -29,7 +29,8 @@ ENSEMBLE_SETTINGS: Final[tuple[Setting, ...]] = (
         parse_client_address,
         None,
         "HOST:PORT",
-        "Client address advertised in /zookeeper/config; listen means --listen (default: none).",
+        "Client address advertised in /zookeeper/config, listen, or none. If it is not set, "
+        "--listen is advertised only in a cluster that has client addresses there already.",
     ),
     Setting(
         "reconfig",

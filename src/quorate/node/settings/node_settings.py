@@ -346,7 +346,8 @@ class NodeSettings:
     profile: Path | None
     log_level: str
     log_format: str
-    client_address: str  # advertised to clients; empty: not advertised
+    client_address: str  # told to the other nodes; empty: never advertised to clients
+    is_client_address_given: bool
     reconfig: str
     read_only: str
     tls: TlsSettings
@@ -432,7 +433,8 @@ def complete(values: Mapping[str, Any], *, is_tick_given: bool) -> NodeSettings:
     known["tls"] = take_tls_settings(known)
     known["limits"] = take_client_limits(known, is_tick_given=is_tick_given)
     listen = known.get("listen") or known["tls"].client_tls_listen
-    told = known.get("client_address") or NOT_ADVERTISED
+    known["is_client_address_given"] = bool(known.get("client_address"))
+    told = known.get("client_address") or AS_LISTEN
     if told == AS_LISTEN:
         told = _advertised_address(listen)
     known["client_address"] = "" if told == NOT_ADVERTISED else told
