@@ -91,14 +91,14 @@ class MemberRows:
     def __init__(self, era: int, node_id: int, configuration: Configuration) -> None:
         self._era = era
         self._node_id = node_id
-        self._members = _belonging(configuration)
+        self._members = settled_members(configuration)
         self._starts: dict[int, int] = {}
         self._left: frozenset[int] = frozenset()
 
     def configured(self, configuration: Configuration) -> None:
         """Track the current configuration, including a rollback after log truncation."""
         self._left = (self._left | self._members) - set(configuration.members)
-        self._members = _belonging(configuration)
+        self._members = settled_members(configuration)
 
     def started(self, node: int, incarnation: int) -> None:
         """Record the incarnation of a connected node."""
@@ -142,6 +142,6 @@ class MemberRows:
         }
 
 
-def _belonging(configuration: Configuration) -> frozenset[int]:
+def settled_members(configuration: Configuration) -> frozenset[int]:
     """Members now, without those that a planned change would add."""
     return frozenset((*configuration.voters, *configuration.learners, *configuration.outgoing))

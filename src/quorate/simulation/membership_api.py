@@ -13,7 +13,7 @@ from quorate.consensus.change import Change, NewMember
 from quorate.consensus.membership import Configuration
 from quorate.identity.addresses import WORKED_MS_MIN, Found, Source, outdated
 from quorate.identity.incarnations import era_of, first_incarnation
-from quorate.identity.node_ids import Claim, MemberRows, judge_claim
+from quorate.identity.node_ids import Claim, MemberRows, judge_claim, settled_members
 
 if TYPE_CHECKING:
     from quorate.simulation.dialled_links import Process
@@ -41,6 +41,7 @@ class VirtualMembershipApi:
         own = process.hello
         self._era = era_of(own.incarnation)
         self.rows = MemberRows(self._era, own.node_id, configuration)
+        self._is_joining = self._host.joins and own.node_id not in settled_members(configuration)
         self._changes = 0
         self._polls = 0
         process.exchange.world.after(POLL_US, self._poll)
@@ -59,10 +60,12 @@ class VirtualMembershipApi:
         engine = host.replica.engine.statistics()
         standing, is_committed = engine.membership.standing, engine.membership.is_committed
         configuration = host.configuration()
-        if standing == "removed":
+        is_added = host.node_id in settled_members(configuration)
+        self._is_joining &= not is_added or configuration.is_changing
+        if standing == "removed" and not self._is_joining:
             if host.node_id in configuration.members or is_committed:
                 host.leave(f"node {host.node_id} was removed from its cluster")
-        elif host.joins and host.node_id not in configuration.members:
+        elif self._is_joining and not is_added:
             if host.joins_as is not None and self._polls % ASK_EVERY_POLLS == 0:
                 self._ask_to_be_added()
         elif is_committed:

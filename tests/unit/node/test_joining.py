@@ -4,13 +4,18 @@ from __future__ import annotations
 
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from quorate.consensus.change import planned
+from quorate.consensus.membership import Configuration
 from quorate.errors import SettingsError
 from quorate.identity.incarnations import INCARNATION_MAX
+from quorate.node.bootstrap import JOINED
 from quorate.node.membership import joining
 from quorate.node.membership.joining import Permission, ask_permission
+from quorate.node.membership.members import Members
 from quorate.node.settings.sources import load_settings
 from quorate.protocol.peer import Hello
 
@@ -62,3 +67,24 @@ def test_impossible_numbers_are_refused(
     asked["answer"]["first_incarnation"] = number
     with pytest.raises(SettingsError, match="invalid incarnation"):
         permission(tmp_path)
+
+
+@pytest.mark.parametrize("is_planned", [True, False])
+def test_a_node_that_restarts_before_it_is_added_asks_again(is_planned: bool) -> None:
+    """The leader may have rolled the addition back meanwhile."""
+    added = Configuration.of([1, 4])
+    server, joiner = Mock(), Mock()
+    server.configuration.return_value = (
+        planned(Configuration.of([1]), added) if is_planned else added
+    )
+    rest = dict.fromkeys(("api", "reconfigurations", "removed", "remember"), Mock())
+    members = Members(
+        node_id=4, server=server, bootstrap=Mock(founding=JOINED), joiner=joiner, **rest
+    )
+
+    async def start() -> None:
+        members.start()
+        members.stop()
+
+    run(start)
+    assert joiner.start.called == is_planned

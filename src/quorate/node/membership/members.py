@@ -11,6 +11,7 @@ from typing import Any, Protocol
 
 from quorate.consensus.engine import ConfigurationInForce, MembershipAnswer
 from quorate.consensus.membership import Configuration
+from quorate.identity.node_ids import settled_members
 from quorate.node.bootstrap import JOINED, Bootstrap
 from quorate.node.events import MEMBERS_CHANGED, NEVER_ADDED
 from quorate.node.membership.api import MembershipApi
@@ -82,8 +83,11 @@ class Members:
 
     def start(self) -> None:
         """Start joining if needed, and watch for this node's removal."""
-        self._remember(self._server.configuration().encode())
-        if self._bootstrap.founding == JOINED and not self._is_member():
+        configuration = self._server.configuration()
+        self._remember(configuration.encode())
+        # An addition that is only planned may have been rolled back while this node was down.
+        is_added = self._node_id in settled_members(configuration)
+        if self._bootstrap.founding == JOINED and not is_added:
             if self._joiner.can_ask:
                 self._joiner.start()
             elif self._server.health()["standing"] == "joining":
