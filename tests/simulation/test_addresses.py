@@ -1,7 +1,9 @@
 """Clusters found themselves on empty disks, and find themselves again when machines have moved."""
 
 import pytest
+from seeded_runs import run_seed
 
+from quorate.simulation.plan import ScenarioOptions
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import FORMAT, parse_scenario
 from quorate.storage.identity import load_identity
@@ -93,3 +95,17 @@ def test_a_loss_of_power_just_before_the_end_is_noticed_in_time():
     """Nobody says that its connections have ended, so it is linked again only after a while."""
     outcome = run_of("at 9999ms move 1", nodes=2, seconds=10).run()
     assert outcome.virtual_us > 15_000_000
+
+
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(295, id="a member moves while all others are replaced"),
+        pytest.param(2299, id="writes are still stalled when the faults end"),
+        pytest.param(2459, id="an addition is rolled back"),
+    ],
+)
+def test_seeds_with_rare_coincidences(seed):
+    """No healthy node stops, and the cluster recovers."""
+    faults = ("identity", "wall-clocks", "load", "membership")
+    assert run_seed(seed, ScenarioOptions(duration_us=20 * SECOND, faults=faults)).elections

@@ -91,6 +91,9 @@ class DiskTiming:
     Args:
         world: virtual time and randomness.
         range_us: shortest and longest sync of the healthy disk.
+
+    Attributes:
+        busy_until_us: when the stalled operations that have begun will end, even after ``calm``.
     """
 
     def __init__(self, world: World, range_us: tuple[int, int] = (100, 1_000)) -> None:
@@ -98,7 +101,7 @@ class DiskTiming:
         self._world = world
         self._range_us = range_us
         self._factor = 1
-        self._stalled_until_us = 0
+        self._stalled_until_us = self.busy_until_us = 0
 
     def slow(self, factor: int) -> None:
         """Take this many times as long from now on; 1: healthy."""
@@ -117,4 +120,5 @@ class DiskTiming:
         """Draw the duration of the next operation."""
         low_us, high_us = self._range_us
         duration_us = (low_us + self._world.draw(high_us - low_us + 1)) * self._factor
+        self.busy_until_us = max(self.busy_until_us, self._stalled_until_us)
         return max(0, self._stalled_until_us - self._world.now_us) + duration_us

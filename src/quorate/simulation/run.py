@@ -184,7 +184,8 @@ class Run:
     def _wait_for_leaders(self, links: DialledLinks) -> None:
         """Check that every cluster elects a leader in time, unless a disk was damaged."""
         begun_us = self.world.now_us
-        end_us = max(begun_us, links.noticed_us) + LEADER_US
+        stalls_us = [host.timing.busy_until_us for host in self.cluster.hosts.values()]
+        end_us = max(begun_us, links.noticed_us, *stalls_us) + LEADER_US
         while self.cluster.leaderless() and self.world.now_us < end_us:
             self.world.run(CALM_STEP_US)
         if self.cluster.is_whole:

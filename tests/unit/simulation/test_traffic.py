@@ -4,6 +4,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
+from seeded_runs import run_seed
 
 from quorate.replication.batch import encode_sub_batch
 from quorate.replication.turn import Channel
@@ -96,3 +97,10 @@ def test_without_costs_nothing_takes_time():
     """Scenario files of before there were costs run as they did."""
     assert (RunSettings().link_bytes_per_ms, RunSettings().message_us) == (0, 0)
     assert not isinstance(attempt(Scenario(1, "cells", duration_us=SECOND)), Failure)
+
+
+@pytest.mark.parametrize(("seed", "seconds"), [(47, 15), (4759, 20)], ids=["rejected", "relinked"])
+def test_rejected_probes_and_new_links_are_reasons_to_repeat(seed, seconds):
+    """A leader goes back several terms; a paused node finds that its link broke twice."""
+    options = ScenarioOptions(duration_us=seconds * SECOND)
+    assert run_seed(seed, options).elections

@@ -24,6 +24,7 @@ from quorate.consensus.engine import (
     Event,
     Leadership,
     Message,
+    PeerOpened,
     Propose,
     ReadBarrier,
     Received,
@@ -65,7 +66,7 @@ class EngineJudge:
 
     Attributes:
         on_moment: called as ``on_moment(moment, node)``; see ``ambush.py``.
-        news: how often any node learned who leads.
+        news: how often any node learned who leads, or that a link is new.
     """
 
     def __init__(self, membership: MembershipJudge | None = None) -> None:
@@ -367,6 +368,8 @@ class ObservedEngine:
                 judge.membership.on_told(self._node_id, event.sender)
         elif type(event) is ReadBarrier and not self._leads:
             judge.on_moment(ASKS, self._node_id)
+        elif type(event) is PeerOpened:  # a paused node learns it long after the link broke
+            judge.news += 1
         elif type(event) is SnapshotSaved:
             judge.on_moment(SAVES, self._node_id)
         self.inner.step(event)
