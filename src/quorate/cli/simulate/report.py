@@ -44,6 +44,16 @@ WORKLOAD_COUNTERS = {
     "unknown": "requests with unknown outcome",
     "installs": "snapshots installed",
     "undecided": "histories left undecided by the checker",
+    "attempts": "attempts to get a lock, a permit or a leadership",
+    "grants": "holds granted",
+    "lost": "holds lost",
+    "cancelled": "waits cancelled",
+    "deleted": "contenders deleted by other clients",
+    "client_faults": "faults of clients",
+    "fenced": "writes to a store that checks fences",
+    "fence_refused": "late writes refused by that store",
+    "guard_refused": "late transactions refused by their guard",
+    "strict_seconds": "virtual seconds without an allowance for faults of the cluster",
 }
 
 

@@ -15,6 +15,7 @@ from quorate.simulation.mutants import (
     identity,
     leases,
     load,
+    locks,
     logs,
     membership,
     once,
@@ -39,6 +40,7 @@ GROUPS: tuple[Group, ...] = (
     membership.GROUP,
     load.GROUP,
     identity.GROUP,
+    locks.GROUP,
 )
 _MUTANTS = {mutant.name: mutant for group in GROUPS for mutant in group.mutants}
 assert len(_MUTANTS) == sum(len(group.mutants) for group in GROUPS), "two mutants share a name"

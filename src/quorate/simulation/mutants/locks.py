@@ -1,0 +1,318 @@
+"""Mutants of locks and elections: the queue, the client's lease, and hang-up timeouts.
+
+Most need only the faults of clients, which the workload injects by itself.
+
+Rules that only save time, or that matter only on ZooKeeper and older nodes, have no mutant: half a
+lease before a grant, a second proof after a lapse, ``sync`` before a search, and stopping hang-up
+timers while there is no leader.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+
+from quorate.client.core import lease, participant, requests
+from quorate.client.core.contender import ContenderCore
+from quorate.client.core.layout import SHARED, Place
+from quorate.client.core.lease import Lease
+from quorate.client.core.participant import Participant, Stage, Steps
+from quorate.client.core.participants import Participants
+from quorate.client.core.session import SessionCore
+from quorate.client.errors import SessionExpired
+from quorate.client.values import EventKind
+from quorate.errors import QuorateError
+from quorate.protocol.zookeeper import REPLY_HEADER, Xid
+from quorate.service import service
+from quorate.service.client import Client
+from quorate.service.hangups import CLOSE_FRAME, HangupTimers
+from quorate.service.service import ClientService
+from quorate.simulation.mutants.mutant import Group, Patches
+from quorate.tree.tree import Tree
+
+GROUP = Group("locks", workload="locks", faults=("none",))
+
+_LOCKS = "documentation: locks"
+_SESSIONS = "documentation: sessions"
+
+
+def _no_steps(*_arguments: object) -> Steps[None]:
+    yield from ()
+
+
+# ---- the queue -----------------------------------------------------------------------------------
+
+
+@GROUP.mutant("ZooKeeper §2.4")
+def takes_over_without_listing(patches: Patches) -> None:
+    """A waiter lists again when the contender before it leaves, which may have been a waiter."""
+
+    def ahead(self: ContenderCore, names: list[str]) -> list[Place]:
+        watched = [name for name in self._watches if name != self._name]
+        return [each for each in original(self, names) if each.name in watched or not watched]
+
+    original = patches.put(ContenderCore, "_ahead", ahead)
+
+
+@GROUP.mutant("ZooKeeper §2.4")
+def writes_beside_readers(patches: Patches) -> None:
+    """An exclusive contender waits for shared ones too."""
+
+    def ahead(self: ContenderCore, names: list[str]) -> list[Place]:
+        return [place for place in original(self, names) if place.label != SHARED]
+
+    original = patches.put(ContenderCore, "_ahead", ahead)
+
+
+@GROUP.mutant(_LOCKS)
+def grants_a_permit_too_many(patches: Patches) -> None:
+    """A contender gets a permit only if fewer contenders than permits are ahead."""
+
+    def ahead(self: ContenderCore, names: list[str]) -> list[Place]:
+        return list(original(self, names)[self.permits > 1 :])
+
+    original = patches.put(ContenderCore, "_ahead", ahead)
+
+
+@GROUP.mutant(_LOCKS)
+def watches_one_holder_of_a_semaphore(patches: Patches) -> None:
+    """A waiter for a permit watches as many contenders as there are permits."""
+    original: Any = patches.put(
+        ContenderCore, "_wait_for_one_of", lambda self, places: original(self, places[-1:])
+    )
+
+
+@GROUP.mutant(_LOCKS)
+def waits_for_foreign_znodes(patches: Patches) -> None:
+    """A persistent znode is no contender, whatever its name."""
+
+    def wait(self: ContenderCore, places: list[Place]) -> Steps[None]:
+        yield from original(self, places)
+        if self._foreign:
+            self._foreign.clear()
+            yield None
+
+    original = patches.put(ContenderCore, "_wait_for_one_of", wait)
+
+
+@GROUP.mutant(_LOCKS)
+def waits_without_watching_itself(patches: Patches) -> None:
+    """A waiter watches its own znode, and queues again if that is deleted."""
+
+    def list_children(self: Participant, watch: Sequence[str] = ()) -> Any:
+        return original(self, watch[:0])
+
+    original = patches.put(Participant, "_list", list_children)
+
+
+@GROUP.mutant(_LOCKS)
+def sleeps_through_missed_events(patches: Patches) -> None:
+    """A waiter lists again after a reconnection that may have lost events."""
+
+    def on_event(self: Participant, kind: EventKind, name: str) -> None:
+        if kind is not EventKind.MISSED:
+            original(self, kind, name)
+
+    original = patches.put(Participant, "on_event", on_event)
+
+
+@GROUP.mutant(_LOCKS)
+def holds_without_a_znode(patches: Patches) -> None:
+    """A hold ends when its znode is deleted."""
+
+    def on_event(self: Participant, kind: EventKind, name: str) -> None:
+        if self.stage is not Stage.HOLDING:
+            original(self, kind, name)
+
+    original = patches.put(Participant, "on_event", on_event)
+    patches.put(ContenderCore, "is_refuted_by", lambda _self, _error: False)
+
+
+@GROUP.mutant(_LOCKS)
+def gives_up_with_its_session(patches: Patches) -> None:
+    """A waiter whose session expires queues again in the next session."""
+    others = tuple(each for each in participant.TRANSIENT if each is not SessionExpired)
+    patches.put(participant, "TRANSIENT", others)
+
+
+@GROUP.mutant(_LOCKS)
+def forgets_an_unanswered_create(patches: Patches) -> None:
+    """A znode whose create has an unknown outcome is searched for and deleted."""
+    patches.put(Participant, "_search", _no_steps)
+
+
+@GROUP.mutant(_LOCKS)
+def forgets_a_cancelled_wait(patches: Patches) -> None:
+    """A waiter that gives up deletes its znode."""
+
+    def delete_own(self: Participant) -> Steps[None]:
+        if self.was_granted or not self.wants_out:
+            yield from original(self)
+
+    original = patches.put(Participant, "_delete_own", delete_own)
+
+
+@GROUP.mutant(_LOCKS)
+def forgets_a_lost_hold(patches: Patches) -> None:
+    """A holder that is no longer sure deletes its znode, because its session may live on."""
+    original: Any = patches.put(
+        ContenderCore, "_delete_own", lambda self: _no_steps() if self.lost else original(self)
+    )
+
+
+@GROUP.mutant(_LOCKS)
+def releases_only_once(patches: Patches) -> None:
+    """A release is retried until the znode is gone."""
+
+    def delete(self: Participant, name: str) -> Steps[None]:
+        with suppress(QuorateError):
+            yield from original(self, name)
+
+    original = patches.put(Participant, "_delete", delete)
+
+
+# ---- late writes ---------------------------------------------------------------------------------
+
+
+@GROUP.mutant("Chubby §2.4")
+def fences_with_sequence_numbers(patches: Patches) -> None:
+    """The fence is a zxid: sequence numbers start over when an unused lock's path is deleted."""
+
+    def create(self: Participant) -> Steps[None]:
+        yield from original(self)
+        self.fence = int(self.path[-10:])
+
+    original = patches.put(Participant, "_create", create)
+
+
+@GROUP.mutant("Chubby §2.4")
+def guards_with_the_parent(patches: Patches) -> None:
+    """A transaction under a hold checks the holder's own znode."""
+    patches.put(ContenderCore, "guard", lambda self: requests.check(*self._at(), None))
+
+
+@GROUP.mutant("Chubby §2.4")
+def skips_the_lock_delay(patches: Patches) -> None:
+    """The successor of a dead holder waits for that holder's delay."""
+
+    def end_of_delay(self: ContenderCore, marker: Place, *rest: Any) -> Any:
+        return original(self, marker._replace(delay_ms=0), *rest)
+
+    original = patches.put(ContenderCore, "_end_of_delay", end_of_delay)
+
+
+@GROUP.mutant("Chubby §2.4")
+def delays_after_a_release(patches: Patches) -> None:
+    """A lock that is released is free at once, whatever its delay."""
+    patches.put(ContenderCore, "_delete_own", Participant._delete_own)
+
+
+# ---- the lease -----------------------------------------------------------------------------------
+
+
+@GROUP.mutant("Chubby §2.8")
+def holds_beyond_its_lease(patches: Patches) -> None:
+    """A holder checks the clock whenever it acts, because its timers may be overdue."""
+    patches.put(ContenderCore, "is_sure", lambda self, _now_ms: self.stage is Stage.HOLDING)
+
+
+@GROUP.mutant("Chubby §2.8")
+def never_renews_its_lease(patches: Patches) -> None:
+    """A holder that writes nothing renews its lease with probes."""
+    patches.put(Participants, "_renewal_due_ms", property(lambda self: self._core.lease.until_ms))
+
+
+@GROUP.mutant("Chubby §2.8")
+def counts_its_lease_from_the_reply(patches: Patches) -> None:
+    """The lease counts from when a request was sent."""
+    original: Any = patches.put(
+        Lease, "prove", lambda self, _sent_ms, now_ms: original(self, now_ms, now_ms)
+    )
+
+
+@GROUP.mutant(_SESSIONS, faults=("one-way",))
+def renews_its_lease_with_pings(patches: Patches) -> None:
+    """Only writes and handshakes renew the lease: a node that is cut off still answers pings."""
+
+    def take_frame(self: SessionCore, frame: bytes) -> None:
+        # Only a prompt reply, so that this differs from counting from the reply.
+        if REPLY_HEADER.unpack_from(frame)[1] == Xid.PING and self.now_ms - self._sent_ms <= 1:
+            self.lease.prove(self._sent_ms, self.now_ms)
+        original(self, frame)
+
+    original = patches.put(SessionCore, "_take_frame", take_frame)
+
+
+@GROUP.mutant("Chubby §2.8", faults=("ambush:clocks-apart",))
+def leaves_no_margin_for_drift(patches: Patches) -> None:
+    """The lease is shorter than the timeout, because a node's clock may run fast."""
+    patches.put(lease, "_without_margin", lambda timeout_ms: timeout_ms)
+
+
+# ---- hang-up timeouts ----------------------------------------------------------------------------
+
+
+@GROUP.mutant(_SESSIONS)
+def keeps_its_lease_after_a_reset(patches: Patches) -> None:
+    """After a reset, the lease lasts no longer than the hang-up timeout."""
+    patches.put(Lease, "hung_up", lambda _self, _now_ms: None)
+
+
+@GROUP.mutant(_SESSIONS)
+def hangs_up_before_it_reconnects(patches: Patches) -> None:
+    """A client keeps an abandoned connection open until another one owns the session."""
+    original: Any = patches.put(
+        SessionCore, "take", lambda self: original(self)._replace(linger=False)
+    )
+
+
+@GROUP.mutant(_SESSIONS)
+def ignores_hang_ups(patches: Patches) -> None:
+    """A node ends the session of a client that hung up and did not return."""
+    patches.put(HangupTimers, "start", lambda *_: None)
+
+
+@GROUP.mutant(_SESSIONS)
+def shortens_the_hang_up_timeout(patches: Patches) -> None:
+    """A node waits for the whole hang-up timeout."""
+
+    def start(self: HangupTimers, session_id: int, connection: int, timeout_ms: int) -> None:
+        original(self, session_id, connection, timeout_ms // 2)
+
+    original = patches.put(HangupTimers, "start", start)
+
+
+@GROUP.mutant(_SESSIONS)
+def trusts_hang_ups_of_proxies(patches: Patches) -> None:
+    """A node grants a hang-up timeout only if both ends see the same addresses."""
+    patches.put(service, "grant_hangup_ms", lambda _client, asked: asked.hangup_timeout_ms)
+
+
+@GROUP.mutant(_SESSIONS, faults=("unrest",), clients=8)
+def counts_its_own_close_as_a_hang_up(patches: Patches) -> None:
+    """The hang-up timer starts only if the client ended the connection."""
+
+    def end(self: ClientService, client: Client, *reasons: str) -> None:
+        if client.hangup_timeout_ms and client.session is not None:
+            self._hangups.start(client.session.session_id, client.number, client.hangup_timeout_ms)
+        original(self, client, *reasons)
+
+    original = patches.put(ClientService, "_end", end)
+
+
+@GROUP.mutant(_SESSIONS)
+def closes_a_session_that_came_back(patches: Patches) -> None:
+    """A hang-up ends the session only if no other connection has resumed it."""
+
+    def close_abandoned(self: ClientService, passed_ms: int) -> None:
+        for session_id, connection in self._hangups.advance(passed_ms):
+            self._submit_frames(session_id, connection, CLOSE_FRAME)
+
+    def apply(self: Tree, session_id: int, owner: Any, frames: bytes, *rest: Any) -> None:
+        if frames == CLOSE_FRAME and session_id in self.sessions:
+            owner = self.sessions[session_id].owner
+        original(self, session_id, owner, frames, *rest)
+
+    patches.put(ClientService, "_close_abandoned_sessions", close_abandoned)
+    original = patches.put(Tree, "apply_frames", apply)

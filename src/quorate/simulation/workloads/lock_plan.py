@@ -1,0 +1,133 @@
+"""Generates the ``locks`` workload's steps: contention, and the faults of clients.
+
+Every run has an election and a lock; some have a semaphore too. Each run draws its own profile
+(swarm testing). Most faults hit a holder or a request in flight, because a fault that hits an idle
+client shows little. The rate of steps does not grow with the number of clients.
+
+Invariant: the same rng and scenario give the same steps.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.simulation.draft import MS, SECOND
+from quorate.simulation.scenario import Scenario, Step
+from quorate.simulation.workloads.lock_steps import FAULTS
+from quorate.simulation.world import Rng
+
+LOCK: Final = "/lock"
+ELECTION: Final = "/election"
+SEMAPHORE: Final = "/semaphore"
+
+
+def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
+    """Draw the steps of all clients, by time."""
+    return _Plan(rng, scenario).draw() if scenario.clients else []
+
+
+class _Plan:
+    def __init__(self, rng: Rng, scenario: Scenario) -> None:
+        self._rng, self._scenario = rng, scenario
+        self._steps: list[Step] = []
+        self._locks = rng.pick(((LOCK,), (LOCK, LOCK, SEMAPHORE)))
+        self._permits = rng.between(2, 3)
+        self._shared_share = rng.pick((0.0, 0.0, 0.5))
+        self._delay_share = rng.pick((0.0, 0.0, 0.6))
+        self._guarded_share = rng.pick((0.0, 0.5))
+
+    def draw(self) -> list[Step]:
+        rng = self._rng
+        for client in range(1, self._scenario.clients + 1):
+            self._add(0, client, self._settings())
+            self._add(rng.draw(SECOND), client, self._lead())
+            self._add(rng.draw(SECOND), client, self._lock(LOCK))
+        for at_us in self._times(rng.pick((300 * MS, 600 * MS, 2 * SECOND))):
+            text = self._lead() if rng.chance(0.3) else self._lock(rng.pick(self._locks))
+            self._add(at_us, self._client(), text)
+        kinds = (self._fault, self._fault, self._late_reply, self._lost_reply, self._intrusion)
+        chosen = rng.some(kinds, rng.between(1, len(kinds)))
+        for at_us in self._times(rng.pick((700 * MS, 1_500 * MS, 3 * SECOND))):
+            rng.pick(chosen)(at_us, self._client())
+        return sorted(self._steps, key=lambda step: step.at_us)
+
+    def _add(self, at_us: int, client: int, text: str) -> None:
+        if at_us < self._scenario.duration_us:
+            self._steps.append(Step(at_us, client, tuple(text.split())))
+
+    def _times(self, gap_us: int) -> list[int]:
+        duration_us = self._scenario.duration_us
+        return [self._rng.draw(duration_us) for _ in range(duration_us // gap_us)]
+
+    def _client(self) -> int:
+        return self._rng.between(1, self._scenario.clients)
+
+    def _path(self) -> str:
+        return self._rng.pick((ELECTION, *self._locks))
+
+    def _span(self, *limits_ms: int) -> str:
+        return f"{self._rng.draw(self._rng.pick(limits_ms))}ms"
+
+    def _maybe(self, share: float, option: str) -> str:
+        return f" {option}" if self._rng.chance(share) else ""
+
+    # ---- programs ------------------------------------------------------------------------------
+
+    def _settings(self) -> str:
+        rng = self._rng
+        return (
+            f"settings timeout={rng.pick(('1.5s', '1.5s', '2s', '3s'))}"
+            + self._maybe(0.5, f"hangup={rng.pick(('0s', '100ms', '300ms'))}")
+            + self._maybe(0.3, "request=1s")
+            + self._maybe(0.15, "proxy")
+            + self._maybe(0.25, "unnumbered")
+        )
+
+    def _delay(self) -> str:
+        return self._maybe(self._delay_share, f"delay={self._span(500, 2_000)}")
+
+    def _lead(self) -> str:
+        text = f"lead {ELECTION} hold={self._span(2_000, 9_000)}" + self._delay()
+        return text + self._maybe(self._guarded_share, "guarded")
+
+    def _lock(self, path: str) -> str:
+        text = f"lock {path} hold={self._span(50, 500, 500, 4_000)}"
+        if path == SEMAPHORE:
+            text += f" permits={self._permits}"
+        else:
+            text += self._maybe(self._shared_share, "shared") + self._delay()
+        text += self._maybe(0.1, "try") or self._maybe(0.3, f"wait={self._span(5, 300, 2_000)}")
+        return text + self._maybe(self._guarded_share, "guarded")
+
+    # ---- faults --------------------------------------------------------------------------------
+
+    def _fault(self, at_us: int, client: int) -> None:
+        """Hit a holder or any client with one fault, or with two in a row."""
+        rng, target = self._rng, self._maybe(0.75, self._path())
+        for _ in range(rng.between(1, 2)):
+            verb = rng.pick((*FAULTS, "kill", "pause", "reset"))
+            lag = f" by={self._span(50, 500)}" if verb == "lag" else ""
+            self._add(at_us, client, f"{verb}{target} for={self._span(500, 4_000, 4_000)}{lag}")
+            at_us += rng.draw(SECOND)
+
+    def _late_reply(self, at_us: int, client: int) -> None:
+        """Slow a holder's connection, then silence the holder while replies are in flight."""
+        rng, path = self._rng, self._path()
+        self._add(at_us, client, f"lag {path} for=1500ms by={self._span(500)}")
+        verb = rng.pick(("pause", "cut"))
+        self._add(at_us + rng.draw(1_500 * MS), client, f"{verb} {path} for={self._span(5_000)}")
+
+    def _lost_reply(self, at_us: int, client: int) -> None:
+        """Lose a create or a delete, or the reply to it."""
+        rng, path = self._rng, self._rng.pick(self._locks)
+        self._add(at_us, client, f"{rng.pick(('deafen', 'stall'))} for={self._span(2_000)}")
+        self._add(at_us, client, f"release {path}")
+        self._add(at_us, client, self._lock(path))
+        if rng.chance(0.7):
+            self._add(at_us + rng.draw(20 * MS), client, "reset")
+
+    def _intrusion(self, at_us: int, client: int) -> None:
+        """Delete a contender's znode, or create one that only looks like a contender's."""
+        rng = self._rng
+        text = f"delete {self._path()} place={rng.pick((1, 1, 2, 3))}"
+        self._add(at_us, client, f"litter {LOCK}" if rng.chance(0.1) else text)

@@ -1,0 +1,361 @@
+"""The ``locks`` workload: quorate's own client contends for locks, permits and a leadership.
+
+Servers and the client's core are the production code. A holder checks that it is sure, works for a
+while, and then writes without checking again, so that some writes come late. They go to an external
+store that checks fences, and with ``guarded`` also into the tree, under the hold.
+
+``lock_steps.py`` defines the syntax of steps. No step blocks its client's next one.
+
+Invariant: when the faults end, holders release at once and every waiter must still get its turn.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
+
+from quorate.client.core import requests
+from quorate.client.core.contender import ContenderCore
+from quorate.client.core.effects import SessionSettings
+from quorate.client.core.host_selector import Endpoint
+from quorate.client.core.participant import Stage as ContenderStage
+from quorate.client.errors import NoNode
+from quorate.client.values import OPEN_ACL
+from quorate.consensus.entry import Recovered
+from quorate.service.server import CoordinationServer, ServerSettings
+from quorate.service.settings import ServiceSettings
+from quorate.simulation.client_process import ClientProcess
+from quorate.simulation.draft import MS, SECOND
+from quorate.simulation.ensemble import build_server
+from quorate.simulation.host import Host, MakeEngine
+from quorate.simulation.judges.lock_progress import SAMPLE_US, LockProgressJudge
+from quorate.simulation.judges.locks import Attempt, LockJudge
+from quorate.simulation.properties import liveness
+from quorate.simulation.scenario import Scenario, Step
+from quorate.simulation.sockets import CLIENT_PORT, Route, Sockets
+from quorate.simulation.workloads.lock_plan import draw_steps
+from quorate.simulation.workloads.lock_steps import FAULTS, LockStep, parse_step
+from quorate.simulation.workloads.node_settings import engine_settings, replica_settings
+from quorate.simulation.workloads.workload import Stage
+from quorate.simulation.world import Rng
+from quorate.storage.store import Store
+
+WORK_US: Final = 600 * MS
+"""Longest time between a holder's check and its write."""
+
+EXIT_US: Final = 100 * MS
+"""Time from closing the client to the end of its process."""
+
+
+class LocksWorkload:
+    """Programs that use locks and elections.
+
+    Attributes:
+        tell: called with a client's name and a line for the trace.
+    """
+
+    def plan(self, rng: Rng, scenario: Scenario) -> list[Step]:
+        """Draw what the clients do."""
+        return draw_steps(rng, scenario)
+
+    def check_step(self, step: Step) -> str | None:
+        """Return an error message if the step is invalid."""
+        try:
+            parse_step(step.words)
+        except ValueError as error:
+            return str(error)
+        return None
+
+    def enter(self, stage: Stage) -> None:
+        """Set up the judges. A client's process starts with its first step."""
+        self.tell: Callable[[str, str], None] = lambda _who, _what: None
+        self._scenario, self._world, self._cluster, self._checkers = stage
+        self._sockets = Sockets(stage.world, stage.cluster.hosts)
+        self._locks = LockJudge(stage.world)
+        self._progress = LockProgressJudge(stage.cluster, self._locks)
+        self._options: dict[int, dict[str, int]] = {}  # of each client's next process
+        self._processes: dict[int, ClientProcess] = {}
+        self._active: dict[Attempt, LockStep] = {}
+        self._counts: Counter[str] = Counter()
+        self._are_dates_right = not any("clock" in each.name for each in stage.scenario.actions)
+
+    def build(
+        self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
+    ) -> CoordinationServer:
+        """Build a node's server, which soon deletes the path of an unused lock."""
+        settings = self._scenario.settings
+        return build_server(
+            host,
+            store,
+            recovered,
+            make_engine,
+            configuration=self._cluster.first_configuration(host),
+            settings=ServerSettings(
+                engine=engine_settings(settings, chunk_bytes=2_000, send_bytes_per_second=100_000),
+                replica=replica_settings(settings),
+                service=ServiceSettings(
+                    reap_interval_ms=1_000,
+                    ttl_interval_ms=1_000,
+                    fresh_reads=bool(settings.fresh_reads),
+                ),
+            ),
+            checkers=self._checkers,
+        )
+
+    def on_turn(self, host: Host, turn: Any) -> None:
+        """Show the judge a node's tree, then send the node's replies."""
+        self._locks.on_tree(host.core.service.tree)
+        self._sockets.on_turn(turn)
+
+    def on_down(self, host: Host) -> None:
+        """Drop a dead node's connections."""
+        self._sockets.on_down(host)
+
+    def begin(self, step: Step, done: Callable[[], None]) -> None:
+        """Start a step; a dead process skips it."""
+        parsed = parse_step(step.words)
+        if parsed.verb == "settings":
+            self._options[step.client] = parsed.options
+        if not self._processes:
+            self._sample()
+        process = self._processes.get(step.client) or self._start(step.client)
+        if parsed.verb in FAULTS:
+            self._strike(self._holder_of(parsed.path) or step.client, parsed)
+        else:
+            process.after(0, partial(self._perform, process, parsed))
+        done()
+
+    def _sample(self) -> None:
+        self._locks.sessions_outlast_their_leases()
+        self._progress.sample(self._active)
+        self._world.after(SAMPLE_US, self._sample)
+
+    def _limited(self, duration_us: int) -> int:
+        """The duration, cut off at the end of the faults."""
+        return max(0, min(duration_us, self._scenario.duration_us - self._world.now_us))
+
+    # ---- processes and their faults ------------------------------------------------------------
+
+    def _start(self, client: int, calls: tuple[LockStep, ...] = ()) -> ClientProcess:
+        options, name = self._options.get(client, {}), f"client {client}"
+        settings = SessionSettings(
+            tuple(Endpoint(str(node), CLIENT_PORT) for node in self._cluster.hosts),
+            timeout_ms=options.get("timeout", 1_500 * MS) // MS,
+            request_timeout_ms=options.get("request", 30 * SECOND) // MS,
+            exactly_once=False if "unnumbered" in options else None,
+            hangup_timeout_ms=options["hangup"] // MS if "hangup" in options else None,
+        )
+        former = self._processes.get(client)
+        rng = former.route.rng if former else self._world.rng(name)
+        route = Route(f"10.1.0.{client}", rng, has_proxy="proxy" in options)
+        process = self._processes[client] = ClientProcess(name, settings, self._sockets, route)
+        self._locks.processes.append(process)
+        for call in calls:
+            process.after(0, partial(self._contend, process, call))
+        return process
+
+    def _holder_of(self, path: str) -> int | None:
+        holders = [
+            each.process
+            for each in self._active
+            if each.contender.parent == path and each.contender.stage is ContenderStage.HOLDING
+        ]
+        return next((client for client, each in self._processes.items() if each in holders), None)
+
+    def _strike(self, client: int, step: LockStep) -> None:
+        process, verb, now_us = self._processes[client], step.verb, self._world.now_us
+        # A paused client would notice a reset later than its node: docs/sessions.md excludes that.
+        if process.died_us is not None or (verb == "reset" and process.is_paused):
+            return
+        self._counts["client_faults"] += 1
+        self.tell(process.name, f"fault: {verb}")
+        route, until_us = process.route, now_us + self._limited(step.options.get("for", 0))
+        if verb in ("kill", "crash"):
+            self._end(client, until_us, hangs_up=verb == "kill")
+            return
+        lag_us = step.options.get("by", 0)
+        process.disturbed_until_us = max(process.disturbed_until_us, until_us + lag_us)
+        if verb == "close":
+            process.after(0, partial(self._close, client, until_us))
+        elif verb == "pause":
+            process.pause(until_us)
+        elif verb == "lag":
+            route.lag_us, route.lag_until_us = lag_us, until_us
+        elif verb != "stall":
+            route.no_dial_until_us = max(route.no_dial_until_us, until_us)
+        for socket in process.open_sockets():
+            if verb == "reset":
+                socket.reset()
+            elif verb in ("cut", "stall", "deafen"):
+                socket.stall(until_us, only_replies=verb == "deafen")
+
+    def _close(self, client: int, restart_us: int) -> None:
+        process = self._processes[client]
+        process.core.close(self._world.now_ms)
+        process.after(EXIT_US, partial(self._end, client, restart_us, hangs_up=True))
+
+    def _end(self, client: int, restart_us: int, *, hangs_up: bool) -> None:
+        """End a process; its successor repeats the calls that were in progress."""
+        process = self._processes[client]
+        process.die(hangs_up=hangs_up)
+        self._locks.processes.remove(process)
+        own = [attempt for attempt in self._active if attempt.process is process]
+        calls = tuple(self._active.pop(attempt) for attempt in own)
+
+        def restart() -> None:
+            self._start(client, calls)
+
+        self._world.at(restart_us, restart)
+
+    # ---- programs ------------------------------------------------------------------------------
+
+    def _perform(self, process: ClientProcess, step: LockStep) -> None:
+        if step.verb in ("lock", "lead"):
+            self._contend(process, step)
+        elif step.verb == "release":
+            for attempt in self._attempts_of(process, step.path):
+                self._leave(attempt)
+        elif step.verb == "delete":
+            queue = [each for each in self._locks.queues.get(step.path, ()) if not each.is_marker]
+            for child in queue[step.options.get("place", 1) - 1 :][:1]:
+                self._locks.deleted.add(child.path)
+                delete = requests.delete(child.path.encode(), child.path, None)
+                process.submit(delete, partial(self._count, "deleted"))
+        elif step.verb == "litter":
+            path = f"{step.path}/litter__lock__"
+            part = requests.create_part(path.encode(), b"", OPEN_ACL, sequential=True)
+            process.submit(requests.create(part, path.encode(), path), lambda _error: None)
+
+    def _count(self, name: str, error: Exception | None) -> None:
+        self._counts[name] += error is None
+
+    def _attempts_of(self, process: ClientProcess, path: str) -> list[Attempt]:
+        return [
+            each
+            for each in self._active
+            if each.process is process and each.contender.parent == path and not each.is_over
+        ]
+
+    def _contend(self, process: ClientProcess, step: LockStep) -> None:
+        """Start an attempt. A process has one candidate, or two tasks that want a lock."""
+        count_max = 1 if step.verb == "lead" else 2
+        if len(self._attempts_of(process, step.path)) >= count_max or not self._limited(1):
+            return
+        options, note = step.options, b"%d" % len(self._locks.attempts)
+        contender = ContenderCore(
+            step.path,
+            note=note,
+            shared="shared" in options,
+            permits=options.get("permits", 1),
+            delay_ms=options.get("delay", 0) // MS,
+            wait="try" not in options,
+        )
+        attempt = Attempt(note, process, contender)
+        self._active[attempt] = step
+        self._locks.on_enter(attempt)
+        contender.observers.append(partial(self._on_change, attempt, step))
+        process.enter(contender)
+        if "wait" in options:
+            process.after(options["wait"], partial(self._cancel, attempt))
+
+    def _on_change(self, attempt: Attempt, step: LockStep) -> None:
+        process, contender = attempt.process, attempt.contender
+        self._locks.faults_fail_no_waiter(attempt)
+        if contender.was_granted and not attempt.is_granted:
+            attempt.is_granted = True
+            self._counts["grants"] += 1
+            self.tell(process.name, f"holds {step.path} with fence {contender.fence}")
+            self._locks.on_grant(attempt, are_dates_right=self._are_dates_right)
+            hold_us = self._limited(step.options.get("hold", SECOND))
+            process.after(0, partial(self._work, attempt, step))
+            process.after(hold_us, partial(self._leave, attempt))
+        if contender.lost and not attempt.is_over:
+            self._counts["lost"] += 1
+            self.tell(process.name, f"has lost {step.path}: {contender.lost}")
+            self._progress.only_faults_end_a_hold(attempt)
+            if step.verb == "lead":  # like a cancelled task; a lock's thread runs on
+                process.after(0, partial(self._leave, attempt))
+                process.after(0, partial(self._contend, process, step))
+        attempt.is_over = contender.stage in (ContenderStage.LEAVING, ContenderStage.OUT)
+        if contender.stage is ContenderStage.OUT:
+            self._active.pop(attempt, None)
+
+    def _cancel(self, attempt: Attempt) -> None:
+        if not attempt.is_granted:
+            self._counts["cancelled"] += 1
+            self._leave(attempt)
+
+    def _leave(self, attempt: Attempt) -> None:
+        if attempt.is_sure(self._world.now_ms):
+            attempt.is_released = True
+            self.tell(attempt.process.name, f"releases {attempt.contender.parent}")
+        attempt.process.core.leave(attempt.contender, self._world.now_ms)
+
+    def _work(self, attempt: Attempt, step: LockStep) -> None:
+        if attempt.is_sure(self._world.now_ms):
+            self._locks.sure_holders_have_their_znode(attempt)
+            process = attempt.process
+            process.after(process.route.rng.draw(WORK_US), partial(self._write, attempt, step))
+
+    def _write(self, attempt: Attempt, step: LockStep) -> None:
+        contender = attempt.contender
+        if contender.permits == 1 and not contender.shared:
+            self._counts["fenced"] += 1
+            self._locks.on_store(attempt)
+        if "guarded" in step.options:
+            change = requests.set_data(step.path.encode(), step.path, attempt.note, None)
+            multi = requests.Multi([contender.guard(), change], first=-1)
+            multi.is_bound = True
+            attempt.process.submit(multi, self._on_guarded)
+        self._work(attempt, step)
+
+    def _on_guarded(self, error: Exception | None) -> None:
+        self._count("acknowledged", error)
+        self._counts["guard_refused"] += isinstance(error, NoNode)
+
+    # ---- the end -------------------------------------------------------------------------------
+
+    def _znodes(self) -> list[str]:
+        queues = self._locks.queues.values()
+        return [child.path for queue in queues for child in queue if not child.is_marker]
+
+    def is_settled(self) -> bool:
+        """Whether all attempts have ended, their znodes are gone and the replicas are equal."""
+        if self._active or self._znodes():
+            return False
+        return len({host.core.service.digest() for host in self._cluster.members()}) == 1
+
+    def judge(self) -> None:
+        """Judge the whole run."""
+        self.all_queues_drain()
+
+    @liveness("Paxos Made Live §5.1")
+    def all_queues_drain(self) -> str | None:
+        """Once faults stop, every waiter gets its lock, and no contender's znode remains."""
+        if self.is_settled():
+            return None
+        return f"not within the bound after the faults stopped\n{self.describe()}"
+
+    def describe(self) -> str:
+        """Nodes, attempts and znodes, for failure messages."""
+        nodes = [
+            f"node {host.node_id}: zxid {host.core.service.tree.zxid}, {host.replica.leadership}"
+            for host in self._cluster.members()
+        ]
+        attempts = [f"{each}; {each.process.core.last_failure}" for each in self._active]
+        return "\n".join([*nodes, *attempts, *self._znodes()])
+
+    def counters(self) -> dict[str, int]:
+        """Counters of the run."""
+        return {
+            "attempts": len(self._locks.attempts),
+            **self._counts,
+            "fence_refused": self._locks.refused,
+            "strict_seconds": self._progress.strict_us // SECOND,
+        }
+
+    def digest(self) -> int:
+        """Digest of the final state."""
+        return next((host.core.service.digest() for host in self._cluster.members()), 0)

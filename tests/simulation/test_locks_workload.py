@@ -1,0 +1,194 @@
+"""The locks workload: scripted cases for each rule, random runs, and its scenario syntax."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from quorate.errors import BadInput
+from quorate.simulation.judges.locks import LockJudge
+from quorate.simulation.mutants.catalogue import mutant_named
+from quorate.simulation.mutants.locks import GROUP
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.scenario import format_scenario, parse_scenario
+from quorate.simulation.trial import Failure, attempt
+from quorate.simulation.workloads.catalogue import workload_named
+
+TWO_HOLDERS = "no two sure holders"
+LEFT_BEHIND = "no contender is left behind"
+NO_TURN = "waiters get their turn"
+LEASE = "sessions outlast their leases"
+NO_ZNODE = "sure holders have their znode"
+
+QUEUE = "1 0s lock /l hold=9s; 2 0.6s lock /l hold=9s"
+PERMITS = "1 0s lock /l permits=2 hold=9s; 2 0.6s lock /l permits=2 hold=9s; 3 1s lock /l permits=2"
+
+CASES = {
+    "takes-over-without-listing": (TWO_HOLDERS, f"{QUEUE}; 3 1s lock /l; 2 2s release /l"),
+    "writes-beside-readers": (TWO_HOLDERS, "1 0s lock /l shared hold=2s; 2 1s lock /l"),
+    "grants-a-permit-too-many": (TWO_HOLDERS, PERMITS),
+    "watches-one-holder-of-a-semaphore": (NO_TURN, f"{PERMITS}; 1 2s release /l"),
+    "waits-for-foreign-znodes": (NO_TURN, "1 0s lock /l; 1 0.6s litter /l; 2 1s lock /l"),
+    "waits-without-watching-itself": (NO_TURN, f"{QUEUE}; 1 1s delete /l place=2"),
+    "sleeps-through-missed-events": (NO_TURN, f"{QUEUE}; 2 1s reset for=50ms; 1 1s release /l"),
+    "holds-without-a-znode": (
+        "deposed holders are told",
+        f"1 0s settings timeout=3s; {QUEUE}; 2 4s delete /l",
+    ),
+    "gives-up-with-its-session": (
+        "faults fail no waiter",
+        "1 0s settings; 1 1s cut for=3s; 1 2.5s lock /l",
+    ),
+    "forgets-an-unanswered-create": (
+        LEFT_BEHIND,
+        "2 0s lock /l; 1 0s settings unnumbered; 1 1s deafen for=0.1s; 1 1s lock /l; 1 1.05s reset",
+    ),
+    "forgets-a-cancelled-wait": (LEFT_BEHIND, f"{QUEUE} wait=0.5s"),
+    "forgets-a-lost-hold": (LEFT_BEHIND, f"{QUEUE}; 1 1s reset for=470ms"),
+    "releases-only-once": (
+        LEFT_BEHIND,
+        f"1 0s settings request=0.2s; {QUEUE}; 1 1s reset for=0.3s; 1 1s release /l",
+    ),
+    "fences-with-sequence-numbers": (
+        "fences only rise",
+        "1 0s lock /l hold=0s; 1 0s lock /l hold=0s; 2 4s lock /l",
+    ),
+    "guards-with-the-parent": (
+        "guards refuse late writes",
+        f"{QUEUE} guarded; 1 1s release /l; 1 1.5s lock /l; 1 2s delete /l",
+    ),
+    "skips-the-lock-delay": (
+        "lost locks are withheld",
+        "1 0s lock /l hold=9s delay=1s; 2 0.6s lock /l; 1 1s kill for=9s",
+    ),
+    "delays-after-a-release": (LEFT_BEHIND, "1 0s lock /l delay=9s; 2 0.6s lock /l"),
+    "holds-beyond-its-lease": (NO_ZNODE, f"{QUEUE}; 1 1s pause for=3s"),
+    "never-renews-its-lease": ("only faults end a hold", "1 0s lead /l hold=9s"),
+    "counts-its-lease-from-the-reply": (
+        LEASE,
+        "2 0s lock /l; 1 0s settings; 1 1s deafen for=0.45s; 1 1s lock /l; 1 1.01s cut for=4s",
+    ),
+    "renews-its-lease-with-pings": (
+        LEASE,
+        (
+            "nodes 3; 1 0s settings; 2 0s settings; 3 0s settings; at 1s isolate-outbound 2; "
+            "at 3s heal; at 3.1s isolate-outbound 3"
+        ),
+    ),
+    "leaves-no-margin-for-drift": (
+        NO_ZNODE,
+        f"at 0s drift-clock 1 100000ppm; 1 0s settings timeout=3s; {QUEUE}; 1 1s cut for=4s",
+    ),
+    "keeps-its-lease-after-a-reset": (NO_ZNODE, f"{QUEUE}; 1 1s reset for=2s"),
+    "hangs-up-before-it-reconnects": (
+        NO_ZNODE,
+        f"1 0s settings hangup=100ms; {QUEUE}; 1 1s deafen for=2s",
+    ),
+    "ignores-hang-ups": (
+        "dead contenders make way",
+        f"1 0s settings timeout=3s; {QUEUE}; 1 4s kill",
+    ),
+    "shortens-the-hang-up-timeout": (NO_ZNODE, f"{QUEUE}; 1 1s reset for=2s"),
+    "trusts-hang-ups-of-proxies": (NO_ZNODE, f"1 0s settings proxy; {QUEUE}; 1 1s reset for=2s"),
+    "counts-its-own-close-as-a-hang-up": (
+        LEASE,
+        (
+            "nodes 3; 1 1s settings timeout=4s hangup=100ms; 1 1.1s pin for=4s; at 1.1s isolate 1; "
+            "at 1.1s isolate 2; at 3.3s heal"
+        ),
+    ),
+    "closes-a-session-that-came-back": (NO_ZNODE, f"{QUEUE}; 1 1s reset; 1 1.3s pause for=1s"),
+}
+
+
+def scenario(script):
+    """A scenario of one node; a client's line is shortened to its number, time and step."""
+    head = "quorate scenario 1; seed 1; workload locks; nodes 1; duration 6s; "
+    lines = re.sub(r"(?m)^(\d+) ", r"client \1 at ", (head + script).replace("; ", "\n"))
+    return parse_scenario(lines, "script")
+
+
+def passed(given):
+    """The outcome of a run that must pass."""
+    verdict = attempt(given)
+    assert not isinstance(verdict, Failure), verdict.describe()
+    return verdict
+
+
+def broken_by(name, script):
+    """The property that a mutant violates."""
+    with mutant_named(name).applied():
+        verdict = attempt(scenario(script))
+    assert isinstance(verdict, Failure), "the mutant survived"
+    return verdict.broken.name
+
+
+@pytest.mark.parametrize("name", [mutant.name for mutant in GROUP.mutants])
+def test_each_rule_is_needed(name):
+    """The rule's scenario passes with the rule and violates the expected property without it."""
+    expected, script = CASES[name]
+    passed(scenario(script))
+    assert broken_by(name, script) == expected
+
+
+@pytest.mark.parametrize("name", [name for name, case in CASES.items() if case[0] == NO_ZNODE])
+def test_a_wrong_lease_leads_to_two_holders(name, monkeypatch):
+    """Without the two checks that fire earlier, the same scenarios end with two sure holders."""
+    for check in (NO_ZNODE, LEASE):
+        monkeypatch.setattr(LockJudge, check.replace(" ", "_"), lambda *_: None)
+    assert broken_by(name, CASES[name][1]) == TWO_HOLDERS
+
+
+def test_the_fenced_store_refuses_a_paused_holder(monkeypatch):
+    """Its write comes after its successor's; with fences that start over the store accepts it."""
+    script = "duration 8s; 1 0s lock /l hold=9s; 1 1s pause for=6s; 2 5.5s lock /l"
+    assert passed(scenario(script)).figures["fence_refused"] == 1
+    monkeypatch.setattr(LockJudge, "fences_only_rise", lambda *_: None)
+    assert broken_by("fences-with-sequence-numbers", script) == "fenced stores refuse late writes"
+
+
+def test_a_queue_that_never_drains_is_reported():
+    """A waiter that still waits at the end of the run is a violation."""
+    verdict = attempt(scenario("calm 1s; 1 0s lock /l hold=9s delay=1h; 1 1s kill"))
+    assert verdict.broken.name == "all queues drain"
+
+
+@pytest.mark.parametrize(("seed", "clients"), [(1, 4), (2, 4), (3, 4), (4, 20), (5, 20), (6, 20)])
+def test_random_runs_pass(seed, clients):
+    """Under all kinds of fault, locks are granted and every property holds."""
+    options = ScenarioOptions(workload="locks", clients=clients, duration_us=10_000_000)
+    assert passed(draw_scenario(seed, options, workload_named)).figures["grants"] >= clients
+
+
+def test_a_run_repeats_from_its_file():
+    """A scenario that is written and read back gives the same run."""
+    options = ScenarioOptions(workload="locks", nodes=3, duration_us=5_000_000)
+    drawn = draw_scenario(7, options, workload_named)
+    assert passed(drawn) == passed(parse_scenario(format_scenario(drawn), "file"))
+
+
+def test_the_scenario_on_the_page_does_what_it_says():
+    """The paused holder loses the lock, and the store refuses its write."""
+    page = (Path(__file__).parents[2] / "docs" / "simulation.md").read_text(encoding="utf-8")
+    (text,) = re.findall(r"(?s)```text\n(quorate scenario 1\n.*?)```", page)
+    figures = passed(parse_scenario(text, "page")).figures
+    assert (figures["grants"], figures["lost"], figures["fence_refused"]) == (2, 1, 1)
+
+
+@pytest.mark.parametrize(
+    ("step", "message"),
+    [
+        ("grab /l", "unknown step 'grab'"),
+        ("lock", "takes a path"),
+        ("lock /a/b", "takes a path"),
+        ("lock /l hold", "known: hold="),
+        ("lock /l hold=soon", "not a duration"),
+        ("lock /l permits=0", "at least 1"),
+        ("lock /l permits=2 shared", "cannot be combined"),
+        ("pause for=-1s", "at least 0s"),
+    ],
+)
+def test_invalid_steps_are_refused(step, message):
+    """The error comes before the run and says what is allowed."""
+    with pytest.raises(BadInput, match=message):
+        attempt(scenario(f"1 0s {step}"))
