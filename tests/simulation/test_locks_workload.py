@@ -79,6 +79,15 @@ CASES = {
         NO_ZNODE,
         f"at 0s drift-clock 1 100000ppm; 1 0s settings timeout=3s; {QUEUE}; 1 1s cut for=4s",
     ),
+    "expires-without-checking-again": (
+        LEASE,  # a follower's notices are lost, but one write gets through and commits slowly
+        "nodes 3; set election_timeout_ms 500; 4 0s lock /l; at 1.2s isolate-outbound 2; "
+        "at 2.53s heal; at 2.55s isolate-outbound 2"
+        + "".join(
+            f"; {n} 1s litter /l; {n} 2.54s litter /l; at 2.53s stall-disk {n} 0.3s"
+            for n in (1, 2, 3)
+        ),
+    ),
     "keeps-its-lease-after-a-reset": (NO_ZNODE, f"{QUEUE}; 1 1s reset for=2s"),
     "hangs-up-before-it-reconnects": (
         NO_ZNODE,
@@ -145,6 +154,33 @@ def test_the_fenced_store_refuses_a_paused_holder(monkeypatch):
     assert passed(scenario(script)).figures["fence_refused"] == 1
     monkeypatch.setattr(LockJudge, "fences_only_rise", lambda *_: None)
     assert broken_by("fences-with-sequence-numbers", script) == "fenced stores refuse late writes"
+
+
+def test_the_delays_of_dead_readers_run_together():
+    """A writer waits for the longest delay, not for their sum."""
+    readers = (f"{n} 0s lock /l shared delay=2s hold=9s; {n} 4s kill for=9s; " for n in (1, 2, 3))
+    assert passed(scenario("".join(readers) + "4 1s lock /l")).figures["grants"] == 4
+
+
+def test_a_contender_ends_a_long_backoff():
+    """Clients that were idle during a long outage get their locks in time."""
+    clients = "".join(f"; {n} 0s settings; {n} 20.1s lock /l{n}" for n in (1, 2, 3, 4))
+    outcome = passed(scenario("duration 21s; at 1s kill 1; at 20s restart 1" + clients))
+    assert (outcome.figures["grants"], outcome.virtual_us // 1_000_000) == (4, 21)
+
+
+def test_a_semaphore_ignores_foreign_znodes():
+    """A persistent znode with a lock's name is no dispute about the number of permits."""
+    script = "1 0s lock /l permits=2 hold=3s; 1 1s litter /l; 2 2s lock /l permits=2"
+    assert passed(scenario(script)).figures["grants"] == 2
+
+
+def test_a_slow_waiter_lets_others_pass():
+    """A waiter whose link is too slow for a lease does not keep the next one waiting."""
+    script = (
+        f"duration 12s; {QUEUE}; 3 1s lock /l wait=9s; 2 2s lag by=350ms for=10s; 1 3s release /l"
+    )
+    assert passed(scenario(script)).figures["grants"] == 3
 
 
 def test_a_queue_that_never_drains_is_reported():

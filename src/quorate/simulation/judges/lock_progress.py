@@ -15,6 +15,7 @@ from typing import Final
 from quorate.client.core.participant import Stage
 from quorate.simulation.client_process import ClientProcess
 from quorate.simulation.cluster import VirtualCluster
+from quorate.simulation.host import Host
 from quorate.simulation.judges.locks import Attempt, Child, LockJudge
 from quorate.simulation.properties import liveness
 
@@ -37,12 +38,16 @@ class LockProgressJudge:
         self._disturbed_us = 0  # when the cluster was last seen unhealthy
         self._conditions: object = None
         self._last_index = 0
+        self._silent = 0  # machines that neither serve clients nor refuse them
         self._since_us: dict[Hashable, int] = {}  # what the previous sample found pending
         self._pending: dict[Hashable, int] = {}
 
     def sample(self, attempts: Iterable[Attempt]) -> None:
         """Check all znodes, and these attempts of living processes."""
-        if not self._is_healthy():
+        members = self._cluster.members()
+        others = [host for host in self._cluster.hosts.values() if host not in members]
+        self._silent = sum(host.alive or not host.has_power for host in others)
+        if not self._is_healthy(members):
             self._disturbed_us = self._world.now_us
         elif self._world.now_us > self._disturbed_us + RECOVERY_US:
             self.strict_us += SAMPLE_US
@@ -57,13 +62,12 @@ class LockProgressJudge:
             elif attempt.contender.stage is Stage.HOLDING:
                 self.deposed_holders_are_told(attempt)
 
-    def _is_healthy(self) -> bool:
+    def _is_healthy(self, hosts: list[Host]) -> bool:
         """Whether the running members have kept one leader and applied entries promptly."""
-        hosts = self._cluster.members()
         leaderships = [host.replica.leadership for host in hosts]
         faults = self._cluster.network.counts()._replace(sent=0)
         before, index = self._conditions, self._last_index
-        self._conditions = faults, leaderships, [host.life for host in hosts]
+        self._conditions = faults, leaderships, self._silent, [host.life for host in hosts]
         self._last_index = max(
             (host.replica.engine.statistics().last_index for host in hosts), default=0
         )
@@ -76,8 +80,9 @@ class LockProgressJudge:
         )
 
     def _recovered_us(self, process: ClientProcess) -> int:
-        """When a client must have recovered; leaving a silent node takes part of its timeout."""
-        recovery_us = max(RECOVERY_US, process.core.session.timeout_ms * 1_000)
+        """When a client must have recovered. Each unanswered connection may take a timeout."""
+        timeout_us = process.core.session.timeout_ms * 1_000
+        recovery_us = max(RECOVERY_US, timeout_us + SLACK_US) + self._silent * timeout_us
         return max(self._disturbed_us, process.disturbed_until_us) + recovery_us
 
     def _overdue(
@@ -132,7 +137,7 @@ class LockProgressJudge:
         for child in queue:
             if attempt.conflicts_with(child.attempt):
                 if child.is_marker:
-                    delay_ms += child.attempt.contender.delay_ms
+                    delay_ms = max(delay_ms, child.attempt.contender.delay_ms)
                 elif child.czxid < own.czxid:
                     blocking += 1
                     if blocking >= contender.permits:

@@ -25,9 +25,11 @@ from quorate.client.values import EventKind
 from quorate.errors import QuorateError
 from quorate.protocol.zookeeper import REPLY_HEADER, Xid
 from quorate.service import service
+from quorate.service.batch import Expire
 from quorate.service.client import Client
 from quorate.service.hangups import CLOSE_FRAME, HangupTimers
 from quorate.service.service import ClientService
+from quorate.service.session_tracker import SessionTracker
 from quorate.simulation.mutants.mutant import Group, Patches
 from quorate.tree.tree import Tree
 
@@ -189,7 +191,7 @@ def fences_with_sequence_numbers(patches: Patches) -> None:
 @GROUP.mutant("Chubby §2.4")
 def guards_with_the_parent(patches: Patches) -> None:
     """A transaction under a hold checks the holder's own znode."""
-    patches.put(ContenderCore, "guard", lambda self: requests.check(*self._at(), None))
+    patches.put(ContenderCore, "guard", lambda self: requests.check(self._at()[0], "", None))
 
 
 @GROUP.mutant("Chubby §2.4")
@@ -248,6 +250,16 @@ def renews_its_lease_with_pings(patches: Patches) -> None:
 def leaves_no_margin_for_drift(patches: Patches) -> None:
     """The lease is shorter than the timeout, because a node's clock may run fast."""
     patches.put(lease, "_without_margin", lambda timeout_ms: timeout_ms)
+
+
+@GROUP.mutant(_SESSIONS, faults=("one-way", "distance"), clients=8)
+def expires_without_checking_again(patches: Patches) -> None:
+    """The leader cancels an expiry if a write of that session was still on its way."""
+
+    def confirm(self: SessionTracker, first: Expire, log_time_ms: int) -> Expire | None:
+        return Expire(log_time_ms, first.sessions, first.epoch) if self.is_leading else None
+
+    patches.put(SessionTracker, "confirm", confirm)
 
 
 # ---- hang-up timeouts ----------------------------------------------------------------------------
