@@ -13,6 +13,7 @@ from collections.abc import Hashable, Iterable
 from typing import Final
 
 from quorate.client.core.participant import Stage
+from quorate.replication.counters import ReplicaStatistics
 from quorate.simulation.client_process import ClientProcess
 from quorate.simulation.cluster import VirtualCluster
 from quorate.simulation.host import Host
@@ -37,7 +38,7 @@ class LockProgressJudge:
         self._world, self._cluster, self._locks = cluster.world, cluster, locks
         self._disturbed_us = 0  # when the cluster was last seen unhealthy
         self._conditions: object = None
-        self._last_index = 0
+        self._statistics: list[ReplicaStatistics] = []
         self._silent = 0  # machines that neither serve clients nor refuse them
         self._since_us: dict[Hashable, int] = {}  # what the previous sample found pending
         self._pending: dict[Hashable, int] = {}
@@ -66,16 +67,19 @@ class LockProgressJudge:
         """Whether the running members have kept one leader and applied entries promptly."""
         leaderships = [host.replica.leadership for host in hosts]
         faults = self._cluster.network.counts()._replace(sent=0)
-        before, index = self._conditions, self._last_index
+        before = self._conditions
         self._conditions = faults, leaderships, self._silent, [host.life for host in hosts]
-        self._last_index = max(
-            (host.replica.engine.statistics().last_index for host in hosts), default=0
-        )
+        earlier, self._statistics = self._statistics, [host.replica.statistics() for host in hosts]
+        index = max((each.engine.last_index for each in earlier), default=0)
         return (
             self._conditions == before
             and any(each.established for each in leaderships)
             and len({each.leader for each in leaderships}) == 1
-            and all(host.replica.applied_index >= index for host in hosts)
+            and all(
+                new.applied_index >= index
+                and new.batches_pending <= new.batches_submitted - old.batches_submitted
+                for old, new in zip(earlier, self._statistics, strict=True)
+            )
             and not any(host.paused or host.gauge.is_full or host.clock.drift_ppm for host in hosts)
         )
 

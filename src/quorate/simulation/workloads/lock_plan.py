@@ -41,7 +41,8 @@ class _Plan:
         for client in range(1, self._scenario.clients + 1):
             self._add(0, client, self._settings())
             self._add(rng.draw(SECOND), client, self._lead())
-            self._add(rng.draw(SECOND), client, self._lock(LOCK))
+            for path in dict.fromkeys(self._locks):
+                self._add(rng.draw(SECOND), client, self._lock(path))
         for at_us in self._times(rng.pick((300 * MS, 600 * MS, 2 * SECOND))):
             text = self._lead() if rng.chance(0.3) else self._lock(rng.pick(self._locks))
             self._add(at_us, self._client(), text)
@@ -91,10 +92,10 @@ class _Plan:
         return text + self._maybe(self._guarded_share, "guarded")
 
     def _lock(self, path: str) -> str:
-        text = f"lock {path} hold={self._span(50, 500, 500, 4_000)}"
         if path == SEMAPHORE:
-            text += f" permits={self._permits}"
+            text = f"lock {path} hold={self._span(2_000, 9_000)} permits={self._permits}"
         else:
+            text = f"lock {path} hold={self._span(50, 500, 500, 4_000)}"
             text += self._maybe(self._shared_share, "shared") + self._delay()
         text += self._maybe(0.1, "try") or self._maybe(0.3, f"wait={self._span(5, 300, 2_000)}")
         return text + self._maybe(self._guarded_share, "guarded")

@@ -32,6 +32,7 @@ from quorate.simulation.ensemble import build_server
 from quorate.simulation.host import Host, MakeEngine
 from quorate.simulation.judges.lock_progress import SAMPLE_US, LockProgressJudge
 from quorate.simulation.judges.locks import Attempt, LockJudge
+from quorate.simulation.network import LinkQuality
 from quorate.simulation.properties import liveness
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.sockets import CLIENT_PORT, Route, Sockets
@@ -128,6 +129,10 @@ class LocksWorkload:
         done()
 
     def _sample(self) -> None:
+        # Let healthy peer links keep order, as TCP does. A forwarded write that overtakes another
+        # is resent only after an election timeout, and no deadline could be checked.
+        if self._cluster.network.quality == LinkQuality():
+            self._cluster.network.quality = LinkQuality(ordered=True)
         self._locks.sessions_outlast_their_leases()
         self._progress.sample(self._active)
         self._world.after(SAMPLE_US, self._sample)
