@@ -162,6 +162,23 @@ def test_the_delays_of_dead_readers_run_together():
     assert passed(scenario("".join(readers) + "4 1s lock /l")).figures["grants"] == 4
 
 
+@pytest.mark.parametrize("option", ["", " shared"])
+def test_a_latecomer_does_not_shorten_the_delay_of_a_waiter(option):
+    """The service's date jumps forward during the delay, as it does after a restart."""
+    script = (
+        f"duration 18s; 1 0s lock /l hold=9s delay=16s; 2 1s lock /l{option}; 1 2s kill for=20s; "
+        f"at 3s jump-clock 1 1h; 3 17s lock /l{option}"
+    )
+    assert passed(scenario(script)).figures["grants"] == 3
+
+
+def test_callers_that_never_wait_get_the_lock_after_the_delay():
+    """The first one starts the delay, the second comes too early, and the third holds."""
+    tries = "; 2 2s lock /l try; 3 3s lock /l try; 4 4.1s lock /l try"
+    outcome = passed(scenario("1 0s lock /l hold=9s delay=2s; 1 1s kill for=9s" + tries))
+    assert outcome.figures["grants"] == 2
+
+
 def test_a_contender_ends_a_long_backoff():
     """Clients that were idle during a long outage get their locks in time."""
     clients = "".join(f"; {n} 0s settings; {n} 20.1s lock /l{n}" for n in (1, 2, 3, 4))

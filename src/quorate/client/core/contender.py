@@ -56,7 +56,8 @@ class ContenderCore(Participant):
         self.lost = ""
         self._lost_ms = 0
         self._foreign: set[str] = set()  # named like contenders, but not ephemeral
-        self._delay_ends_ms: dict[str, int] = {}  # by marker
+        self._delay_ends_ms: dict[str, int] = {}  # by marker, on this client's clock alone
+        self._adjacent: set[str] = set()  # markers with no contender between them and this one
 
     def sure_for_ms(self, now_ms: int) -> int:
         """How long the hold lasts unless the lease is renewed; 0 if there is none."""
@@ -144,9 +145,14 @@ class ContenderCore(Participant):
     def _ahead(self, names: list[str]) -> list[Place]:
         """The contenders that block this one, and the delay markers of dead ones."""
         ahead: list[Place] = []
+        self._adjacent.clear()
         for place in layout.queue(names, EXCLUSIVE, SHARED):
             if place.name == self._name:
                 break
+            if place.delay_ms:
+                self._adjacent.add(place.name)
+            elif place.name not in self._foreign and place.count_max == self.permits:
+                self._adjacent.clear()
             if place.name in self._foreign or (self.shared and place.label == SHARED):
                 continue
             if not (place.delay_ms and place.name.rpartition(".")[0] in names):
@@ -179,14 +185,16 @@ class ContenderCore(Participant):
 
         The first contender to find the marker stamps it. Later ones deduct the time from that stamp
         to their own arrival; otherwise callers that never wait so long would never get the lock.
+        The service's date can jump forward, for example after a restart, so they deduct nothing
+        while an earlier contender is timing the delay.
         """
-        if marker.name not in self._delay_ends_ms:
-            passed_ms = max(self._created_date_ms - stat.mtime, 0) if stat.version else 0
-            self._delay_ends_ms[marker.name] = self.core.now_ms + marker.delay_ms - passed_ms
+        end_ms = self._delay_ends_ms.setdefault(marker.name, self.core.now_ms + marker.delay_ms)
         if not stat.version:
             with suppress(NoNode, BadVersion):
                 yield from ask(requests.set_data(*self._at(marker.name), b"", 0))
-        return self._delay_ends_ms[marker.name]
+        elif marker.name in self._adjacent:
+            end_ms -= max(self._created_date_ms - stat.mtime, 0)
+        return end_ms
 
     def _confirm(self) -> Steps[bool]:
         """Write the delay marker and renew the lease; return whether it may hold now."""

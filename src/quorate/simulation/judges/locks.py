@@ -20,8 +20,8 @@ from quorate.simulation.properties import safety
 from quorate.simulation.world import World
 from quorate.tree.tree import Tree
 
-_ROUNDING_US: Final = 2_000
-"""Clients and dates count whole milliseconds."""
+_ROUNDING_US: Final = 12_000
+"""Dates advance by ticks of 10 ms, and clients count whole milliseconds."""
 
 
 @dataclass(slots=True, eq=False)
@@ -220,7 +220,7 @@ class LockJudge:
     ) -> str | None:
         """After a holder loses a lock, the next one waits for that holder's delay.
 
-        A contender that arrives during the delay relies on the leader's date.
+        A contender that arrives during the delay may rely on the service's date.
         """
         for other in earlier:
             gone_us, delay_ms = self._gone_us.get(other.contender.path), other.contender.delay_ms

@@ -80,7 +80,6 @@ class LocksWorkload:
         self._processes: dict[int, ClientProcess] = {}
         self._active: dict[Attempt, LockStep] = {}
         self._counts: Counter[str] = Counter()
-        self._are_dates_right = not any("clock" in each.name for each in stage.scenario.actions)
 
     def build(
         self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
@@ -272,7 +271,7 @@ class LocksWorkload:
             attempt.is_granted = True
             self._counts["grants"] += 1
             self.tell(process.name, f"holds {step.path} with fence {contender.fence}")
-            self._locks.on_grant(attempt, are_dates_right=self._are_dates_right)
+            self._locks.on_grant(attempt, are_dates_right=not self._scenario.actions)
             hold_us = self._limited(step.options.get("hold", SECOND))
             process.after(0, partial(self._work, attempt, step))
             process.after(hold_us, partial(self._leave, attempt))
