@@ -179,6 +179,15 @@ def test_callers_that_never_wait_get_the_lock_after_the_delay():
     assert outcome.figures["grants"] == 2
 
 
+def test_a_create_that_a_full_disk_refuses_when_resent_leaves_no_znode():
+    """The refusal says nothing about the first sending, which took effect."""
+    script = (
+        "2 0s lock /l; 1 0s settings timeout=3s hangup=0s; 1 1s deafen for=0.1s; 1 1s lock /l; "
+        "1 1.05s reset; 1 1.05s lag by=100ms for=1s; at 1.5s fill 1; at 2.2s heal-disk 1"
+    )
+    assert passed(scenario(script)).figures["grants"] == 2
+
+
 def test_a_contender_ends_a_long_backoff():
     """Clients that were idle during a long outage get their locks in time."""
     clients = "".join(f"; {n} 0s settings; {n} 20.1s lock /l{n}" for n in (1, 2, 3, 4))

@@ -253,6 +253,9 @@ class Traffic:
             raise
         if request.kind is _WRITE and refusal is None:
             self.lease.prove(request.sent_ms, now_ms)
+        elif error == ErrorCode.THROTTLED_OP and request.kind is _WRITE and request.sendings > 1:
+            # A node with a full disk refuses without looking for the result of an earlier sending.
+            refusal = _lost(request, "the service refused it when it was sent again")
         is_claim = request.kind is _AUTH and request.then is None and refusal is None
         if is_claim and request.body not in self.credentials:
             self.credentials.append(request.body)
