@@ -7,12 +7,13 @@ import pytest
 
 from quorate.errors import BadInput
 from quorate.simulation.judges.locks import LockJudge
-from quorate.simulation.mutants.catalogue import mutant_named
-from quorate.simulation.mutants.locks import GROUP
+from quorate.simulation.mutants.locks import GROUP, SCRIPTED
 from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.scenario import format_scenario, parse_scenario
 from quorate.simulation.trial import Failure, attempt
 from quorate.simulation.workloads.catalogue import workload_named
+
+MUTANTS = {mutant.name: mutant for mutant in (*GROUP.mutants, *SCRIPTED.mutants)}
 
 TWO_HOLDERS = "no two sure holders"
 LEFT_BEHIND = "no contender is left behind"
@@ -126,13 +127,13 @@ def passed(given):
 
 def broken_by(name, script):
     """The property that a mutant violates."""
-    with mutant_named(name).applied():
+    with MUTANTS[name].applied():
         verdict = attempt(scenario(script))
     assert isinstance(verdict, Failure), "the mutant survived"
     return verdict.broken.name
 
 
-@pytest.mark.parametrize("name", [mutant.name for mutant in GROUP.mutants])
+@pytest.mark.parametrize("name", MUTANTS)
 def test_each_rule_is_needed(name):
     """The rule's scenario passes with the rule and violates the expected property without it."""
     expected, script = CASES[name]

@@ -35,6 +35,9 @@ from quorate.tree.tree import Tree
 
 GROUP = Group("locks", workload="locks", faults=("none",))
 
+SCRIPTED = Group("locks, by script", workload="locks")
+"""Mutants that need a rare coincidence. Scripted tests catch them; campaigns leave them out."""
+
 _LOCKS = "documentation: locks"
 _SESSIONS = "documentation: sessions"
 
@@ -163,7 +166,7 @@ def forgets_a_lost_hold(patches: Patches) -> None:
     )
 
 
-@GROUP.mutant(_LOCKS)
+@GROUP.mutant(_LOCKS, faults=("disk",), clients=8)
 def releases_only_once(patches: Patches) -> None:
     """A release is retried until the znode is gone."""
 
@@ -225,7 +228,7 @@ def never_renews_its_lease(patches: Patches) -> None:
     patches.put(Participants, "_renewal_due_ms", property(lambda self: self._core.lease.until_ms))
 
 
-@GROUP.mutant("Chubby §2.8")
+@SCRIPTED.mutant("Chubby §2.8")
 def counts_its_lease_from_the_reply(patches: Patches) -> None:
     """The lease counts from when a request was sent."""
     original: Any = patches.put(
@@ -233,7 +236,7 @@ def counts_its_lease_from_the_reply(patches: Patches) -> None:
     )
 
 
-@GROUP.mutant(_SESSIONS, faults=("one-way",))
+@GROUP.mutant(_SESSIONS, faults=("one-way",), clients=20)
 def renews_its_lease_with_pings(patches: Patches) -> None:
     """Only writes and handshakes renew the lease: a node that is cut off still answers pings."""
 
@@ -252,7 +255,7 @@ def leaves_no_margin_for_drift(patches: Patches) -> None:
     patches.put(lease, "_without_margin", lambda timeout_ms: timeout_ms)
 
 
-@GROUP.mutant(_SESSIONS, faults=("one-way", "distance"), clients=8)
+@SCRIPTED.mutant(_SESSIONS)
 def expires_without_checking_again(patches: Patches) -> None:
     """The leader cancels an expiry if a write of that session was still on its way."""
 
@@ -301,7 +304,7 @@ def trusts_hang_ups_of_proxies(patches: Patches) -> None:
     patches.put(service, "grant_hangup_ms", lambda _client, asked: asked.hangup_timeout_ms)
 
 
-@GROUP.mutant(_SESSIONS, faults=("unrest",), clients=8)
+@SCRIPTED.mutant(_SESSIONS)
 def counts_its_own_close_as_a_hang_up(patches: Patches) -> None:
     """The hang-up timer starts only if the client ended the connection."""
 
