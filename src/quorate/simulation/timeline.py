@@ -15,6 +15,7 @@ from quorate.simulation.actions import ACTIONS, Action, format_action, method_na
 from quorate.simulation.host import Host
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import Step
+from quorate.simulation.workloads.locks import LocksWorkload
 from quorate.simulation.workloads.replicas import ReplicaWorkload
 
 
@@ -56,6 +57,8 @@ class Timeline:
         self._wrap(self._cluster, "end_faults", self._on_end_faults)
         self._wrap(self._judge, "on_leadership", self._on_leadership)
         self._wrap(self._workload, "begin", self._on_begin)
+        if isinstance(run.workload, LocksWorkload):
+            run.workload.tell = self._say
         if isinstance(run.workload, ReplicaWorkload):
             self._wrap(self._workload, "operation", self._on_operation)
         for host in run.cluster.hosts.values():
