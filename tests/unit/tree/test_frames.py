@@ -131,7 +131,8 @@ def test_malformed_reads_are_answered(client, opcode, body):
     """A body that cannot be read is a marshalling error of that request."""
     out = []
     client.tree.read(client.session, encode_request(5, opcode, body), "me", out)
-    assert wire.decode_reply(out[0]).error == MARSHALLING
+    is_null_prefix = opcode == OpCode.GET_EPHEMERALS and body == INT.pack(-1)  # as in ZooKeeper
+    assert wire.decode_reply(out[0]).error == (0 if is_null_prefix else MARSHALLING)
     assert not client.tree.watches.data
 
 
