@@ -43,3 +43,8 @@ def test_calm_cluster_elects_once_and_answers_everything():
     assert outcome.elections == 1
     assert outcome.figures["unknown"] == 0
     assert outcome.figures["acknowledged"] > 20
+
+
+def test_a_leader_that_is_itself_a_planned_voter_completes_the_change():
+    """It was removed and added again, and was elected before it knew that either was committed."""
+    assert run_seed(3494, ScenarioOptions(duration_us=20_000_000)).elections

@@ -252,6 +252,9 @@ def on_tick(state: RaftState) -> None:
     if not catching_up or state.is_stalled:
         return
     for node, turn in catching_up.items():
+        if node == state.node_id:  # elected as a voter of an older configuration (§4.2.2)
+            turn.is_ready = True
+            continue
         failure = _check_catch_up(state, state.progress[node], turn)
         if failure:
             give_up(state, failure)
