@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 
 import pytest
+from seeded_runs import run_seed
 
 from quorate.errors import BadInput
 from quorate.simulation.judges.locks import LockJudge
@@ -255,3 +256,9 @@ def test_invalid_steps_are_refused(step, message):
     """The error comes before the run and says what is allowed."""
     with pytest.raises(BadInput, match=message):
         attempt(scenario(f"1 0s {step}"))
+
+
+def test_a_date_that_goes_back_does_not_shorten_a_delay():
+    """A waiter that was there before the marker's stamp may have a later date than the stamp."""
+    options = ScenarioOptions(workload="locks", clients=20, duration_us=10_000_000)
+    assert run_seed(1268, options).figures["grants"]

@@ -192,7 +192,7 @@ class ContenderCore(Participant):
         if not stat.version:
             with suppress(NoNode, BadVersion):
                 yield from ask(requests.set_data(*self._at(marker.name), b"", 0))
-        elif marker.name in self._adjacent:
+        elif marker.name in self._adjacent and self.fence > stat.mzxid:  # dates can also go back
             end_ms -= max(self._created_date_ms - stat.mtime, 0)
         return end_ms
 
