@@ -11,17 +11,24 @@
    last return, so that the end does not move.
 4. **Report** the longest partial order of the window, and the operations that cannot follow it.
 
-All searches are bounded. At a bound the window stays larger than necessary, but correct.
+All searches are bounded. At a bound the window stays larger than necessary, but correct. If it is
+then too large to read, the report is an excerpt of the history from where the search failed.
+
+A long history is traversed once, to save checkpoints: all configurations possible after some number
+of returns. The searches of steps 1 and 2 resume from these, at a cost independent of length.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Sequence
+from collections import deque
+from collections.abc import Hashable, Sequence
+from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 from quorate.checking.history import UNKNOWN_RETURN, Operation
 from quorate.checking.model import ILLEGAL, Model
-from quorate.checking.search import Problem, depth_first, frontier, just_in_time
+from quorate.checking.pace import LimitReached, Pace
+from quorate.checking.search import Configuration, Problem, depth_first, frontier, just_in_time
 from quorate.checking.verdict import Counterexample
 
 SEARCH_MAX: Final = 40_000
@@ -41,60 +48,53 @@ SHORT: Final = 60
 LONGEST_ORDER_MAX: Final = 20_000
 """Maximum number of configurations visited to find the longest order."""
 
+WINDOW_MAX: Final = 500
+"""Maximum number of operations in a window that is pruned and reported."""
 
-def counterexample(
-    model: Model,
-    key: Hashable,
-    operations: Sequence[Operation],
-    reached: int,
-    is_over: Callable[[], bool] | None = None,
-) -> Counterexample:
+EXCERPT: Final = 12
+"""Number of operations in an excerpt."""
+
+CHECKPOINT_RETURNS: Final = 32
+"""Returns between two checkpoints."""
+
+
+def counterexample(model: Model, key: Hashable, problem: Problem) -> Counterexample:
     """Shrink the non-linearizable history of one object to a window.
 
     Args:
         model: the model that cannot explain it.
         key: the object.
-        operations: all of the object's operations.
-        reached: how many returns a search got past; 0 when not known.
-        is_over: ``Budget.is_over``; once it returns True, the current window is the result.
+        problem: after the search that failed. Once its ``pace`` reaches a limit, the current window
+            is the result.
     """
-    shrinker = _shrink(model, key, operations, reached, is_over)
-    window, states = shrinker.sorted_window(), shrinker.states
-    longest, stuck = _longest_order(model, window, states)
+    shrinker = _Shrinker(model, key, problem)
+    shrinker.run()
+    last = shrinker.last if shrinker.is_end_exact else None
+    if len(shrinker.window) > WINDOW_MAX:
+        end = shrinker.possible + (1 if last else EXCERPT // 2)
+        excerpt = _by_call(problem.known[max(0, end - EXCERPT) : end])
+        return Counterexample(key, excerpt, "", [], [], last, is_excerpt=True)
+    window, states = _by_call(shrinker.window), shrinker.states
+    longest, stuck = _longest_order(model, window, states, problem.pace)
     return Counterexample(
         key=key,
         operations=window,
         before=" or ".join([model.describe_state(state) for state in states]),
         longest=longest,
         stuck=stuck,
-        last=shrinker.last,
+        last=last,
     )
 
 
 def shrink(
-    model: Model,
-    key: Hashable,
-    operations: Sequence[Operation],
-    reached: int,
-    is_over: Callable[[], bool] | None = None,
+    model: Model, key: Hashable, operations: Sequence[Operation], reached: int
 ) -> tuple[list[Operation], list[Hashable]]:
     """The window by the order of calls, and the states it may begin in."""
-    shrinker = _shrink(model, key, operations, reached, is_over)
-    return shrinker.sorted_window(), shrinker.states
-
-
-def _shrink(
-    model: Model,
-    key: Hashable,
-    operations: Sequence[Operation],
-    reached: int,
-    is_over: Callable[[], bool] | None,
-) -> _Shrinker:
-    shrinker = _Shrinker(model, key, operations, is_over)
-    shrinker.find_end(reached)
-    shrinker.find_start()
-    shrinker.prune()
-    return shrinker
+    problem = Problem(model, operations, [model.initial(key)], look_ahead=True)
+    problem.furthest = reached
+    shrinker = _Shrinker(model, key, problem)
+    shrinker.run()
+    return _by_call(shrinker.window), shrinker.states
 
 
 class _Candidate(NamedTuple):
@@ -110,43 +110,64 @@ class _Shrinker:
     never.
     """
 
-    def __init__(
-        self,
-        model: Model,
-        key: Hashable,
-        operations: Sequence[Operation],
-        is_over: Callable[[], bool] | None,
-    ) -> None:
+    def __init__(self, model: Model, key: Hashable, problem: Problem) -> None:
         self.model = model
         self.states: list[Hashable] = [model.initial(key)]
-        self.window = list(operations)
+        self.window = problem.known + problem.unknown
         self.loose: list[Operation] = []
-        self.last = max(_known(operations), key=lambda operation: operation.returned)
+        self.last = problem.known[-1]
+        self.is_end_exact = False
+        self.possible = problem.furthest  # this many returns have a valid order
+        self._impossible = len(problem.known)
+        self._problem = problem
+        self._checkpoints: deque[tuple[int, list[Configuration]]] = deque(
+            maxlen=WINDOW_MAX // CHECKPOINT_RETURNS + 2
+        )
         self._left = TOTAL_MAX
-        self._is_over = is_over
 
-    def sorted_window(self) -> list[Operation]:
-        return sorted(self.window, key=lambda operation: operation.invoked)
+    def run(self) -> None:
+        """Shrink as far as the limits allow; the window is correct after every step."""
+        with suppress(LimitReached):
+            if self.possible > WINDOW_MAX:
+                self.save_checkpoints()
+            self.find_end()
+            self.find_start()
+            if len(self.window) <= WINDOW_MAX:
+                self.prune()
 
-    def find_end(self, reached: int) -> None:
+    def save_checkpoints(self) -> None:
+        """Traverse the valid part once more, which costs about as much as the failed search."""
+        left = TOTAL_MAX + 4 * (self._problem.visited + self.possible)
+        for goal in range(CHECKPOINT_RETURNS, self.possible, CHECKPOINT_RETURNS):
+            problem = self._up_to(goal)
+            ends = frontier(problem, left)
+            if ends is None:
+                return
+            left -= problem.visited
+            self._checkpoints.append((goal, ends))
+
+    def _up_to(self, goal: int) -> Problem:
+        """The problem of the first ``goal`` returns, from the nearest checkpoint."""
+        earlier = (ends for returns, ends in reversed(self._checkpoints) if returns <= goal)
+        return self._problem.resumed(next(earlier, self._problem.starts), goal)
+
+    def find_end(self) -> None:
         """Drop what was called after the first inexplicable return."""
-        known = sorted(_known(self.window), key=lambda operation: operation.returned)
-        possible = reached
-        impossible = len(known)
         stride = 1
-        while impossible - possible > 1:
-            middle = min(possible + stride, (possible + impossible + 1) // 2)
+        while self._impossible - self.possible > 1:
+            middle = min(self.possible + stride, (self.possible + self._impossible + 1) // 2)
             stride *= 2
-            answer = self._has_order(self.window, self.states, middle)
+            answer = self._solve(self._up_to(middle))
             if answer is None:
                 break
             if answer:
-                possible = middle
+                self.possible = middle
             else:
-                impossible = middle
-        self.last = known[impossible - 1]
+                self._impossible = middle
+        self.last = self._problem.known[self._impossible - 1]
+        self.is_end_exact = self._impossible - self.possible <= 1
         end = self.last.returned
-        self.window = [operation for operation in self.window if operation.invoked < end]
+        self.window = [it for it in self._problem.pace.each(self.window) if it.invoked < end]
 
     def find_start(self) -> None:
         """Extend the window backwards, doubling each step, until it has no valid order.
@@ -154,37 +175,35 @@ class _Shrinker:
         Extend a short window further, to a state in which the last operation is legal, so that it
         shows what happened in between.
         """
-        known = sorted(_known(self.window), key=lambda operation: operation.returned)
-        last = known.index(self.last)
+        last = self._impossible - 1
         back = 0
         best: _Candidate | None = None
-        while back < last and self._left > 0:
+        while back < min(last, WINDOW_MAX) and self._left > 0:
             begin = last - back
             back = back * 2 + 1
             found = self._begin_at(begin)
             if found is None:
                 continue
+            if len(found.states) > STATES_MAX:
+                self.window, self.loose, self.states = found  # until a better one is found
+                continue
             if best is None or (len(found.window) <= SHORT and self._fits(found.states)):
                 best = found
+                self.window, self.loose, self.states = best
             if self._fits(best.states) or len(found.window) > SHORT:
                 break
-        if best is not None:
-            self.window, self.loose, self.states = best
 
     def _begin_at(self, begin: int) -> _Candidate | None:
         """The window after ``begin`` returns, if it has no valid order from any state then."""
-        problem = Problem(self.model, self.window, self.states, begin, look_ahead=True)
+        problem = self._up_to(begin)
         ends = frontier(problem, min(SEARCH_MAX, self._left))
         self._left -= problem.visited
         if not ends:
             return None
         states = list(dict.fromkeys([problem.state(end[2]) for end in ends]))
-        if len(states) > STATES_MAX:
+        if len(states) > (STATES_MAX if len(self.window) <= WINDOW_MAX else WINDOW_MAX):
             return None
-        always, sometimes = problem.placed(ends)
-        rest = [operation for operation in self.window if operation.invoked not in always]
-        loose = [operation for operation in rest if operation.invoked in sometimes]
-        firm = [operation for operation in rest if operation.invoked not in sometimes]
+        firm, loose = problem.remaining(ends, self._impossible)
         if self.last not in firm:
             return None
         goal = self._goal(firm)
@@ -206,7 +225,7 @@ class _Shrinker:
         for operation in order:
             if operation is self.last:
                 continue
-            if self._left <= 0 or (self._is_over is not None and self._is_over()):
+            if self._left <= 0:
                 return
             rest = [other for other in self.window if other is not operation]
             loose = self.loose if model.only_reads(operation) else [*self.loose, operation]
@@ -225,10 +244,16 @@ class _Shrinker:
         self, operations: Sequence[Operation], states: Sequence[Hashable], goal: int
     ) -> bool | None:
         """Whether the first ``goal`` returns have a valid order; None if undecided."""
+        pace = self._problem.pace
+        return self._solve(
+            Problem(self.model, operations, states, goal, look_ahead=True, pace=pace)
+        )
+
+    def _solve(self, problem: Problem) -> bool | None:
         for search in (depth_first, just_in_time):
             if self._left <= 0:
                 return None
-            problem = Problem(self.model, operations, states, goal, look_ahead=True)
+            problem.visited = 0
             running = search(problem)
             try:
                 next(running)
@@ -240,8 +265,8 @@ class _Shrinker:
         return None
 
 
-def _known(operations: Sequence[Operation]) -> list[Operation]:
-    return [operation for operation in operations if operation.returned != UNKNOWN_RETURN]
+def _by_call(operations: Sequence[Operation]) -> list[Operation]:
+    return sorted(operations, key=lambda operation: operation.invoked)
 
 
 def _loosened(operations: Sequence[Operation]) -> list[Operation]:
@@ -250,7 +275,7 @@ def _loosened(operations: Sequence[Operation]) -> list[Operation]:
 
 
 def _longest_order(
-    model: Model, window: list[Operation], states: Sequence[Hashable]
+    model: Model, window: list[Operation], states: Sequence[Hashable], pace: Pace
 ) -> tuple[list[tuple[Operation, str]], list[tuple[Operation, str]]]:
     """The longest order found, with the state after each, and what could not come next.
 
@@ -263,6 +288,10 @@ def _longest_order(
         stack.append((0, state))
     best = stack[0]
     while stack and len(origin) < LONGEST_ORDER_MAX:
+        try:
+            pace.step()
+        except LimitReached:
+            break
         place = stack.pop()
         done, state = place
         if done.bit_count() > best[0].bit_count():

@@ -16,8 +16,10 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_left
+from sys import intern
 from typing import Any, Final, NoReturn
 
+from quorate.checking.pace import Pace
 from quorate.errors import BadInput
 
 DEPTH_MAX: Final = 64
@@ -48,6 +50,13 @@ _CLOSES: Final = {"[": "]", "(": ")", "{": "}", "#{": "}"}
 _NAMES: Final = {"[": "vector", "(": "list", "{": "map", "#{": "set"}
 _SHOWN_CHARS = 40
 
+# Nearly every event is a map of simple values; matching it whole is several times faster.
+_SCALAR = r'(?:-?[0-9]{1,19}+|:[\w-]++|nil|true|false|"[^"\\]*+")(?![^\s,\]}])'
+_VECTOR = rf"\[(?:{_SCALAR} ?){{0,64}}\]"
+_SIMPLE = re.compile(rf"{_SCALAR}|\[(?:(?:{_SCALAR}|{_VECTOR}) ?){{0,64}}\]")
+_ENTRY = re.compile(rf":([\w-]++) ({_SIMPLE.pattern})")
+_SIMPLE_MAP = re.compile(rf"\{{(?::[\w-]++ (?:{_SIMPLE.pattern})[\s,]*+){{1,16}}\}}[\s,]*+")
+
 
 class _Level:
     """A collection that is being read; ``drops`` counts ``#_`` that wait for their value."""
@@ -62,12 +71,13 @@ class _Level:
         self.drops = 0
 
 
-def read_edn(text: str, source: str) -> list[tuple[int, Any]]:
+def read_edn(text: str, source: str, pace: Pace | None = None) -> list[tuple[int, Any]]:
     """Read the values of a text, or those inside when it is a single vector or list.
 
     Args:
         text: the whole file.
         source: its name, for messages.
+        pace: interrupts the reading.
 
     Returns:
         Each value with the line on which it begins.
@@ -75,22 +85,46 @@ def read_edn(text: str, source: str) -> list[tuple[int, Any]]:
     Raises:
         BadInput: the text is not EDN, is cut off, or nests deeper than DEPTH_MAX.
     """
-    return _EdnReader(text, source).read()
+    return _EdnReader(text, source, pace or Pace()).read()
+
+
+def read_simple(text: str) -> tuple[bool, Any]:
+    """Whether the text is one scalar or short vector, and its value; faster than ``read_edn``."""
+    return (True, _simple(text)) if _SIMPLE.fullmatch(text) else (False, None)
+
+
+def _simple(text: str) -> Any:
+    first = text[0]
+    if first == ":":
+        return intern(text[1:])
+    if first == "[":
+        return tuple([_simple(item) for item in _SIMPLE.findall(text, 1)])
+    if first == '"':
+        return text[1:-1]
+    return _WORDS[text] if first in "ntf" else int(text)
 
 
 class _EdnReader:
     """One pass over one text."""
 
-    def __init__(self, text: str, source: str) -> None:
+    def __init__(self, text: str, source: str, pace: Pace) -> None:
+        self._pace = pace
         self._text = text
         self._source = source
-        self._line_feeds = [match.start() for match in re.finditer("\n", text)]
+        self._line_feeds = [match.start() for match in pace.each(re.finditer("\n", text))]
         self._levels = [_Level("", 0)]
         self._inside = _Level("", 0)  # the first collection of the top level, when closed
 
     def read(self) -> list[tuple[int, Any]]:
         offset, end = 0, len(self._text)
         while offset < end:
+            self._pace.step()
+            match = _SIMPLE_MAP.match(self._text, offset) if len(self._levels) <= 2 else None
+            if match is not None:
+                entries = _ENTRY.findall(match[0])
+                self._add({intern(key): _simple(value) for key, value in entries}, offset)
+                offset = match.end()
+                continue
             match = _TOKEN.match(self._text, offset)
             if match is None:
                 self._refuse_character(offset)
@@ -109,7 +143,8 @@ class _EdnReader:
             self._refuse(end, "nothing follows #_, which drops the next value")
         if len(level.items) == 1 and isinstance(level.items[0], tuple):
             level = self._inside
-        return [(self._line_at(at), item) for at, item in zip(level.offsets, level.items)]  # noqa: B905
+        placed = self._pace.each(zip(level.offsets, level.items, strict=True))
+        return [(self._line_at(at), item) for at, item in placed]
 
     def _take(self, kind: str, token: str, offset: int) -> None:
         if kind == "atom":

@@ -49,7 +49,7 @@ def explain(
     drawn = window.operations[-_DRAWN_MAX:]
     blocks = [
         textwrap.fill(window.sentence, width),
-        _heading(window, drawn, width),
+        "" if counterexample.is_excerpt else _heading(window, drawn, width),
         _drawing(window, drawn, width),
         _order(window, width),
         _stuck(window, width),
@@ -94,6 +94,14 @@ class Window:
         count = len(self.operations)
         name = self.object_name()
         on_object = f" on {name}" if name else ""
+        if self.counterexample.is_excerpt:
+            first = self.last or self.operations[0]
+            where = f", near line {first.line}" if first.line else ""
+            return (
+                f"No order of the operations{on_object} explains their results, but no short "
+                f"explanation was found within the limits. These {count} operations are an excerpt "
+                f"from where the search failed{where}."
+            )
         if self.last is None:
             return f"No order of these {count} operations{on_object} explains their results."
         last = self.last
@@ -113,6 +121,8 @@ class Window:
 
 def plain(text: str) -> str:
     """Replace control characters and surrogates with "?"."""
+    if text.isprintable():
+        return text
     return "".join(
         char if char.isprintable() and not "\ud800" <= char <= "\udfff" else "?" for char in text
     )

@@ -9,7 +9,8 @@ of operations (``models/``). An operation has one of three outcomes:
 
 Invariants:
     * ``invoked < returned``; positions are unique within a history, so real-time order is total
-    * a process has at most one operation open, and never calls again after an unknown outcome
+    * a process has at most one operation open, and never calls again after an unknown outcome;
+      only operations with equal timestamps can overlap within a process (``ordering.py``)
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ class Operation(NamedTuple):
         process: the caller; a process makes one call at a time.
         function: what was called: "read", "write", "cas" ...; the model knows the names.
         key: the object that was called; None when the history is about a single one.
-        argument: must be hashable; lists arrive as tuples.
+        argument: must be hashable; lists reach the model as tuples.
         result: the return value; meaningless when the outcome is unknown.
         invoked: position of the call among all calls and returns of the history.
         returned: position of the return, or UNKNOWN_RETURN.
@@ -61,9 +62,11 @@ class History(NamedTuple):
         failed: how many operations certainly did not happen.
         model: name of the model that the file itself asks for, or "".
         source: file name, or "".
+        notes: what the reader assumed and the user should know, such as a changed order.
     """
 
     operations: list[Operation]
     failed: int = 0
     model: str = ""
     source: str = ""
+    notes: tuple[str, ...] = ()

@@ -8,7 +8,8 @@ Jepsen's names mean the same: ``f`` for ``function``, ``info`` for ``unknown``, 
 ``time_ns``. ``docs/checking.md`` describes the format. The model validates functions later.
 
 Invariants:
-    * what is written here is read back as the same operations in the same order
+    * what is written here is read back as the same operations in the same order, unless their
+      timestamps contradict that order
     * every error names the line
     * values are numbers, strings, true, false, null and lists of them; maps are refused, because
       comparisons would depend on the order of their keys
@@ -31,21 +32,30 @@ _NEMESIS = "nemesis"
 _SYNONYMS = {"info": "unknown"}
 
 
-def read_jsonl(text: str, source: str) -> History:
+def read_jsonl(text: str, source: str, pairing: Pairing | None = None) -> History:
     """Read a history.
 
     Args:
         text: the whole file.
         source: its name, for messages.
+        pairing: collects the events; by default one without limits.
 
     Raises:
         BadInput: with the line, what was expected, what was found and what to do.
     """
-    reader = _Reader(source)
-    lines = text.split("\n")
-    for number, line in enumerate(lines, 1):
+    pairing = pairing or Pairing(source)
+    reader = _Reader(source, pairing)
+    last = text.count("\n") + 1
+    for number, line in enumerate(pairing.pace.lines(text), 1):
         if line and not line.isspace():
-            reader.read(number, line, is_last=number == len(lines))
+            reader.read(number, line, is_last=number == last)
+    if reader.joined_line and pairing.untimed_line:
+        raise BadInput(
+            source,
+            reader.joined_line,
+            'a "history" line must come first, and only once; were two files joined? That needs '
+            f'"time_ns" in every call and return, and line {pairing.untimed_line} has none',
+        )
     if not reader.pairing.events and not reader.has_header:
         raise BadInput(source, 0, "no event in it; was the history recorded?")
     return reader.pairing.history(reader.model)
@@ -54,11 +64,12 @@ def read_jsonl(text: str, source: str) -> History:
 class _Reader:
     """One pass over the lines."""
 
-    def __init__(self, source: str) -> None:
+    def __init__(self, source: str, pairing: Pairing) -> None:
         self._source = source
-        self.pairing = Pairing(source)
+        self.pairing = pairing
         self.model = ""
         self.has_header = False
+        self.joined_line = 0  # where a second file starts
 
     def read(self, number: int, line: str, *, is_last: bool) -> None:
         if len(line) > LINE_CHARS_MAX:
@@ -84,9 +95,7 @@ class _Reader:
 
     def _header(self, number: int, fields: dict[str, Any]) -> None:
         if self.has_header or self.pairing.events:
-            self._refuse(
-                number, 'a "history" line must come first, and only once; were two files joined?'
-            )
+            self.joined_line = self.joined_line or number
         if fields["history"] != FORMAT_VERSION:
             self._refuse(
                 number,
@@ -96,7 +105,9 @@ class _Reader:
         model = fields.get("model", "")
         if not isinstance(model, str):
             self._refuse(number, f'"model" must be a name in quotes, not {model!r}')
-        self.model = model
+        if model and self.model not in ("", model):
+            self._refuse(number, f"model {model!r} after {self.model!r}; check each file alone")
+        self.model = model or self.model
         self.has_header = True
 
     def _event(self, number: int, fields: dict[str, Any]) -> None:
@@ -117,8 +128,8 @@ class _Reader:
         if not isinstance(function, str):
             found = "none" if function is None else repr(function)
             self._refuse(number, f'"function" must be a name such as "read"; found {found}')
-        time_ns = fields.get("time_ns", fields.get("time", 0))
-        if not isinstance(time_ns, int):
+        time_ns = fields.get("time_ns", fields.get("time"))
+        if time_ns is not None and not isinstance(time_ns, int):
             self._refuse(number, f'"time_ns" must be an integer (nanoseconds); found {time_ns!r}')
         pairing = self.pairing
         if kind == "invoke":
@@ -193,7 +204,7 @@ def encode_event(
         function: what is called.
         value: the argument of a call, or what it returned; left out when None.
         key: the object concerned; left out when None.
-        time_ns: timestamp, for display only; left out when 0.
+        time_ns: timestamp; left out when 0.
 
     Raises:
         UsageError: the kind does not exist, or a value cannot be written as JSON.

@@ -15,6 +15,7 @@ The model is inferred from the function names. Jepsen's conventions are normaliz
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, Final, NoReturn
 
 from quorate.checking.edn import read_edn
@@ -36,30 +37,35 @@ _SHOWN_CHARS = 60
 _NEMESIS = "nemesis"
 
 
-def read_knossos(text: str, source: str) -> History:
+def read_knossos(text: str, source: str, pairing: Pairing | None = None) -> History:
     """Read a history.
 
     Args:
         text: the whole file.
         source: its name, for messages.
+        pairing: collects the events; by default one without limits.
 
     Raises:
         BadInput: with the line, what was expected, what was found and what to do.
     """
-    reader = _Reader(source)
-    events = read_edn(text, source)
-    reader.is_keyed = _is_keyed([fields for _, fields in events])
-    for line, fields in events:
-        reader.read(line, fields)
+    pairing = pairing or Pairing(source)
+    reader = _Reader(source, pairing)
+    events = read_edn(text, source, pairing.pace)
+    reader.is_keyed = _is_keyed(fields for _, fields in pairing.pace.each(events))
     if not events:
         raise BadInput(source, 0, "no event in it; was the history recorded?")
-    return reader.pairing.history(_model(reader.pairing))
+    events.reverse()
+    while events:  # frees each map once it is read
+        pairing.pace.step()
+        reader.read(*events.pop())
+    history = pairing.history()
+    return history._replace(model=_model(pairing, history))
 
 
-def _model(pairing: Pairing) -> str:
+def _model(pairing: Pairing, history: History) -> str:
     """Infer the model from the functions called; "" if none or several match."""
     called = pairing.functions.keys()
-    acquired = [it for it in pairing.history().operations if it.function == "acquire"]
+    acquired = [it for it in history.operations if it.function == "acquire"]
     if not called or any(it.result is not None for it in acquired):
         return ""  # the results could be fences or permits
     return next((name for name, functions in _VOCABULARIES if called <= functions), "")
@@ -68,9 +74,9 @@ def _model(pairing: Pairing) -> str:
 class _Reader:
     """One pass over the maps."""
 
-    def __init__(self, source: str) -> None:
+    def __init__(self, source: str, pairing: Pairing) -> None:
         self._source = source
-        self.pairing = Pairing(source)
+        self.pairing = pairing
         self.is_keyed = False  # whether every value is a pair of key and value
 
     def read(self, line: int, fields: Any) -> None:
@@ -92,8 +98,8 @@ class _Reader:
         function = fields.get("f")
         if not isinstance(function, str):
             self._refuse(line, f":f must be a name such as :read; found {_shown(function)}")
-        time_ns = fields.get("time", 0)
-        if not isinstance(time_ns, int):
+        time_ns = fields.get("time")
+        if time_ns is not None and not isinstance(time_ns, int):
             self._refuse(line, f":time must be an integer (nanoseconds); found {_shown(time_ns)}")
         pairing = self.pairing
         key, value = fields.get("key"), fields.get("value")
@@ -123,7 +129,7 @@ class _Reader:
         raise BadInput(self._source, line, reason)
 
 
-def _is_keyed(events: list[Any]) -> bool:
+def _is_keyed(events: Iterable[Any]) -> bool:
     reads = 0
     for fields in events:
         if not isinstance(fields, dict) or fields.get("type") != "invoke":

@@ -22,6 +22,8 @@ from typing import Final
 from quorate.checking.counterexample import counterexample
 from quorate.checking.history import History, Operation
 from quorate.checking.model import Model
+from quorate.checking.pace import LimitReached, Pace
+from quorate.checking.pairing import freeze
 from quorate.checking.search import Problem, Search, depth_first, just_in_time
 from quorate.checking.verdict import Answer, Budget, Counterexample, Verdict
 from quorate.errors import BadInput, UsageError
@@ -43,9 +45,9 @@ HEAD_START: Final = 4 * SLICE
 class _Racer:
     """One search over one object."""
 
-    def __init__(self, name: str, model: Model, key: Hashable, operations: list[Operation]) -> None:
+    def __init__(self, name: str, problem: Problem) -> None:
         self.name = name
-        self.problem = Problem(model, operations, [model.initial(key)], look_ahead=True)
+        self.problem = problem
         self._search: Search = SEARCHES[name](self.problem)
         self._is_started = False
 
@@ -65,54 +67,64 @@ class _Check:
     """State of one ``check`` call."""
 
     def __init__(self, history: History, model: Model, budget: Budget, search: str) -> None:
+        self.history = history
+        self.pace = Pace(budget.is_over)
         self.model = model
         self.budget = budget
         self.first, self.second = (
             (DEPTH_FIRST, JUST_IN_TIME) if search == AUTO else (search, search)
         )
         self.operations = len(history.operations)
-        self.objects = _split(history, model)
+        self.objects: dict[Hashable, list[Operation]] = {}
+        self.undecided: dict[Hashable, list[_Racer]] = {}
         self.visited = 0
         self.decided_by = self.first
 
     def run(self) -> Verdict:
+        """Check until there is a verdict or the budget runs out."""
+        try:
+            self.objects = _split(self.history, self.model, self.pace)
+            self.undecided = {key: [] for key in self.pace.each(self.objects)}
+            return self._search()
+        except LimitReached:
+            return self._verdict(Answer.UNDECIDED, undecided=list(self.undecided))
+
+    def _search(self) -> Verdict:
         """Run the first search briefly on every object, then alternate both on undecided ones."""
-        open_objects: list[tuple[Hashable, list[_Racer]]] = []
-        undecided: list[Hashable] = []
+        model = self.model
         for key, operations in self.objects.items():
-            racer = _Racer(self.first, self.model, key, operations)
+            starts = [model.initial(key)]
+            problem = Problem(model, operations, starts, look_ahead=True, pace=self.pace)
+            racer = _Racer(self.first, problem)
             answer = self._advance(racer, HEAD_START)
             if answer is Answer.NOT_LINEARIZABLE:
                 return self._broken(key, racer)
-            if answer is Answer.UNDECIDED:
-                open_objects.append((key, [racer]))
+            if answer is Answer.LINEARIZABLE:
+                del self.undecided[key]
+                continue
+            self.undecided[key].append(racer)
+            if self.second != self.first:
+                second = _Racer(self.second, problem.resumed(problem.starts, problem.goal))
+                self.undecided[key].append(second)
         quota = HEAD_START
-        while open_objects:
-            still_open = []
-            for key, racers in open_objects:
-                if len(racers) == 1 and self.second != self.first:
-                    racers.append(_Racer(self.second, self.model, key, self.objects[key]))
-                answer = Answer.UNDECIDED
+        while self.undecided:
+            for key, racers in list(self.undecided.items()):
                 for racer in reversed(racers):
                     answer = self._advance(racer, quota)
                     if answer is Answer.NOT_LINEARIZABLE:
                         return self._broken(key, racer)
                     if answer is Answer.LINEARIZABLE:
                         self.decided_by = racer.name
+                        del self.undecided[key]
                         break
-                if answer is Answer.UNDECIDED:
-                    still_open.append((key, racers))
-            open_objects = still_open
             quota *= 2
-            if self._is_spent():
-                undecided = [key for key, _ in open_objects]
-                break
-        answer = Answer.UNDECIDED if undecided else Answer.LINEARIZABLE
-        return self._verdict(answer, undecided=undecided)
+        return self._verdict(Answer.LINEARIZABLE)
 
     def _advance(self, racer: _Racer, quota: int) -> Answer:
-        """Run a search in slices until its quota or the budget runs out."""
-        while quota > 0 and not self._is_spent():
+        """Run a search in slices for its quota; raise LimitReached if the budget runs out."""
+        while quota > 0:
+            if self._is_spent():
+                raise LimitReached
             left = self.budget.configurations_max - self.visited
             before = racer.problem.visited
             answer = racer.run(min(SLICE, left))
@@ -131,9 +143,7 @@ class _Check:
 
     def _broken(self, key: Hashable, racer: _Racer) -> Verdict:
         self.decided_by = racer.name
-        shown = counterexample(
-            self.model, key, self.objects[key], racer.problem.furthest, self.budget.is_over
-        )
+        shown = counterexample(self.model, key, racer.problem)
         return self._verdict(Answer.NOT_LINEARIZABLE, shown=shown)
 
     def _verdict(
@@ -155,20 +165,20 @@ class _Check:
         )
 
 
-def _split(history: History, model: Model) -> dict[Hashable, list[Operation]]:
+def _split(history: History, model: Model, pace: Pace) -> dict[Hashable, list[Operation]]:
     """The operations of each object; raises BadInput for one that the model does not know."""
     objects: dict[Hashable, list[Operation]] = {}
     partition = model.partition
     check_operation = model.check_operation
     hashed: set[Operation] = set()
-    for operation in history.operations:
+    for recorded in pace.each(history.operations):
+        operation = recorded
+        try:
+            hashed.clear()
+            hashed.add(operation)
+        except TypeError:
+            operation = _with_tuples(operation, history.source)
         wrong = check_operation(operation)
-        if wrong is None:
-            try:
-                hashed.clear()
-                hashed.add(operation)
-            except TypeError:
-                wrong = f"{operation.argument!r} or {operation.result!r} cannot be hashed"
         if wrong is not None:
             raise BadInput(history.source or "history", operation.line, wrong)
         key = partition(operation)
@@ -178,6 +188,20 @@ def _split(history: History, model: Model) -> dict[Hashable, list[Operation]]:
         else:
             found.append(operation)
     return objects
+
+
+def _with_tuples(operation: Operation, source: str) -> Operation:
+    """Replace lists by tuples; raises BadInput for any other value that cannot be hashed."""
+    try:
+        (values,) = {freeze((operation.key, operation.argument, operation.result))}
+    except (TypeError, ValueError):
+        raise BadInput(
+            source or "history",
+            operation.line,
+            f"key {operation.key!r}, argument {operation.argument!r} or result "
+            f"{operation.result!r} cannot be hashed; use immutable values, or lists of them",
+        ) from None
+    return operation._replace(key=values[0], argument=values[1], result=values[2])
 
 
 def check(

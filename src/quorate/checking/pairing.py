@@ -1,6 +1,7 @@
 """Pairs call and return events into operations, for the readers of all formats.
 
-Each event takes the next position in the history, so line order is real-time order.
+Line order is real-time order, unless the timestamps contradict it; then they decide
+(``ordering.py``).
 
 Invariants (an event that breaks one raises BadInput):
     * a process has at most one call open
@@ -13,6 +14,8 @@ from __future__ import annotations
 from typing import Any, Final, NamedTuple, NoReturn
 
 from quorate.checking.history import UNKNOWN_RETURN, History, Operation
+from quorate.checking.ordering import by_time, looks_concatenated
+from quorate.checking.pace import Pace
 from quorate.errors import BadInput
 
 KINDS: Final = ("invoke", "ok", "fail", "unknown")
@@ -20,6 +23,8 @@ KINDS: Final = ("invoke", "ok", "fail", "unknown")
 
 DEPTH_MAX: Final = 64
 """Maximum nesting depth of lists in a value."""
+
+_TRUST_LINES: Final = "pass --order lines if the lines are chronological"
 
 
 class _Open(NamedTuple):
@@ -34,12 +39,25 @@ class Pairing:
 
     Args:
         source: file name, for messages.
+        pace: interrupts the reading.
+        trusts_lines: keep the order of lines whatever the timestamps say.
 
     Attributes:
         functions: everything that was called, also what failed, with the line of its first call.
+        notes: become ``History.notes``.
+        untimed_line: the first call or ``ok`` without a timestamp; 0 if there is none.
     """
 
-    def __init__(self, source: str) -> None:
+    def __init__(
+        self, source: str, pace: Pace | None = None, *, trusts_lines: bool = False
+    ) -> None:
+        self.pace = pace or Pace()
+        self.notes: list[str] = []
+        self.untimed_line = 0
+        self._trusts_lines = trusts_lines
+        self._latest_ns: int | None = None
+        self._latest_ns_of: dict[int | str, int] = {}
+        self._backwards_line = 0
         self._source = source
         self._operations: list[Operation | None] = []
         self._open: dict[int | str, _Open] = {}
@@ -60,7 +78,7 @@ class Pairing:
         function: str,
         key: Any,
         argument: Any,
-        time_ns: int = 0,
+        time_ns: int | None = None,
     ) -> None:
         """A process calls a function.
 
@@ -82,6 +100,7 @@ class Pairing:
                 f"{self._gone[process]}; that call may still be in flight, so a client that goes "
                 "on needs a new process number",
             )
+        self._note_time(line, process, time_ns)
         self.functions.setdefault(function, line)
         self._open[process] = _Open(len(self._operations), line, function, key)
         self._operations.append(
@@ -93,7 +112,7 @@ class Pairing:
                 None,
                 self._position,
                 UNKNOWN_RETURN,
-                time_ns,
+                time_ns or 0,
                 0,
                 line,
             )
@@ -101,7 +120,7 @@ class Pairing:
         self._position += 1
 
     def ok(
-        self, line: int, process: int | str, function: str, result: Any, time_ns: int = 0
+        self, line: int, process: int | str, function: str, result: Any, time_ns: int | None = None
     ) -> None:
         """The open call of the process returned a result.
 
@@ -110,7 +129,7 @@ class Pairing:
             process: the caller.
             function: what the event says was called.
             result: the return value.
-            time_ns: time of the return, 0 if not recorded.
+            time_ns: time of the return, None if not recorded.
 
         Raises:
             BadInput: no call of the process is open, or it is one of another function.
@@ -118,9 +137,12 @@ class Pairing:
         place = self._close(line, process, function, "ok").place
         called = self._operations[place]
         assert called is not None
-        self._operations[place] = called._replace(
-            result=result, returned=self._position, returned_ns=time_ns
-        )
+        self._note_time(line, process, time_ns)
+        _, function, key, argument, _, invoked, _, invoked_ns, _, called_line = called
+        self._operations[place] = Operation(
+            process, function, key, argument, result,
+            invoked, self._position, invoked_ns, time_ns or 0, called_line,
+        )  # fmt: skip
         self._position += 1
 
     def fail(self, line: int, process: int | str, function: str) -> None:
@@ -148,6 +170,10 @@ class Pairing:
         opened = self._open.get(process)
         return None if opened is None else self._operations[opened.place]
 
+    def oldest_open_line(self) -> int:
+        """The line of the first call that has no outcome; 0 if there is none."""
+        return min((opened.line for opened in self._open.values()), default=0)
+
     def check_key(self, line: int, process: int | str, key: Any) -> None:
         """Reject a return whose key differs from its call's.
 
@@ -165,7 +191,41 @@ class Pairing:
     def history(self, model: str = "") -> History:
         """Everything that may have happened; calls still open have an unknown outcome."""
         operations = [operation for operation in self._operations if operation is not None]
-        return History(operations, self._failed, model, self._source)
+        notes = list(self.notes)
+        if self._backwards_line:
+            if self.untimed_line:
+                self._refuse(
+                    self._backwards_line,
+                    f"time runs backwards here, and line {self.untimed_line} has no time to sort "
+                    f"by; give every call and return a time, or {_TRUST_LINES}",
+                )
+            operations = by_time(operations, self.pace)
+            notes.append(
+                f"time runs backwards on line {self._backwards_line}, so events were sorted by "
+                f"time, which requires one clock for all processes; {_TRUST_LINES}"
+            )
+        elif self.untimed_line and looks_concatenated(operations, self.pace):
+            notes.append(
+                "each process ends before the next starts; if these are concatenated logs of "
+                "concurrent clients, the verdict means nothing: give every call and return a time"
+            )
+        return History(operations, self._failed, model, self._source, tuple(notes))
+
+    def _note_time(self, line: int, process: int | str, time_ns: int | None) -> None:
+        if self._trusts_lines:
+            return
+        if time_ns is None:
+            self.untimed_line = self.untimed_line or line
+            return
+        if self._latest_ns is not None and time_ns < self._latest_ns:
+            self._backwards_line = self._backwards_line or line
+        if time_ns < self._latest_ns_of.get(process, time_ns):
+            self._refuse(
+                line,
+                f"time runs backwards within process {process}; use a monotonic clock and a "
+                f"different process for each client, or {_TRUST_LINES}",
+            )
+        self._latest_ns = self._latest_ns_of[process] = time_ns
 
     def _close(self, line: int, process: int | str, function: str, kind: str) -> _Open:
         opened = self._open.pop(process, None)

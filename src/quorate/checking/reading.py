@@ -17,16 +17,19 @@ from quorate.checking.jsonl import read_jsonl
 from quorate.checking.knossos import read_knossos
 from quorate.checking.model import Model
 from quorate.checking.models import MODEL_NAMES, model_named
+from quorate.checking.pace import Pace
+from quorate.checking.pairing import Pairing
 from quorate.checking.porcupine import LOG_LINE, read_etcd_log
 from quorate.errors import BadInput, UsageError
 
 FILE_BYTES_MAX: Final = 256 << 20
-"""Maximum file size: about two million operations."""
+"""Maximum file size: one to two million operations."""
 
 _LEADING = re.compile(r"(?:[\s,]+|;[^\n]*(?:\n|\Z))*")
 _JSON_ARRAY = re.compile(r"\[\s*(?:\{\s*\"|\])")
 _JSON_OBJECT = re.compile(r"\{\s*(?:\"|\}\s*(?:\n|\Z))")
 _EDN = re.compile(r"[{\[(]|#[_:{A-Za-z]")
+_LOG_PREFIX = re.compile(r"\[ *\w")  # a timestamp or a level in brackets
 _SEARCHED_CHARS = 1 << 20
 _SHOWN_CHARS = 60
 _EXPECTED = (
@@ -43,31 +46,37 @@ _PACKED: Final = {
 }
 
 
-def read_history(data: bytes, source: str) -> History:
+def read_history(
+    data: bytes, source: str, pace: Pace | None = None, *, trusts_lines: bool = False
+) -> History:
     """Read a history in whichever known format it is.
 
     Args:
         data: the whole file, at most FILE_BYTES_MAX.
         source: its name, for messages.
+        pace: interrupts the reading with LimitReached.
+        trusts_lines: keep the order of lines whatever the timestamps say.
 
     Raises:
         BadInput: with file and line, what was expected, what was found and what to do.
     """
     text = _decoded(data, source)
+    pairing = Pairing(source, pace, trusts_lines=trusts_lines)
     start = _LEADING.match(text)
     assert start is not None
     first = start.end()
     if first == len(text):
         raise BadInput(source, 0, "the file is empty; was the history written somewhere else?")
     if _JSON_OBJECT.match(text, first):
-        return read_jsonl(text, source)
+        return read_jsonl(text, source, pairing)
     if _JSON_ARRAY.match(text, first):
         reason = "a JSON array; expected one event per line. To convert it: jq -c '.[]' FILE"
         raise BadInput(source, _line(text, first), reason)
-    if _EDN.match(text, first):
-        return read_knossos(text, source)
-    if LOG_LINE.search(text, first, first + _SEARCHED_CHARS):
-        return read_etcd_log(text, source)
+    is_log = LOG_LINE.search(text, first, first + _SEARCHED_CHARS)
+    if _EDN.match(text, first) and not (is_log and _LOG_PREFIX.match(text, first)):
+        return read_knossos(text, source, pairing)
+    if is_log:
+        return read_etcd_log(text, source, pairing)
     found = text[first : first + _SHOWN_CHARS].partition("\n")[0]
     raise BadInput(source, _line(text, first), f"not a history: {_EXPECTED}; found {found!r}")
 

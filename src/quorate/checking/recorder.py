@@ -2,7 +2,11 @@
 
 A client makes one call at a time and appears in the history as a process. After an unknown outcome
 it continues as a new process, because the lost call may take effect concurrently with its later
-calls. Only the order of calls and returns matters; timestamps are kept for display.
+calls. Only the order of calls and returns matters; timestamps let the files of several
+recorders be joined.
+
+Threads can share a recorder without a lock: counters and containers change in single operations,
+and a call is stored, with unknown outcome, before it starts.
 
 Invariants:
     * a client has at most one call open
@@ -11,12 +15,19 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import count
 from typing import Any, Final
 
+from quorate.checking.explain import explain
 from quorate.checking.history import UNKNOWN_RETURN, History, Operation
-from quorate.errors import UsageError
+from quorate.checking.jsonl import encode_jsonl
+from quorate.checking.linearizability import DEFAULT_BUDGET, check
+from quorate.checking.reading import model_for
+from quorate.checking.verdict import Answer, Budget
+from quorate.errors import DidNotHappen, UsageError
 
 OPERATIONS_MAX: Final = 1_000_000
 """Maximum number of calls per recorder; about 300 bytes each."""
@@ -27,7 +38,7 @@ class Call:
     """A call that was made and has not returned."""
 
     client: Hashable
-    process: int
+    process: int | str
     function: str
     key: Any
     argument: Any
@@ -35,21 +46,86 @@ class Call:
     invoked_ns: int
 
 
+@dataclass(slots=True)
+class Reply:
+    """What ``Recorder.call`` gives its block, which sets ``result``."""
+
+    result: Any = None
+
+
 class Recorder:
     """Records calls and their outcomes; ``history`` may be called at any time.
 
     Args:
         model: name of the model to check against, when the history should say so.
+        name: prefix of the process names, to tell the processes of several recorders apart.
+        clock: gives ``call`` its timestamps, such as ``time.monotonic_ns``.
+        failures: exceptions that prove that an operation had no effect, besides DidNotHappen.
     """
 
-    def __init__(self, model: str = "") -> None:
+    def __init__(
+        self,
+        model: str = "",
+        *,
+        name: str = "",
+        clock: Callable[[], int] = lambda: 0,
+        failures: tuple[type[BaseException], ...] = (),
+    ) -> None:
         self._model = model
-        self._operations: list[Operation] = []
+        self._name = name
+        self._clock = clock
+        self._failures: tuple[type[BaseException], ...] = (DidNotHappen, *failures)
+        self._operations: dict[int, Operation] = {}  # by position of the call
         self._open: dict[Hashable, Call] = {}
-        self._processes: dict[Hashable, int] = {}
-        self._process_next = 0
-        self._position = 0
+        self._processes: dict[Hashable, int | str] = {}
+        self._idle: list[Hashable] = []  # clients that ``call`` can use again
+        self._process_numbers = count()
+        self._positions = count()
         self._failed = 0
+
+    @contextmanager
+    def call(self, function: str, key: Any = None, value: Any = None) -> Iterator[Reply]:
+        """Record the block as one operation; concurrent blocks get different processes.
+
+        An exception propagates. It makes the outcome unknown, unless it is one of the ``failures``.
+        """
+        try:
+            client = self._idle.pop()
+        except IndexError:
+            client = object()
+        reply = Reply()
+        call = self.invoke(client, function, key, value, self._clock())
+        try:
+            yield reply
+        except self._failures:
+            self.fail(call)
+            raise
+        except BaseException:
+            self.unknown(call, self._clock())
+            raise
+        else:
+            self.ok(call, reply.result, self._clock())
+        finally:
+            self._idle.append(client)
+
+    def check(self, budget: Budget = DEFAULT_BUDGET) -> None:
+        """Raise AssertionError, with the explanation, unless the history is proved linearizable."""
+        history = self.history()
+        if all(operation.is_unknown for operation in history.operations):
+            raise AssertionError("no operation completed, so this history proves nothing")
+        model = model_for(history._replace(source="history"))
+        verdict = check(history, model, budget=budget)
+        if verdict.counterexample is not None:
+            raise AssertionError(f"not linearizable\n{explain(verdict.counterexample, model)}")
+        if verdict.answer is Answer.UNDECIDED:
+            raise AssertionError(
+                f"undecided after {verdict.configurations:,} configurations; use more keys, fewer "
+                "concurrent calls or a larger Budget"
+            )
+
+    def jsonl(self) -> str:
+        """The history as the text of a file for ``quorate check``."""
+        return encode_jsonl(self.history())
 
     def invoke(
         self,
@@ -69,28 +145,27 @@ class Recorder:
                 f"client {client!r} calls {function} while its {self._open[client].function} is "
                 f"open: finish that with ok, fail or unknown first"
             )
-        if len(self._operations) + len(self._open) >= OPERATIONS_MAX:
+        if len(self._operations) >= OPERATIONS_MAX:
             raise UsageError(f"a recorder takes {OPERATIONS_MAX} calls; use another one")
         process = self._processes.get(client)
         if process is None:
-            process = self._processes[client] = self._process_next
-            self._process_next += 1
-        call = Call(
-            client, process, function, frozen(key), frozen(argument), self._position, time_ns
-        )
-        self._position += 1
+            number = next(self._process_numbers)
+            process = self._processes[client] = f"{self._name}-{number}" if self._name else number
+        position = next(self._positions)
+        call = Call(client, process, function, frozen(key), frozen(argument), position, time_ns)
+        self._keep(call, None, UNKNOWN_RETURN, 0)
         self._open[client] = call
         return call
 
     def ok(self, call: Call, result: Any = None, time_ns: int = 0) -> None:
         """Record that the call succeeded with this result."""
         self._close(call)
-        self._keep(call, frozen(result), self._position, time_ns)
-        self._position += 1
+        self._keep(call, frozen(result), next(self._positions), time_ns)
 
     def fail(self, call: Call) -> None:
         """Record that the call definitely did not take effect."""
         self._close(call)
+        del self._operations[call.invoked]
         self._failed += 1
 
     def unknown(self, call: Call, time_ns: int = 0) -> None:
@@ -101,8 +176,7 @@ class Recorder:
 
     def history(self) -> History:
         """All that was recorded; calls still open have unknown outcome."""
-        still_open = [_operation(call, None, UNKNOWN_RETURN, 0) for call in self._open.values()]
-        operations = sorted(self._operations + still_open, key=lambda found: found.invoked)
+        operations = sorted(self._operations.copy().values(), key=lambda found: found.invoked)
         return History(operations, self._failed, self._model)
 
     def _close(self, call: Call) -> None:
@@ -113,7 +187,7 @@ class Recorder:
         del self._open[call.client]
 
     def _keep(self, call: Call, result: Any, returned: int, time_ns: int) -> None:
-        self._operations.append(_operation(call, result, returned, time_ns))
+        self._operations[call.invoked] = _operation(call, result, returned, time_ns)
 
 
 def _operation(call: Call, result: Any, returned: int, time_ns: int) -> Operation:

@@ -40,10 +40,13 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Callable, Generator, Hashable, Sequence
+from copy import copy
+from operator import itemgetter
 from typing import Any, Final
 
 from quorate.checking.history import UNKNOWN_RETURN, Operation
 from quorate.checking.model import ILLEGAL, Model
+from quorate.checking.pace import Pace
 
 Configuration = tuple[int, int, int, int]
 Search = Generator[None, int, bool]
@@ -64,6 +67,7 @@ class Problem:
         operations: of one object, each known or unknown, in any order.
         starts: the possible initial states.
         goal: the search succeeds once the first ``goal`` returns are linearized; None means all.
+        pace: interrupts the preparation and every search with LimitReached.
     """
 
     def __init__(
@@ -74,7 +78,9 @@ class Problem:
         goal: int | None = None,
         *,
         look_ahead: bool = False,
+        pace: Pace | None = None,
     ) -> None:
+        self.pace = pace or Pace()
         self.known: list[Operation] = []
         self.unknown: list[Operation] = []
         self.kinds: list[int] = []
@@ -94,7 +100,14 @@ class Problem:
         self._open_at_each_deadline()
         self.look_ahead = look_ahead
         self._enablers: list[tuple[int, int, int] | None] = [None] * len(self.known)
-        self._start_ids = [self._state_id(state) for state in starts]
+        self.starts: list[Configuration] = [(0, 0, self._state_id(it), 0) for it in starts]
+
+    def resumed(self, starts: list[Configuration], goal: int) -> Problem:
+        """The same problem with another goal, from the ``frontier`` of a goal that is not later."""
+        problem = copy(self)
+        problem.starts, problem.goal = starts, goal
+        problem.visited = problem.furthest = 0
+        return problem
 
     def _number(self, operations: Sequence[Operation]) -> None:
         """Rank the operations by return, and give equal operations the same kind."""
@@ -103,7 +116,7 @@ class Problem:
         readers: list[bool] = []
         last: dict[int, int] = {}
         unknown: list[tuple[int, int, Operation]] = []
-        for operation in sorted(operations, key=lambda operation: operation[6]):
+        for operation in self.pace.each(sorted(operations, key=itemgetter(6))):
             _, function, key, argument, result, invoked, returned, *_ = operation
             if returned == UNKNOWN_RETURN:
                 name: tuple[Any, ...] = (function, key, argument)
@@ -141,14 +154,15 @@ class Problem:
         self.open_changers: list[int] = []
         self.open_readers: list[int] = []
         self.open_unknown: list[int] = []
-        by_call = sorted(range(len(known)), key=lambda rank: known[rank].invoked)
+        calls = [operation.invoked for operation in self.pace.each(known)]
+        by_call = sorted(range(len(known)), key=calls.__getitem__)
         unknown_by_call = sorted(
             range(len(self.unknown)), key=lambda index: self.unknown[index].invoked
         )
         position = unknown_position = changers = reading = unknown = 0
-        for head, operation in enumerate(known):
+        for head, operation in enumerate(self.pace.each(known)):
             deadline = operation[6]
-            while position < len(by_call) and known[by_call[position]][5] < deadline:
+            while position < len(by_call) and calls[by_call[position]] < deadline:
                 rank = by_call[position]
                 if rank >= head:
                     if readers[rank]:
@@ -169,7 +183,7 @@ class Problem:
             reading >>= 1
         self.first_of_kind = sum(
             1 << index
-            for index, kind in enumerate(self.unknown_kinds)
+            for index, kind in enumerate(self.pace.each(self.unknown_kinds))
             if index == 0 or self.unknown_kinds[index - 1] != kind
         )
 
@@ -181,23 +195,28 @@ class Problem:
             self._rows.append({})
         return number
 
-    def placed(self, ends: Sequence[Configuration]) -> tuple[set[int], set[int]]:
-        """Which operations are done in all of the configurations, and which in some only.
+    def remaining(
+        self, ends: Sequence[Configuration], goal: int
+    ) -> tuple[list[Operation], list[Operation]]:
+        """The operations done in none of the configurations, and those done in some only.
 
-        Returns:
-            Two sets of positions of calls.
+        Both lists are by order of calls, and end before the last of the first ``goal`` returns.
         """
-        done = [((1 << head) - 1 | mask << head, used) for head, mask, _, used in ends]
-        always: set[int] = set()
-        sometimes: set[int] = set()
-        for field, operations in ((0, self.known), (1, self.unknown)):
-            for number, operation in enumerate(operations):
-                count = sum(entry[field] >> number & 1 for entry in done)
-                if count == len(done):
-                    always.add(operation.invoked)
-                elif count:
-                    sometimes.add(operation.invoked)
-        return always, sometimes
+        first = min(end[0] for end in ends)
+        last = goal - 1
+        stop = last + (self.open_changers[last] | self.open_readers[last]).bit_length()
+        done = [((mask + 1 << head - first) - 1, used) for head, mask, _, used in ends]
+        never: list[Operation] = []
+        sometimes: list[Operation] = []
+        for field, operations in ((0, self.known[first:stop]), (1, self.unknown)):
+            in_all, in_some = -1, 0
+            for entry in done:
+                in_all &= entry[field]
+                in_some |= entry[field]
+            for number, operation in enumerate(self.pace.each(operations)):
+                if operation.invoked < self._returns[last] and not in_all >> number & 1:
+                    (sometimes if in_some >> number & 1 else never).append(operation)
+        return sorted(never, key=itemgetter(5)), sorted(sometimes, key=itemgetter(5))
 
     def state(self, number: int) -> Hashable:
         """The state that a configuration's number stands for."""
@@ -205,6 +224,7 @@ class Problem:
 
     def _step(self, number: int, kind: int) -> int:
         """Run the model's step and cache the new state's number; -1 for ILLEGAL."""
+        self.pace.step()
         after = self._model.step(self._states[number], self._examples[kind])
         answer = -1 if after is ILLEGAL else self._state_id(after)
         self._rows[number][kind] = answer
@@ -226,9 +246,11 @@ class Problem:
             later ^= 1 << later.bit_length() - 1
         known = unknown = 0
         for other in overlapping:
+            self.pace.step()
             if enables(self.known[other], waiting):
                 known |= 1 << other - first
         pending = self.open_unknown[rank]
+        self.pace.step(pending.bit_count())
         while pending:
             index = pending.bit_length() - 1
             pending ^= 1 << index
@@ -243,9 +265,9 @@ class Problem:
         return not (known >> head - first & ~mask or unknown & ~used)
 
     def beginning(self) -> list[Configuration]:
-        """Where a search starts: nothing done, in each of the start states."""
+        """Where a search starts."""
         settle = self.settler()
-        settled = [settle(0, 0, state, 0) for state in self._start_ids]
+        settled = [settle(*start) for start in self.starts]
         return [configuration for configuration in settled if configuration is not LOST]
 
     def settler(self) -> Callable[[int, int, int, int], Configuration]:
@@ -257,9 +279,11 @@ class Problem:
         goal = self.goal
         look_ahead = self.look_ahead
         is_lost = self._is_lost
+        count_step = self.pace.step
 
         def settle(head: int, mask: int, state: int, used: int) -> Configuration:
             while True:
+                count_step()
                 if mask & 1:
                     done = (~mask & (mask + 1)).bit_length() - 1
                     mask >>= done
@@ -299,8 +323,10 @@ class Problem:
         goal = self.goal
         look_ahead = self.look_ahead
         is_lost = self._is_lost
+        count_step = self.pace.step
 
         def expand(head: int, mask: int, state: int, used: int) -> list[Configuration]:
+            count_step()
             following = []
             row = rows[state]
             pending = open_unknown[head] & ~used
@@ -402,8 +428,9 @@ def frontier(problem: Problem, visited_max: int) -> list[Configuration] | None:
     expand = problem.expander()
     memo: dict[int, Any] = {}
     arrived: list[Configuration] = []
-    waiting = problem.beginning()
+    waiting = sorted(problem.beginning(), key=_fewest_unknown, reverse=True)
     while waiting:
+        problem.pace.step()
         configuration = waiting.pop()
         head, mask, state, used = configuration
         if head < 0 or not is_new(memo, (mask << STATE_BITS | state) << head_bits | head, used):

@@ -159,6 +159,8 @@ def _figure(window: Window) -> str:
 
 
 def _order(window: Window) -> str:
+    if window.counterexample.is_excerpt:
+        return ""
     longest = window.counterexample.longest
     before = escape(shorten(plain(window.counterexample.before), _CELL_CHARS_MAX))
     rows = [

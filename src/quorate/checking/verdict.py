@@ -50,6 +50,8 @@ class Counterexample:
             operation, as text.
         stuck: the operations that could have come next, and why none can.
         last: the operation whose return made the window inexplicable; None when not known.
+        is_excerpt: no short window was found within the limits. ``operations`` are then only those
+            where the search failed, and ``before``, ``longest`` and ``stuck`` are empty.
     """
 
     key: Hashable
@@ -58,6 +60,7 @@ class Counterexample:
     longest: list[tuple[Operation, str]]
     stuck: list[tuple[Operation, str]]
     last: Operation | None = None
+    is_excerpt: bool = False
 
 
 @dataclass(frozen=True, slots=True)

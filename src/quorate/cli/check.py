@@ -6,10 +6,13 @@ search and rendering.
 
 from __future__ import annotations
 
+import gc
 import json
 import resource
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -21,6 +24,7 @@ from quorate.checking.history import History
 from quorate.checking.linearizability import AUTO, SEARCHES, check
 from quorate.checking.model import Model
 from quorate.checking.models import MODEL_NAMES, model_named
+from quorate.checking.pace import LimitReached, Pace
 from quorate.checking.reading import FILE_BYTES_MAX, model_for, read_history
 from quorate.checking.timeline import render_timeline
 from quorate.checking.verdict import Answer, Budget, Verdict
@@ -29,6 +33,7 @@ from quorate.node.settings.units import parse_duration_ms, parse_size_bytes
 
 _TIMEOUT_DEFAULT = "60s"
 _MEMORY_DEFAULT = "2GiB"
+_MEMORY_POLL_S = 0.02
 _PARAMETERS = (
     "\nsemaphore:N has N permits, 2 by default; register:V, cas-register:V and multi-register:V\n"
     "start with the value V, empty by default."
@@ -85,6 +90,7 @@ class LimitMonitor:
         self._limits = limits
         self._started = time.monotonic()
         self._shown = self._started
+        self._memory_due = self._started
         self._is_terminal = sys.stderr.isatty()
         self.limit = ""
 
@@ -94,8 +100,10 @@ class LimitMonitor:
         limits = self._limits
         if limits.timeout_ms is not None and (now - self._started) * 1000 > limits.timeout_ms:
             self.limit = f"--timeout {limits.timeout_ms / 1000:g}s"
-        elif limits.memory_bytes is not None and memory_bytes() > limits.memory_bytes:
-            self.limit = f"--memory {limits.memory_bytes / (1 << 20):g}MiB"
+        elif limits.memory_bytes is not None and now >= self._memory_due:
+            self._memory_due = now + _MEMORY_POLL_S
+            if memory_bytes() > limits.memory_bytes:
+                self.limit = f"--memory {limits.memory_bytes / (1 << 20):g}MiB"
         if self._is_terminal and now - self._shown >= 1:
             self._shown = now
             used = memory_bytes() >> 20
@@ -119,21 +127,43 @@ def memory_bytes() -> int:
     return pages * resource.getpagesize()
 
 
-def check_file(path: str, model_name: str, search: str, limits: Limits) -> Checked:
+@contextmanager
+def _without_collections() -> Iterator[None]:
+    """Suspend the garbage collector: a check makes no cycles, and a pass can take seconds."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        # Moves the new objects to the oldest generation without traversing them.
+        gc.freeze()
+        gc.unfreeze()
+        if was_enabled:
+            gc.enable()
+
+
+@_without_collections()
+def check_file(
+    path: str, model_name: str, search: str, limits: Limits, *, trusts_lines: bool = False
+) -> Checked:
     """Read and check one file; a bad file is reported in the result, not raised."""
     source = "stdin" if path == "-" else path
     started = time.perf_counter()
     checked = Checked(source)
     monitor = LimitMonitor(source, limits)
     try:
-        checked.history = read_history(_read(path, source), source)
-        checked.model = model_for(checked.history, model_name)
-        most = (
-            {} if limits.configurations is None else {"configurations_max": limits.configurations}
+        checked.history = read_history(
+            _read(path, source), source, Pace(monitor.is_over), trusts_lines=trusts_lines
         )
-        budget = Budget(is_over=monitor.is_over, **most)
+        checked.model = model_for(checked.history, model_name)
+        budget = Budget(limits.configurations or sys.maxsize, monitor.is_over)
         checked.verdict = check(checked.history, checked.model, budget=budget, search=search)
         checked.limit = monitor.limit or f"--configurations {budget.configurations_max}"
+    except LimitReached:
+        checked.history = History([], notes=("the file was not read to its end",))
+        checked.model = model_for(checked.history, model_name)
+        checked.verdict = Verdict(Answer.UNDECIDED, model_name or "unknown", 0, 0, 0, search)
+        checked.limit = monitor.limit
     except BadInput as error:
         checked.error = error
     finally:
@@ -173,6 +203,7 @@ def as_object(checked: Checked) -> dict[str, Any]:
         "configurations": verdict.configurations,
         "search": verdict.search,
         "seconds": round(checked.seconds, 6),
+        "notes": list(history.notes),
     }
     if verdict.answer is Answer.UNDECIDED:
         fields |= {"limit": checked.limit, "undecided": [_plain(key) for key in verdict.undecided]}
@@ -181,6 +212,7 @@ def as_object(checked: Checked) -> dict[str, Any]:
         fields["counterexample"] = {
             "object": _plain(found.key),
             "before": found.before,
+            "excerpt": found.is_excerpt,
             "operations": [_operation(it, model) for it in found.operations],
             "longest": [_operation(it, model) | {"state": state} for it, state in found.longest],
             "stuck": [_operation(it, model) | {"reason": why} for it, why in found.stuck],
@@ -228,7 +260,7 @@ def _show_one(checked: Checked) -> None:
     answer = click.style(checked.answer, fg=_STYLES[checked.exit_code], bold=True)
     click.echo(f"{checked.source}: {answer}")
     click.echo(statistics(checked))
-    if not verdict.operations:
+    if not verdict.operations and verdict.answer is Answer.LINEARIZABLE:
         click.echo("no operation happened, so this history proves nothing")
     if verdict.answer is Answer.UNDECIDED:
         keys = [str(key) for key in verdict.undecided if key is not None]
@@ -288,8 +320,8 @@ def _show_models() -> None:
 
 _HELP = """Check whether recorded histories are linearizable.
 
-FILE is a history: JSONL as quorate writes it, EDN as Jepsen and Knossos do, or the text log of
-Jepsen's etcd tests; the format is detected from the content. "-" is standard input. If no order of
+FILE is a history: JSONL as quorate writes it, EDN as Jepsen and Knossos do, or Jepsen's text
+log of a register; the format is detected from the content. "-" is standard input. If no order of
 the operations explains every result, the shortest failing part of the history is drawn, with the
 reason.
 
@@ -319,6 +351,8 @@ With several files: the first of 1, 2, 3, 0 that occurs.
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 @click.option("--search", type=click.Choice([AUTO, *SEARCHES]), default=AUTO, show_default=True,
               help="Search algorithm; auto runs both if one is slow.")  # fmt: skip
+@click.option("--order", type=click.Choice(["time", "lines"]), default="time", show_default=True,
+              help="What decides if timestamps contradict the order of lines.")  # fmt: skip
 @click.option("--timeout", metavar="TIME", help="Give up on a file after this time.  "
               f"[default: {_TIMEOUT_DEFAULT}]")  # fmt: skip
 @click.option("--memory", metavar="SIZE", help="Give up at this much resident memory.  "
@@ -333,6 +367,7 @@ def command(
     page: Path | None,
     as_json: bool,
     search: str,
+    order: str,
     timeout: str | None,
     memory: str | None,
     configurations: int | None,
@@ -350,10 +385,13 @@ def command(
     limits = _limits(timeout, memory, configurations)
     all_checked = []
     for path in files:
-        checked = check_file(path, model_name, search, limits)
+        checked = check_file(path, model_name, search, limits, trusts_lines=order == "lines")
         all_checked.append(checked)
         if checked.error is not None:
             click.echo(f"quorate: {checked.error}", err=True)
+        elif checked.history is not None and not as_json:
+            for note in checked.history.notes:
+                click.echo(f"quorate: {checked.source}: note: {note}", err=True)
     if as_json:
         code = _worst(all_checked)
         histories = [as_object(checked) for checked in all_checked]

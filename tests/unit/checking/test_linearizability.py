@@ -195,6 +195,19 @@ def test_zero_is_not_false() -> None:
 
 
 def test_a_value_that_cannot_be_hashed_is_named() -> None:
-    """Lists have to arrive as tuples; which operation has one is said."""
+    """The error names the operation that has a dictionary."""
     with pytest.raises(BadInput, match=r"history:3: .*cannot be hashed"):
-        check(History([write([1], 0, 1)._replace(line=3)]), REGISTER)
+        check(History([write([{}], 0, 1)._replace(line=3)]), REGISTER)
+
+
+@pytest.mark.parametrize(
+    ("seen", "answer"), [([3], Answer.LINEARIZABLE), ([1, [2]], Answer.NOT_LINEARIZABLE)]
+)
+def test_lists_are_tuples(seen: list[object], answer: Answer) -> None:
+    """Keys, arguments and results can be lists, and equal the same tuples."""
+    operations = [
+        Operation(0, "write", ("k",), (1, (2,)), None, 0, 1),
+        Operation(0, "cas", ["k"], [[1, [2]], [3]], True, 2, 3),
+        Operation(0, "read", ["k"], None, seen, 4, 5),
+    ]
+    assert check(History(operations), REGISTER).answer is answer

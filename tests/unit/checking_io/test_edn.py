@@ -68,3 +68,27 @@ def test_deep_nesting_is_refused_not_a_crash() -> None:
     """Nesting has a bound far below the interpreter's."""
     assert values("[" * DEPTH_MAX + "]" * DEPTH_MAX)
     assert f"deeper than {DEPTH_MAX}" in refusal("[" * 200_000)
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        "-7",
+        "7N",
+        "1.5",
+        "nil",
+        "nile",
+        "false",
+        ":a-b",
+        ":a/b",
+        '"x :y 1}"',
+        "[]",
+        '[1 ["]" :a] [] nil]',
+        "[[[1]]]",
+        "[1,2]",
+    ],
+)
+def test_a_value_is_the_same_inside_a_map(value: str) -> None:
+    """The shortcut for simple maps agrees with the general parser."""
+    (expected,) = values(f"({value})")
+    assert values(f"#_{{:a 1}} {{:a {value}, :b {value}}}") == [{"a": expected, "b": expected}]

@@ -172,7 +172,7 @@ def histories(draw: st.DrawFn) -> History:
             if operations[place].function == "cas" and (result is None or repeats):
                 result = True  # what a reader makes of it
             operations[place] = operations[place]._replace(
-                result=result, returned=position, returned_ns=draw(st.integers(0, 9))
+                result=result, returned=position, returned_ns=draw(st.sampled_from([0, position]))
             )
         else:
             function = draw(st.sampled_from(["read", "write", "cas"]))

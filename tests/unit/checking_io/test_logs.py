@@ -7,6 +7,7 @@ import pytest
 from quorate.checking.history import History, Operation
 from quorate.checking.knossos import read_knossos
 from quorate.checking.porcupine import read_etcd_log
+from quorate.checking.reading import read_history
 from quorate.errors import BadInput
 
 
@@ -174,3 +175,47 @@ def test_a_log_without_operations_is_refused() -> None:
     """No operation at all is no history."""
     with pytest.raises(BadInput, match="no operation in it"):
         read_etcd_log("INFO  jepsen.core - hello\n", "etcd.log")
+
+
+@pytest.mark.parametrize(
+    "prefix",
+    [
+        "2024-03-13 03:19:15,# INFO  jepsen.util - ",
+        "[2024-03-13T03:19:15.#Z] INFO  jepsen.util - ",
+        "INFO [2024-03-13 03:19:15,#] jepsen worker 4 - jepsen.util ",
+        "2024-03-13 03:19:15,#{GMT}\tINFO\t[jepsen worker 0] jepsen.util: ",
+    ],
+)
+def test_logs_with_timestamps(prefix: str) -> None:
+    """Jepsen's layouts are read, with their times, error columns and other messages."""
+    events = [
+        ("000", "Relative time begins now"),
+        ("300", "0\t:invoke\t:write\t1"),
+        ("400", "0\t:info\t:write\t1\tindeterminate: Read timed out"),
+        ("100", "1\t:invoke\t:read\tnil"),
+        ("200", "1\t:ok\t:read\t1"),
+        ("500", "1\t:invoke\t:cas\t[1 2]"),
+        ("600", "1\t:fail\t:cas\t[1 2]\t:connection-refused"),
+    ]
+    text = "".join(f"{prefix.replace('#', ms)}{event}\r\n" for ms, event in events)
+    history = read_history((text + " {:process 1, :type :ok, :f :read}").encode("utf-8-sig"), "h")
+    assert outcomes(history) == [("read", None, 1), ("write", 1, "?")]
+
+
+RETURN = "INFO  jepsen.util - 0\t:ok\t:read\tnil"
+
+
+def test_a_damaged_line_is_refused() -> None:
+    """A return that is cut off, garbled or joined to another does not become an unknown outcome."""
+    damaged = [RETURN[:end] for end in range(4, len(RETURN))]
+    damaged += [RETURN[9:], RETURN.replace(":ok", "ok"), RETURN * 2, RETURN[:24] + RETURN]
+    for line in damaged:
+        with pytest.raises(BadInput, match="h:2: "):
+            read_etcd_log(log("0 :invoke :read nil") + line + "\n" + log("1 :invoke :write 1"), "h")
+
+
+def test_a_skipped_line_that_could_be_a_return_gets_a_note() -> None:
+    """A line damaged beyond recognition is reported if a call lacks its return."""
+    text = log("0 :invoke :read nil") + "#####\n"
+    assert "line 1 has no return" in read_etcd_log(text, "h").notes[0]
+    assert read_etcd_log(text + RETURN, "h").notes == ()

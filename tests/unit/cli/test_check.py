@@ -255,3 +255,44 @@ def test_long_runs_show_progress_on_a_terminal_only(
         said = capsys.readouterr().err
         assert ("checking h.edn: 2 s" in said) is is_terminal
         assert said.endswith("\r\x1b[K") is is_terminal
+
+
+@pytest.mark.parametrize(("seen", "code"), [(None, 0), (1, 1)])
+def test_timestamps_decide_the_order_of_concatenated_logs(seen: int | None, code: int) -> None:
+    """The read on the later lines happened first; --order lines gives the other verdict."""
+    data = "\n".join(
+        [
+            encode_event("invoke", 0, "write", 1, time_ns=300),
+            encode_event("ok", 0, "write", time_ns=400),
+            encode_event("invoke", 1, "read", time_ns=100),
+            encode_event("ok", 1, "read", seen, time_ns=200),
+        ]
+    ).encode()
+    result = run("-", data=data)
+    assert result.exit_code == code
+    assert "note: time runs backwards on line 3" in result.stderr
+    assert json.loads(run("-", "--json", data=data).stdout)["histories"][0]["notes"]
+    assert run("-", "--order", "lines", data=data).exit_code == 1 - code
+
+
+@pytest.mark.parametrize(
+    ("text", "seen"), [("1", 1), ("-1.5", -1.5), ("nothing", None), ("True", True), ("[1]", [1])]
+)
+def test_a_string_that_looks_like_another_value_is_quoted(text: str, seen: Any) -> None:
+    """The explanation shows why two values differ."""
+    data = lines(
+        ("invoke", 0, "write", text),
+        ("ok", 0, "write"),
+        ("invoke", 0, "read"),
+        ("ok", 0, "read", seen),
+    )
+    said = run("-", data=data.encode()).stdout
+    assert f"read -> {text} (line 3): it does not fit: the state is '{text}'" in said
+
+
+def test_a_limit_during_reading_is_undecided() -> None:
+    """The command names the limit and says that it has not seen the whole file."""
+    result = run("-", "--memory", "1MiB", data=GOOD.encode() * 1000)
+    assert result.exit_code == 3
+    assert "gave up at --memory 1MiB" in result.stdout
+    assert "not read to its end" in result.stderr

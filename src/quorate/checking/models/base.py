@@ -6,12 +6,18 @@ as Python compares them, so 1, 1.0 and True are the same value.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Hashable
 from typing import Any, ClassVar
 
 from quorate.checking.history import UNKNOWN_RETURN, Operation
 
 FIELDS_OF_PAIR = 2
+_AMBIGUOUS = re.compile(
+    r"""[-+]?(?:[0-9]+(?:\.[0-9]*)?(?:e[-+]?[0-9]+)?|inf|nan)|nothing|null|none|true|false"""
+    r"""|(?:\[|b?['"]).*|.*, .*""",
+    re.IGNORECASE,
+)
 
 
 class BaseModel:
@@ -77,11 +83,12 @@ class BaseModel:
 
 
 def show(value: Any) -> str:
-    """Format a value for display."""
+    """Format a value for display; a string is quoted if it could be taken for another value."""
     if value is None:
         return "nothing"
     if isinstance(value, str):
-        return value if value and value.isprintable() and value.strip() == value else repr(value)
+        is_plain = value and value.isprintable() and value.strip() == value
+        return value if is_plain and not _AMBIGUOUS.fullmatch(value) else repr(value)
     if isinstance(value, tuple):
         return "[" + ", ".join([show(item) for item in value]) + "]"
     return str(value)

@@ -1,0 +1,95 @@
+"""Long histories: short explanations, linear work, and limits that hold in every phase."""
+
+from __future__ import annotations
+
+from itertools import count
+from typing import Any
+
+import pytest
+from long_histories import events, line
+
+from quorate.checking.explain import explain
+from quorate.checking.history import History, Operation
+from quorate.checking.linearizability import check
+from quorate.checking.models.register import Register
+from quorate.checking.pace import STEPS, LimitReached, Pace
+from quorate.checking.reading import read_history
+from quorate.checking.timeline import render_timeline
+from quorate.checking.verdict import Answer, Budget, Verdict
+
+
+def stale(length: int, values: int = 0) -> History:
+    text = "".join(map(line, events(length, values=values, is_stale=True)))
+    return read_history(text.encode(), "h")
+
+
+class Timed(Register):
+    """A register with a clock that each of its calls and each poll advances."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.clock = count()
+
+    def step(self, state: Any, operation: Operation) -> Any:
+        next(self.clock)
+        return super().step(state, operation)
+
+    def only_reads(self, operation: Operation) -> bool:
+        next(self.clock)
+        return super().only_reads(operation)
+
+
+def check_until(history: History, deadline: int) -> tuple[Verdict, int]:
+    model = Timed()
+    verdict = check(history, model, budget=Budget(is_over=lambda: next(model.clock) > deadline))
+    return verdict, next(model.clock)
+
+
+@pytest.mark.parametrize("values", [0, 5])
+def test_a_late_violation_gets_a_short_explanation(
+    values: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The shrinker's budget is not spent on the valid part of the history."""
+    monkeypatch.setattr("quorate.checking.counterexample.TOTAL_MAX", 1500)
+    history = stale(3000, values)
+    found = check(history, Register()).counterexample
+    assert found is not None
+    assert (found.before, found.operations) == ("1", history.operations[-2:])
+    assert found.last == history.operations[-1]
+
+
+def test_a_deadline_ends_every_phase_and_keeps_a_known_verdict() -> None:
+    """Little work follows the deadline; a violation without a short window gets an excerpt."""
+    history = stale(2000)
+    _, total = check_until(history, 10**9)
+    for deadline in (0, 500, total // 2):
+        verdict, ended = check_until(history, deadline)
+        assert verdict.answer is Answer.UNDECIDED
+        assert ended <= deadline + 2 * STEPS
+    polls = count()
+    check(history, Register(), budget=Budget(is_over=lambda: next(polls) < 0))
+    deadline, polls = next(polls) * 4 // 5, count()
+    verdict = check(history, Register(), budget=Budget(is_over=lambda: next(polls) >= deadline))
+    assert next(polls) == deadline + 1
+    found = verdict.counterexample
+    assert verdict.answer is Answer.NOT_LINEARIZABLE
+    assert found is not None
+    assert history.operations[-1] in found.operations
+    text = explain(found, Register())
+    assert "are an excerpt" in " ".join(text.split())
+    assert len(text.splitlines()) <= 30
+    assert "are an excerpt" in render_timeline(verdict, Register())
+
+
+@pytest.mark.parametrize("form", ["jsonl", "edn", "log"])
+def test_a_deadline_ends_the_reading(form: str) -> None:
+    """Every reader polls the limits, and reads the whole file without them."""
+    data = "".join(line(event, form) for event in events(1500, keys=3)).encode()
+    verdict = check(read_history(data, "h"), Register())
+    assert (verdict.answer, verdict.operations, verdict.partitions) == (
+        Answer.LINEARIZABLE,
+        1500,
+        3,
+    )
+    with pytest.raises(LimitReached):
+        read_history(data + b"} 0 :ok :read", "h", Pace(lambda: True))
