@@ -136,9 +136,12 @@ class _Shrinker:
                 self.prune()
 
     def save_checkpoints(self) -> None:
-        """Traverse the valid part once more, which costs about as much as the failed search."""
+        """Traverse the valid part once more, from a checkpoint of the search if it left one."""
         left = TOTAL_MAX + 4 * (self._problem.visited + self.possible)
-        for goal in range(CHECKPOINT_RETURNS, self.possible, CHECKPOINT_RETURNS):
+        usable = [it for it in self._problem.checkpoints if it[0] <= self.possible - WINDOW_MAX]
+        self._checkpoints.extend(usable[-1:])
+        start = usable[-1][0] if usable else 0
+        for goal in range(start + CHECKPOINT_RETURNS, self.possible, CHECKPOINT_RETURNS):
             problem = self._up_to(goal)
             ends = frontier(problem, left)
             if ends is None:

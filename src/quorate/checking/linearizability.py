@@ -41,6 +41,12 @@ DEFAULT_BUDGET: Final = Budget()
 HEAD_START: Final = 4 * SLICE
 """Configurations that depth-first search visits on one object before the second search starts."""
 
+LONG: Final = 50_000
+"""Number of operations on one object from which a search keeps its turn while it advances fast."""
+
+FAST: Final = 16
+"""Configurations per return up to which a search counts as fast; racing it doubles the work."""
+
 
 class _Racer:
     """One search over one object."""
@@ -126,11 +132,12 @@ class _Check:
             if self._is_spent():
                 raise LimitReached
             left = self.budget.configurations_max - self.visited
-            before = racer.problem.visited
+            before, furthest = racer.problem.visited, racer.problem.furthest
             answer = racer.run(min(SLICE, left))
             spent = racer.problem.visited - before
             self.visited += spent
-            quota -= max(spent, 1)
+            if racer.problem.goal < LONG or spent >= FAST * (racer.problem.furthest - furthest):
+                quota -= max(spent, 1)
             if answer is not Answer.UNDECIDED:
                 return answer
         return Answer.UNDECIDED

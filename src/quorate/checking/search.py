@@ -39,6 +39,7 @@ search proves that no linearization exists.
 from __future__ import annotations
 
 from bisect import bisect_right
+from collections import deque
 from collections.abc import Callable, Generator, Hashable, Sequence
 from copy import copy
 from operator import itemgetter
@@ -55,6 +56,8 @@ Search = Generator[None, int, bool]
 Level = tuple[dict[int, Any], list[Configuration]]
 
 STATE_BITS: Final = 32
+_CHECKPOINT_LEVELS: Final = 256
+_CHECKPOINTS_MAX: Final = 8
 NO_TWIN: Final = -1
 LOST: Final[Configuration] = (-1, 0, 0, 0)
 
@@ -89,6 +92,9 @@ class Problem:
         self.readers: list[bool] = []
         self.visited = 0
         self.furthest = 0
+        self.lost_rank = 0  # the highest rank for which look-ahead abandoned a configuration
+        # Left by just-in-time search: starts for ``resumed``, with their least valid goal.
+        self.checkpoints: deque[tuple[int, list[Configuration]]] = deque(maxlen=_CHECKPOINTS_MAX)
         self._returns: list[int] = []
         self._model = model
         self._examples: list[Operation] = []
@@ -106,7 +112,7 @@ class Problem:
         """The same problem with another goal, from the ``frontier`` of a goal that is not later."""
         problem = copy(self)
         problem.starts, problem.goal = starts, goal
-        problem.visited = problem.furthest = 0
+        problem.visited = problem.furthest = problem.lost_rank = 0
         return problem
 
     def _number(self, operations: Sequence[Operation]) -> None:
@@ -262,7 +268,11 @@ class Problem:
     def _is_lost(self, rank: int, head: int, mask: int, used: int) -> bool:
         """Whether an operation that is illegal now can never become legal."""
         first, known, unknown = self._enablers[rank] or self._find_enablers(rank)
-        return not (known >> head - first & ~mask or unknown & ~used)
+        if known >> head - first & ~mask or unknown & ~used:
+            return False
+        if rank > self.lost_rank:
+            self.lost_rank = rank
+        return True
 
     def beginning(self) -> list[Configuration]:
         """Where a search starts."""
@@ -458,10 +468,15 @@ def just_in_time(problem: Problem) -> Search:
         if is_new(memo, mask << STATE_BITS | state, used):
             entries.append(configuration)
     allowed = yield
-    visited = 0
+    visited = saved = 0
     while levels:
         level = min(levels)
         problem.furthest = level
+        if level >= saved + _CHECKPOINT_LEVELS:
+            # Look-ahead has pruned for operations that a smaller goal would not require.
+            saved = level
+            waiting = [it for _, entries in levels.values() for it in entries]
+            problem.checkpoints.append((max(problem.lost_rank, *levels) + 1, waiting))
         memo, here = levels.pop(level)
         here.sort(key=_fewest_unknown)
         for configuration in here:

@@ -34,6 +34,7 @@ from quorate.node.settings.units import parse_duration_ms, parse_size_bytes
 _TIMEOUT_DEFAULT = "60s"
 _MEMORY_DEFAULT = "2GiB"
 _MEMORY_POLL_S = 0.02
+_FREED_BYTES_PER_S = 512 << 20  # freeing a long history takes time, which counts towards --timeout
 _PARAMETERS = (
     "\nsemaphore:N has N permits, 2 by default; register:V, cas-register:V and multi-register:V\n"
     "start with the value V, empty by default."
@@ -91,6 +92,7 @@ class LimitMonitor:
         self._started = time.monotonic()
         self._shown = self._started
         self._memory_due = self._started
+        self._memory = self._memory_before = memory_bytes()
         self._is_terminal = sys.stderr.isatty()
         self.limit = ""
 
@@ -98,12 +100,15 @@ class LimitMonitor:
         """Whether a limit is reached; ``limit`` then says which."""
         now = time.monotonic()
         limits = self._limits
-        if limits.timeout_ms is not None and (now - self._started) * 1000 > limits.timeout_ms:
+        if self.limit:
+            return True
+        if now >= self._memory_due:
+            self._memory, self._memory_due = memory_bytes(), now + _MEMORY_POLL_S
+        ends = now + max(0, self._memory - self._memory_before) / _FREED_BYTES_PER_S
+        if limits.timeout_ms is not None and (ends - self._started) * 1000 > limits.timeout_ms:
             self.limit = f"--timeout {limits.timeout_ms / 1000:g}s"
-        elif limits.memory_bytes is not None and now >= self._memory_due:
-            self._memory_due = now + _MEMORY_POLL_S
-            if memory_bytes() > limits.memory_bytes:
-                self.limit = f"--memory {limits.memory_bytes / (1 << 20):g}MiB"
+        elif limits.memory_bytes is not None and self._memory > limits.memory_bytes:
+            self.limit = f"--memory {limits.memory_bytes / (1 << 20):g}MiB"
         if self._is_terminal and now - self._shown >= 1:
             self._shown = now
             used = memory_bytes() >> 20

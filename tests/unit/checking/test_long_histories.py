@@ -14,6 +14,7 @@ from quorate.checking.linearizability import check
 from quorate.checking.models.register import Register
 from quorate.checking.pace import STEPS, LimitReached, Pace
 from quorate.checking.reading import read_history
+from quorate.checking.search import Problem, frontier, just_in_time
 from quorate.checking.timeline import render_timeline
 from quorate.checking.verdict import Answer, Budget, Verdict
 
@@ -45,14 +46,15 @@ def check_until(history: History, deadline: int) -> tuple[Verdict, int]:
     return verdict, next(model.clock)
 
 
+@pytest.mark.parametrize("search", ["depth-first", "just-in-time"])
 @pytest.mark.parametrize("values", [0, 5])
 def test_a_late_violation_gets_a_short_explanation(
-    values: int, monkeypatch: pytest.MonkeyPatch
+    values: int, search: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The shrinker's budget is not spent on the valid part of the history."""
     monkeypatch.setattr("quorate.checking.counterexample.TOTAL_MAX", 1500)
     history = stale(3000, values)
-    found = check(history, Register()).counterexample
+    found = check(history, Register(), search=search).counterexample
     assert found is not None
     assert (found.before, found.operations) == ("1", history.operations[-2:])
     assert found.last == history.operations[-1]
@@ -93,3 +95,28 @@ def test_a_deadline_ends_the_reading(form: str) -> None:
     )
     with pytest.raises(LimitReached):
         read_history(data + b"} 0 :ok :read", "h", Pace(lambda: True))
+
+
+def test_a_fast_search_of_a_long_history_is_not_raced(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The second search does not repeat the work of one that advances steadily."""
+    for name in ("LONG", "SLICE", "HEAD_START"):
+        monkeypatch.setattr(f"quorate.checking.linearizability.{name}", 256)
+    history = History(stale(1000).operations[:-1])
+    assert check(history, Register()) == check(history, Register(), search="depth-first")
+
+
+@pytest.mark.parametrize("values", [0, 3])
+def test_a_checkpoint_loses_no_state(values: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A search from a checkpoint reaches the same configurations as one from the start."""
+    monkeypatch.setattr("quorate.checking.search._CHECKPOINT_LEVELS", 5)
+    for length in range(40, 50):
+        problem = Problem(Register(), stale(length, values).operations, [None], look_ahead=True)
+        search = just_in_time(problem)
+        next(search)
+        with pytest.raises(StopIteration):
+            search.send(10**6)
+        assert problem.checkpoints
+        for goal, starts in problem.checkpoints:
+            resumed = frontier(problem.resumed(starts, goal), 10**6)
+            expected = frontier(problem.resumed(problem.starts, goal), 10**6)
+            assert sorted(resumed) == sorted(expected)

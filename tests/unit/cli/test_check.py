@@ -120,6 +120,13 @@ def test_time_ends_a_search(monkeypatch: pytest.MonkeyPatch) -> None:
     assert monitor.limit == "--timeout 2s"
 
 
+def test_the_timeout_leaves_time_to_free_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A check that has allocated a gigabyte stops early, so that the command ends in time."""
+    monkeypatch.setattr(check_command.time, "monotonic", iter([0.0, 9.0]).__next__)
+    monkeypatch.setattr(check_command, "memory_bytes", iter([0, 1 << 30]).__next__)
+    assert check_command.LimitMonitor("h", check_command.Limits(10_000, None, None)).is_over()
+
+
 def test_memory_ends_a_search() -> None:
     """A process that holds more than --memory gives up."""
     monitor = check_command.LimitMonitor("h", check_command.Limits(None, 1 << 20, None))
