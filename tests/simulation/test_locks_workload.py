@@ -258,7 +258,14 @@ def test_invalid_steps_are_refused(step, message):
         attempt(scenario(f"1 0s {step}"))
 
 
-def test_a_date_that_goes_back_does_not_shorten_a_delay():
-    """A waiter that was there before the marker's stamp may have a later date than the stamp."""
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(1268, id="a date that goes back does not shorten a delay"),
+        pytest.param(1145, id="a paused former member reads a dead client's last ping late"),
+        pytest.param(2821, id="a busy leader reads a rejection after it has resent"),
+    ],
+)
+def test_seeds_with_rare_coincidences(seed):
     options = ScenarioOptions(workload="locks", clients=20, duration_us=10_000_000)
-    assert run_seed(1268, options).figures["grants"]
+    assert run_seed(seed, options).figures["grants"]

@@ -148,6 +148,7 @@ class Host:
         on_members: called with a new configuration, before that turn's messages are sent.
         on_moment: called as ``on_moment(moment, node)``; see ``ambush.py``.
         on_down: called when the process crashes, is killed or stops itself.
+        on_read: called with the core and each peer message, before the core reads it.
         on_up: called when a delayed start completes.
         backfill: fetches the entries missing from a damaged log during start-up.
         is_harmed: its disk was damaged on purpose: it may stop, and may refuse to start.
@@ -203,6 +204,7 @@ class Host:
         self.on_members: Callable[[Host, Configuration], None] = lambda _host, _members: None
         self.on_open: Callable[[Host], None] = lambda _: None
         self.on_down: Callable[[Host], None] = lambda _: None
+        self.on_read: Callable[[Any, int, int, bytes], None] | None = None
         self.on_up: Callable[[Host], None] = lambda _: None
         self.backfill = VirtualBackfill(node_id, world)
         self.is_harmed = False
@@ -565,6 +567,8 @@ class Host:
         if self._message_us:
             self._work(self._message_us * (1 + len(payload) // 1_000))
         core = self.core
+        if self.on_read is not None:
+            self.on_read(core, sender, channel, payload)
         try:
             core.peer_received(sender, channel, payload)
         except RemoteProtocolError as error:

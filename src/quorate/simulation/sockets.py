@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 from quorate.service.server import ServerTurn
 from quorate.simulation.host import Host
@@ -168,9 +168,13 @@ class Socket:
     def _receive(self, data: bytes) -> None:
         if self.number in self._accepted:
             self._owner.heard_us = self._world.now_us
-            self.host.call(lambda core: core.client_received(self.number, data))
+            self.host.call(partial(self._read, data))
         elif self.host.has_power:
             self.notify_closed(is_reset=True)
+
+    def _read(self, data: bytes, core: Any) -> None:
+        self._owner.heard_us = self._world.now_us  # later than the arrival if the node was paused
+        core.client_received(self.number, data)
 
     def _hang_up(self) -> None:
         if self._accepted.pop(self.number, None):

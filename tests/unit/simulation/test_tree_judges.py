@@ -77,15 +77,22 @@ def test_silence_is_counted_while_a_node_leads_and_listens():
     """Not before its reign, not after it, not before the session, and not by any clock."""
     activity = SessionActivity()
     assert activity.silence_ms(1, 4) == -1
-    activity.ticks = 100
+    activity.running_ms = 1000
     activity.lead(4)
-    activity.ticks = 150
+    activity.running_ms = 1500
     activity.attach(1)
-    activity.ticks = 180
+    activity.running_ms = 1800
     activity.hear(1)
-    activity.ticks = 240
+    activity.running_ms = 2400
     assert activity.silence_ms(1, 4) == 600
     activity.lead(0)
-    activity.ticks = 900
+    activity.running_ms = 9000
     assert activity.silence_ms(1, 4) == 600
     assert activity.silence_ms(1, 5) == -1
+
+
+def test_running_time_follows_a_fast_clock_but_not_a_pause():
+    activity = SessionActivity()
+    for now_ms in (10, 21, 32, 5_000):
+        activity.tick(now_ms)
+    assert activity.running_ms == 10 + 11 + 11 + 10

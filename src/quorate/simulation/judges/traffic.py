@@ -58,8 +58,6 @@ class TrafficJudge:
         if account is None:
             account = self._accounts[key] = _Account(now_us)
         message = _decode(core, payload) if channel == Channel.ENGINE else None
-        if hasattr(message, "rejected_index"):  # the leader must go back and send it all again
-            self.on_dropped(peer, core.node_id)
         for item, size in _batches(payload) if channel == Channel.FORWARD else _items(message):
             account.largest = max(account.largest, size)
             if item in account.items:
@@ -68,6 +66,11 @@ class TrafficJudge:
                 account.items.add(item)
                 account.useful += size
         self.nodes_repeat_little(key, account, now_us)
+
+    def on_read(self, core: Any, sender: int, channel: int, payload: bytes) -> None:
+        """A node reads a message; after a rejection it must go back and send it all again."""
+        if channel == Channel.ENGINE and hasattr(_decode(core, payload), "rejected_index"):
+            self.on_dropped(core.node_id, sender)
 
     def on_dropped(self, sender: int, receiver: int) -> None:
         """The receiver cannot keep what it is sent now: all of it may have to be sent again."""

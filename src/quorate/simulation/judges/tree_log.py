@@ -23,9 +23,11 @@ from quorate.simulation.properties import safety
 from quorate.simulation.sessions import Request
 
 TICK_MS: Final = 10
-HEARD_EVERY_TICKS: Final = 5
+FAST_TICK_MS: Final = 11
+"""The length of a tick on the fastest clock."""
+HEARD_EVERY_MS: Final = 50
 HEARD_MAX: Final = 300
-REASON_TICKS: Final = 1_500
+REASON_MS: Final = 15_000
 """Maximum age of a silence that justifies an expiry: above any timeout plus proposal delay."""
 
 _SESSION_BYTES: Final = 8
@@ -49,23 +51,28 @@ class SessionActivity:
     """
 
     def __init__(self) -> None:
-        self.ticks = 0
+        self.running_ms = self._ticked_ms = 0
         self._heard: dict[int, deque[int]] = {}
         self._attached: dict[int, int] = {}
         self._periods: dict[int, list[tuple[int, int]]] = {}  # epoch -> (from, to); last is open
         self._epoch = 0  # in which it leads now, or 0
+
+    def tick(self, now_ms: int) -> None:
+        """Count one tick, by the node's clock if that runs fast: no node can notice its drift."""
+        self.running_ms += FAST_TICK_MS if now_ms - self._ticked_ms == FAST_TICK_MS else TICK_MS
+        self._ticked_ms = now_ms
 
     def hear(self, session_id: int) -> None:
         """Record activity of a session."""
         heard = self._heard.get(session_id)
         if heard is None:
             heard = self._heard[session_id] = deque(maxlen=HEARD_MAX)
-        if not heard or self.ticks - heard[-1] >= HEARD_EVERY_TICKS:
-            heard.append(self.ticks)
+        if not heard or self.running_ms - heard[-1] >= HEARD_EVERY_MS:
+            heard.append(self.running_ms)
 
     def attach(self, session_id: int) -> None:
         """Restart the silence of a session that was opened or attached."""
-        self._attached[session_id] = self.ticks
+        self._attached[session_id] = self.running_ms
 
     def lead(self, epoch: int) -> None:
         """Record that the node leads in this epoch; 0: it does not lead."""
@@ -73,9 +80,9 @@ class SessionActivity:
             return
         if self._epoch:
             periods = self._periods[self._epoch]
-            periods[-1] = (periods[-1][0], self.ticks)
+            periods[-1] = (periods[-1][0], self.running_ms)
         if epoch:  # possibly again, after an aborted leadership transfer
-            self._periods.setdefault(epoch, []).append((self.ticks, self.ticks))
+            self._periods.setdefault(epoch, []).append((self.running_ms, self.running_ms))
         self._epoch = epoch
 
     def silence_ms(self, session_id: int, epoch: int) -> int:
@@ -84,16 +91,16 @@ class SessionActivity:
             return -1
         periods = self._periods[epoch]
         if epoch == self._epoch:
-            periods = [*periods[:-1], (periods[-1][0], self.ticks)]
+            periods = [*periods[:-1], (periods[-1][0], self.running_ms)]
         return max(self._silence_ms(session_id, begin, end) for begin, end in periods)
 
     def _silence_ms(self, session_id: int, begin: int, end: int) -> int:
-        begin = max(begin, self.ticks - REASON_TICKS, self._attached.get(session_id, 0))
+        begin = max(begin, self.running_ms - REASON_MS, self._attached.get(session_id, 0))
         if begin > end:
             return 0
         heard = [at for at in self._heard.get(session_id, ()) if begin <= at <= end]
         gaps = zip([begin, *heard], [*heard, end], strict=True)
-        return max(other - one for one, other in gaps) * TICK_MS
+        return max(other - one for one, other in gaps)
 
 
 class ObservedServer:
@@ -118,7 +125,7 @@ class ObservedServer:
 
     def tick(self, now_ms: int, wall_ms: int) -> None:
         """Count the node's running time."""
-        self._activity.ticks += 1
+        self._activity.tick(now_ms)
         self._server.tick(now_ms, wall_ms)
 
     def client_received(self, connection: int, data: bytes) -> None:
