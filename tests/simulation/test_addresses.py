@@ -109,3 +109,8 @@ def test_seeds_with_rare_coincidences(seed):
     """No healthy node stops, and the cluster recovers."""
     faults = ("identity", "wall-clocks", "load", "membership")
     assert run_seed(seed, ScenarioOptions(duration_us=20 * SECOND, faults=faults)).elections
+
+
+def test_a_node_that_has_lost_its_log_dials_the_nodes_in_its_settings():
+    """All machines have moved, and the only corrected list is on a node that knows no members."""
+    assert run_seed(3041, ScenarioOptions(duration_us=20 * SECOND)).elections

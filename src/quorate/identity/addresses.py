@@ -26,7 +26,7 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from typing import NamedTuple
 from zlib import crc32
@@ -106,19 +106,6 @@ class AddressBook:
             self._tried.clear()
             return True
         return False
-
-
-def non_members_to_dial(
-    listed: Iterable[int], members: Collection[int], linked: Collection[int]
-) -> list[int]:
-    """Nodes that the settings name and the log does not, while most members are unreachable.
-
-    They may have replaced the members while this node was away. If it has also moved, they cannot
-    find it, so it must dial them. No argument includes this node itself.
-    """
-    if 2 * (len(linked) + 1) > len(members) + 1:
-        return []
-    return sorted(node for node in listed if node not in members)
 
 
 # ---- addresses in the log -----------------------------------------------------------------------

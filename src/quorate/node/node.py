@@ -279,7 +279,7 @@ class Node:
         self._log_start()
         self._members.start()
         self._address_updates.start()
-        self._search.start()
+        self._search.start(self._members.is_member)
         outcome = await self._outcome
         self._members.stop()
         self._address_updates.stop()
@@ -485,7 +485,7 @@ class Node:
         if request.get("ask") == "found":
             return answer_founded(self._store.identity, request)
         if request.get("ask") == ASKED:
-            return peer_addresses(self._peers.members_linked())
+            return peer_addresses(self._peers.established())
         return await self._api.answer(request)
 
     def _was_removed(self, words: str) -> None:

@@ -14,14 +14,15 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Protocol
 
 from quorate.consensus.change import Change
 from quorate.consensus.membership import Configuration
-from quorate.identity.addresses import AddressBook, Source, fingerprint, non_members_to_dial
+from quorate.identity.addresses import AddressBook, Source, fingerprint
 from quorate.identity.founding import Message, answer_founded
+from quorate.identity.link_table import LinkTable
 from quorate.identity.peer_checks import DialOutcome, PeerChecks, Refusal
 from quorate.protocol.peer import Hello
 from quorate.replication.eras import newest_in_log
@@ -43,8 +44,6 @@ UNACKNOWLEDGED_US = 10_000_000
 
 PROBES_US = (5_000_000, 7_000_000, 9_000_000, 11_000_000)
 """Times of TCP keepalive probes on a silent connection; the last one closes it."""
-
-NON_MEMBERS_MAX = 16
 
 
 class Listener(Protocol):
@@ -272,10 +271,11 @@ class Process:
         self.exchange = exchange
         self.host = host
         self.is_gone = False
-        self.links: dict[int, Link] = {}
         self.incoming: dict[int, Process] = {}
-        self.members: frozenset[int] = frozenset()
         self._listed = dict(host.listed)
+        others = {node: address for node, address in host.listed.items() if node != host.node_id}
+        self.table = LinkTable(partial(Link, self), others, self.incoming)
+        self.links = self.table.links
         configuration = host.configuration()
         self.hello = self._hello(configuration)
         logged = newest_in_log(host.recovered.entries) if host.recovered is not None else {}
@@ -318,38 +318,7 @@ class Process:
         known = {**self._listed, **dict(configuration.addresses)}
         addresses = {node: known[node] for node in configuration.members if node in known}
         addresses.pop(own, None)
-        self.members = frozenset(addresses)
-        self._close_links_except(addresses)
-        for node, address in sorted(addresses.items()):
-            link = self.links.get(node)
-            is_news = link is None or address not in link.book.addresses
-            link = link or self._open(node)
-            link.book.know(Source.LOG, [address])
-            if node in self._listed:
-                link.book.know(Source.SETTINGS, [self._listed[node]])
-            if is_news:
-                link.start()
-
-    def dial_non_members(self) -> None:
-        """Begin or stop dialling nodes that only the settings name."""
-        listed = [node for node in self._listed if node != self.host.node_id]
-        linked = [node for node in sorted(self.members) if self.links[node].far is not None]
-        wanted = non_members_to_dial(listed, self.members, linked)
-        self._close_links_except(self.members.union(wanted))
-        for node in wanted:
-            if node not in self.links:
-                link = self._open(node)
-                link.book.know(Source.SETTINGS, [self._listed[node]])
-                link.start()
-
-    def _close_links_except(self, wanted: Container[int]) -> None:
-        for node in sorted(self.links):
-            if node not in wanted and node not in self.incoming:
-                self.links.pop(node).close()
-
-    def _open(self, node: int) -> Link:
-        link = self.links[node] = Link(self, node)
-        return link
+        self.table.set_members(addresses)
 
     # ---- handshake -------------------------------------------------------------------------------
 
@@ -373,7 +342,7 @@ class Process:
     def _judge(self, hello: Hello) -> Refusal | None:
         node = hello.node_id
         is_unknown = node not in self.links and node != self.host.node_id
-        if is_unknown and len(self.links) - len(self.members) >= NON_MEMBERS_MAX:
+        if is_unknown and self.table.is_full:
             return Refusal(f"node {node} is not a member; too many non-members are linked", False)
         return self.checks.judge(hello, self._linked(node))
 
@@ -397,8 +366,7 @@ class Process:
         self.incoming[node] = caller
         if older is not None:
             older.lose_link_to(self)
-        if node not in self.links:
-            self._open(node)
+        self.table.open(node)
         self._meet(caller.hello)
 
     def _meet(self, hello: Hello) -> None:
@@ -412,8 +380,7 @@ class Process:
         node = gone.hello.node_id
         if self.incoming.get(node) is gone:
             del self.incoming[node]
-            if node not in self.members and node in self.links:
-                self.links.pop(node).close()
+            self.table.drop_guest(node)
 
     def lose_link_to(self, gone: Process) -> None:
         """Drop the outgoing connection to this process."""
@@ -448,6 +415,10 @@ class Link:
         self._backoff_us = BACKOFF_US_MIN
         self._attempt = 0  # the current or scheduled attempt
         self._is_dialling = self._is_closed = False
+
+    @property
+    def is_established(self) -> bool:
+        return self.far is not None
 
     def start(self) -> None:
         """Dial now, unless already dialling or connected."""

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from quorate.consensus.change import Change, NewMember
 from quorate.consensus.membership import Configuration
-from quorate.identity.addresses import WORKED_MS_MIN, Found, Source, outdated
+from quorate.identity.addresses import WORKED_MS_MIN, Found, outdated
 from quorate.identity.incarnations import era_of, first_incarnation
 from quorate.identity.node_ids import Claim, MemberRows, judge_claim, settled_members
 
@@ -55,7 +55,7 @@ class VirtualMembershipApi:
         if host.paused:
             return
         if self._polls % ASK_EVERY_POLLS == 0:
-            process.dial_non_members()
+            process.table.dial_non_members(is_member=host.node_id in host.configuration().members)
             self._search()
         engine = host.replica.engine.statistics()
         standing, is_committed = engine.membership.standing, engine.membership.is_committed
@@ -77,22 +77,13 @@ class VirtualMembershipApi:
                 self._update_addresses(configuration)
 
     def _search(self) -> None:
-        """Ask connected members for the addresses of unreachable ones."""
+        """Ask connected peers for the addresses of unreachable members."""
         process = self._process
-        missing = {n: link for n, link in process.links.items() if link.far is None}
-        if not missing:
-            return
-        for link in list(process.links.values()):
+        for link in process.table.established() if process.table.members_missing() else ():
             far = link.far
-            if far is None or process.exchange.listener_at(self._host, link.address) is not far:
-                continue
-            for node, known in far.links.items():
-                link_there = missing.get(node)
-                if link_there is None or known.far is None:
-                    continue
-                if known.address not in link_there.book.addresses:
-                    link_there.book.know(Source.OTHERS, [known.address])
-                    link_there.start()
+            if far is not None and process.exchange.listener_at(self._host, link.address) is far:
+                known = {each.node: each.address for each in far.table.established()}
+                process.table.learn_addresses(known)
 
     # ---- as a node that joins ------------------------------------------------------------------
 

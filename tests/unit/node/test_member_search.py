@@ -11,7 +11,7 @@ def answering(host: Host) -> None:
 
     async def answer(request):
         assert request == {"ask": ASKED}
-        return peer_addresses(host.network.members_linked())
+        return peer_addresses(host.network.established())
 
     host.network._answer = answer
 

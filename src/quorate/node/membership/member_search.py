@@ -1,4 +1,4 @@
-"""Peer discovery: asks connected members for the addresses of unreachable ones.
+"""Peer discovery: asks connected peers for the addresses of unreachable members.
 
 After machines have moved, only one node may know all addresses. If its log is behind it cannot
 lead, and the others reach only that node, so a cluster of five would never elect a leader.
@@ -8,7 +8,7 @@ Addresses learnt this way are dialled after all other known ones.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Protocol
 
 from quorate.errors import QuorateError
@@ -27,13 +27,13 @@ _PAUSE_SECONDS_MAX = 15.0
 class Network(Protocol):
     """The network methods that this module uses."""
 
-    def members_linked(self) -> list[PeerLink]:
-        """The established links to members."""
+    def established(self) -> list[PeerLink]:
+        """The established links."""
 
     def members_missing(self) -> list[int]:
         """Members without an established link."""
 
-    def dial_non_members(self) -> None:
+    def dial_non_members(self, *, is_member: bool) -> None:
         """Begin or stop dialling nodes that only the settings name."""
 
     def learn_addresses(self, addresses: Mapping[int, str], sender: int) -> None:
@@ -41,7 +41,7 @@ class Network(Protocol):
 
 
 class MemberSearch:
-    """Polls connected members, with exponential back-off, while any member is unreachable."""
+    """Polls connected peers, with exponential back-off, while any member is unreachable."""
 
     def __init__(self, own: Hello, network: Network, secured: Secured = in_the_clear) -> None:
         self._own = own
@@ -49,21 +49,21 @@ class MemberSearch:
         self._secured = secured
         self._task: asyncio.Task[None] | None = None
 
-    def start(self) -> None:
+    def start(self, is_member: Callable[[], bool]) -> None:
         """Start the background task on the running loop."""
-        self._task = asyncio.get_running_loop().create_task(self._run())
+        self._task = asyncio.get_running_loop().create_task(self._run(is_member))
 
     def stop(self) -> None:
         """Cancel the background task."""
         if self._task is not None:
             self._task.cancel()
 
-    async def _run(self) -> None:
+    async def _run(self, is_member: Callable[[], bool]) -> None:
         known: list[int] = []
         pause_seconds = _PAUSE_SECONDS_MIN
         while True:
             await asyncio.sleep(pause_seconds)
-            self._network.dial_non_members()
+            self._network.dial_non_members(is_member=is_member())
             missing = self._network.members_missing()
             pause_seconds = min(2 * pause_seconds, _PAUSE_SECONDS_MAX)
             if missing != known:
@@ -72,8 +72,8 @@ class MemberSearch:
                 await self.ask_all()
 
     async def ask_all(self) -> None:
-        """Ask every connected member once."""
-        for link in self._network.members_linked():
+        """Ask every connected peer once."""
+        for link in self._network.established():
             try:
                 _, answer = await ask(
                     link.address, self._own, {"ask": ASKED}, _ASK_SECONDS, self._secured

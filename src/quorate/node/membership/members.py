@@ -132,7 +132,8 @@ class Members:
 
     # ---- removed -------------------------------------------------------------------------------
 
-    def _is_member(self) -> bool:
+    def is_member(self) -> bool:
+        """Whether the configuration in force contains this node."""
         return self._node_id in self._server.configuration().members
 
     def _check_removed(self) -> None:
@@ -148,7 +149,7 @@ class Members:
         page = self._server.health()
         if page["standing"] != "removed":
             return
-        if self._is_member() or page["configuration_committed"]:
+        if self.is_member() or page["configuration_committed"]:
             self._removed(
                 f"node {self._node_id} was removed from its cluster; to use this machine again, "
                 "empty its data directory and let it join with a new --id"

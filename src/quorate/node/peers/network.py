@@ -18,12 +18,13 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import cast
 
 from quorate.errors import RemoteProtocolError, SettingsError
-from quorate.identity.addresses import AddressBook, Source, non_members_to_dial
+from quorate.identity.addresses import AddressBook, Source
+from quorate.identity.link_table import LinkTable
 from quorate.identity.peer_checks import (
     CONTROL_CHANNEL,
     DialOutcome,
@@ -47,7 +48,6 @@ from quorate.protocol.peer import HELLO_CHANNEL, Hello, PeerConnection, encode_f
 from quorate.service.server import CoordinationServer
 
 _UNIDENTIFIED_MAX = 64
-_GUESTS_MAX = 16
 
 
 class PeerNetwork:
@@ -86,14 +86,14 @@ class PeerNetwork:
         self._buffer_bytes_max = buffer_bytes_max
         self._wrong_directory = wrong_directory
         self.is_closing = False
-        self._listed = dict(listed or {})
-        self._listed.pop(checks.own.node_id, None)
         self._answer = answer
         self._is_started = False
-        self._members: frozenset[int] = frozenset()
-        self._links: dict[int, PeerLink] = {}
         self._incoming: dict[int, IncomingConnection] = {}
         self._unidentified: dict[IncomingConnection, None] = {}
+        own = checks.own.node_id
+        others = {node: str(address) for node, address in (listed or {}).items() if node != own}
+        self._table = LinkTable(self._make_link, others, self._incoming)
+        self._links = self._table.links
         self.set_members(addresses)
 
     @property
@@ -110,37 +110,16 @@ class PeerNetwork:
 
     def set_members(self, addresses: Mapping[int, Address]) -> None:
         """Link to these nodes from now on; the others' links close, or become guests'."""
-        if self.is_closing:
-            return
-        self._members = frozenset(addresses)
-        self._close_links_except(addresses)
-        for node in sorted(addresses):
-            link, address = self._links.get(node), str(addresses[node])
-            is_news = link is None or address not in link.book.addresses
-            link = link or self._open(node)
-            link.book.know(Source.LOG, [address])
-            if node in self._listed:
-                link.book.know(Source.SETTINGS, [str(self._listed[node])])
-            if is_news and self._is_started:
-                link.start()
+        if not self.is_closing:
+            texts = {node: str(address) for node, address in addresses.items()}
+            self._table.set_members(texts, dial=self._is_started)
 
-    def dial_non_members(self) -> None:
+    def dial_non_members(self, *, is_member: bool) -> None:
         """Begin or stop dialling nodes that only the settings name."""
-        linked = [link.node_id for link in self.members_linked()]
-        wanted = non_members_to_dial(self._listed, self._members, linked)
-        self._close_links_except(self._members.union(wanted))
-        for node in wanted:
-            if node not in self._links and not self.is_closing:
-                link = self._open(node)
-                link.book.know(Source.SETTINGS, [str(self._listed[node])])
-                link.start()
+        if not self.is_closing:
+            self._table.dial_non_members(is_member=is_member)
 
-    def _close_links_except(self, wanted: Container[int]) -> None:
-        for node in sorted(self._links):
-            if node not in wanted and node not in self._incoming:
-                self._links.pop(node).close()
-
-    def _open(self, node: int) -> PeerLink:
+    def _make_link(self, node: int) -> PeerLink:
         context = LinkContext(
             self.server,
             self.wake,
@@ -150,8 +129,7 @@ class PeerNetwork:
             self.judge_answer,
             self._wrong_directory,
         )
-        link = self._links[node] = PeerLink(context, node, AddressBook())
-        return link
+        return PeerLink(context, node, AddressBook())
 
     def close(self) -> None:
         """Close all links; what is buffered is still sent."""
@@ -183,30 +161,28 @@ class PeerNetwork:
         """Ids of the nodes with an established link."""
         return [node for node, link in self._links.items() if link.is_established]
 
+    def established(self) -> list[PeerLink]:
+        """The established links, including those to non-members."""
+        return self._table.established()
+
     def members_linked(self) -> list[PeerLink]:
         """The established links to members."""
-        return [
-            link
-            for link in self._links.values()
-            if link.is_established and link.node_id in self._members
-        ]
+        return [link for link in self.established() if link.node_id in self._table.members]
 
     def members_missing(self) -> list[int]:
         """Members without an established link."""
-        return sorted(self._members - {link.node_id for link in self.members_linked()})
+        return self._table.members_missing()
 
     def learn_addresses(self, addresses: Mapping[int, str], sender: int) -> None:
-        """Try addresses reported by a member, unless certificates identify nodes only by host."""
+        """Try addresses reported by a peer, unless certificates identify nodes only by host."""
         incoming = self._incoming.get(sender)
         if incoming is None or _goes_by_host(incoming.transport):
             return
+        valid = {}
         for node in self.members_missing():
-            link = self._links[node]
             with suppress(SettingsError):
-                address = str(parse_address(addresses.get(node, "")))
-                if address not in link.book.addresses:
-                    link.book.know(Source.OTHERS, [address])
-                    link.start()
+                valid[node] = str(parse_address(addresses.get(node, "")))
+        self._table.learn_addresses(valid)
 
     def address_of(self, node: int) -> Address | None:
         """The address of the established link to a node, if any."""
@@ -247,7 +223,7 @@ class PeerNetwork:
         if node not in self._links and node != self.checks.own.node_id:
             if not _addresses_of(hello):
                 return Refusal(f"node {node} is not a member and sent no address", False)
-            if len(self._links) - len(self._members) >= _GUESTS_MAX:
+            if self._table.is_full:
                 return Refusal(
                     f"node {node} is not a member; too many non-members are linked", False
                 )
@@ -268,7 +244,7 @@ class PeerNetwork:
         self._incoming[node_id] = connection
         if older is not None:
             older.transport.abort()
-        self._meet(connection, self._links.get(node_id) or self._open(node_id))
+        self._meet(connection, self._table.open(node_id))
 
     def turn_away(self, connection: IncomingConnection, node_id: int) -> None:
         """Learn the address of a peer that expected another node here; accept no link."""
@@ -279,7 +255,7 @@ class PeerNetwork:
     def _meet(self, connection: IncomingConnection, link: PeerLink) -> None:
         hello, node_id = connection.hello, link.node_id
         assert hello is not None
-        if node_id not in self._members or not _goes_by_host(connection.transport):
+        if node_id not in self._table.members or not _goes_by_host(connection.transport):
             link.book.know(Source.HELLO, map(str, _addresses_of(hello)))
         link.start()
         if hello.client_address or hello.address:
@@ -296,8 +272,7 @@ class PeerNetwork:
         self._unidentified.pop(connection, None)
         if self._incoming.get(node_id) is connection:
             del self._incoming[node_id]
-            if node_id not in self._members and node_id in self._links:
-                self._links.pop(node_id).close()
+            if self._table.drop_guest(node_id):
                 self.wake()
 
 
