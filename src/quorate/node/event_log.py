@@ -73,12 +73,28 @@ class RateBound:
         return found
 
 
-class EventHandler(logging.Handler):
-    """Rate-limits lines and queues them for the writer thread."""
+class RateLimit:
+    """A logging filter that suppresses repeated lines."""
 
     def __init__(self) -> None:
         super().__init__()
         self.bound = RateBound()
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        """Whether this line is written."""
+        return record.levelno >= logging.CRITICAL or self.bound.admits(_key(record), monotonic())
+
+    def report_suppressed(self) -> None:
+        """Log the number of suppressed lines for each expired window."""
+        for event, count in self.bound.take_suppressed(monotonic()):
+            LINES_LEFT_OUT.say(count=count, event=event, seconds=WINDOW_SECONDS)
+
+
+class EventHandler(RateLimit, logging.Handler):
+    """Rate-limits lines and queues them for the writer thread."""
+
+    def __init__(self) -> None:
+        super().__init__()
         self._stream = sys.stderr
         self._queue: Queue[str | None] = Queue(QUEUE_LINES_MAX)
         self._thread = threading.Thread(target=self._run, name="quorate-log", daemon=True)
@@ -118,15 +134,6 @@ class EventHandler(logging.Handler):
             finally:
                 self._queue.task_done()
         self._queue.task_done()
-
-    def filter(self, record: logging.LogRecord) -> bool:
-        """Whether this line is written."""
-        return record.levelno >= logging.CRITICAL or self.bound.admits(_key(record), monotonic())
-
-    def report_suppressed(self) -> None:
-        """Log the number of suppressed lines for each expired window."""
-        for event, count in self.bound.take_suppressed(monotonic()):
-            LINES_LEFT_OUT.say(count=count, event=event, seconds=WINDOW_SECONDS)
 
 
 def _key(record: logging.LogRecord) -> tuple[str, str]:

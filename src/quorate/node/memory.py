@@ -46,6 +46,9 @@ def begin_serving() -> None:
 @contextmanager
 def loading() -> Iterator[None]:
     """Disable collection while a running node installs a snapshot, then freeze the result."""
+    if _freeze_survivors not in gc.callbacks:  # embedded: the collector is the program's
+        yield
+        return
     was_enabled = gc.isenabled()
     gc.disable()
     try:

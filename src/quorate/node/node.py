@@ -8,11 +8,8 @@ close, flush. Clients move to another node with their sessions; nothing acknowle
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 import resource
-import signal
-import sys
 import traceback
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -28,7 +25,7 @@ from quorate.node.admin.cluster import ClusterPages, why_not
 from quorate.node.admin.measures import Measures
 from quorate.node.admin.metric_catalogue import METRICS, MetricSources
 from quorate.node.admin.metrics import render
-from quorate.node.admin.process_usage import process_age_seconds, read_process_usage
+from quorate.node.admin.process_usage import read_process_usage
 from quorate.node.admin.readiness import why_not_ready
 from quorate.node.admin.server import AdminPages
 from quorate.node.admin.snapshot_pages import SnapshotPages
@@ -43,7 +40,6 @@ from quorate.node.disk.scrub_thread import ScrubThread
 from quorate.node.disk.snapshot_thread import SnapshotThread
 from quorate.node.disk.space_watch import SpaceWatch
 from quorate.node.driver import Driver
-from quorate.node.event_log import EventHandler
 from quorate.node.listening import BACKLOG, bind, serve
 from quorate.node.membership.address_updates import AddressUpdates
 from quorate.node.membership.api import MembershipApi
@@ -51,11 +47,11 @@ from quorate.node.membership.joining import Joiner
 from quorate.node.membership.member_search import ASKED, MemberSearch, peer_addresses
 from quorate.node.membership.members import Members
 from quorate.node.membership.reconfig_relay import ReconfigRelay
+from quorate.node.owner import Owner
 from quorate.node.peers.log_gaps import LogGapServer
 from quorate.node.peers.network import PeerNetwork
 from quorate.node.peers.requests import Request
 from quorate.node.reloading import Reloader
-from quorate.node.service_manager import ServiceManager
 from quorate.node.settings.compared_settings import compared_settings
 from quorate.node.settings.node_settings import NodeSettings, describe
 from quorate.node.settings.sources import service_links
@@ -65,6 +61,7 @@ from quorate.node.turn_logger import TurnLogger
 from quorate.node.watch import Watch
 from quorate.protocol.peer import Hello
 from quorate.replication.eras import newest_in_log
+from quorate.service.server import CoordinationServer
 from quorate.storage.notes import OLD_COPY_NAME, REMOVED_NAME
 from quorate.storage.store import Store
 
@@ -88,9 +85,7 @@ class Node:
         recovered: what the store held.
         bootstrap: which cluster, and where this node listens for its members.
         security: TLS, its files loaded.
-        stop_with_stdin: stop when standard input ends.
-        log: the log handler, polled for suppressed lines.
-        load_again: reloads all settings, for SIGHUP.
+        owner: the process or the embedding program.
     """
 
     def __init__(
@@ -100,23 +95,20 @@ class Node:
         recovered: Recovered,
         bootstrap: Bootstrap,
         security: Security,
-        *,
-        stop_with_stdin: bool,
-        log: EventHandler | None = None,
-        load_again: Callable[[], NodeSettings] | None = None,
+        owner: Owner,
     ) -> None:
         self._settings = settings
         self._store = store
         self._recovered_entries = len(recovered.entries)
         self._security = security
-        self._reloader = Reloader(settings, load_again, security)
-        self._stop_with_stdin = stop_with_stdin
+        self._reloader = Reloader(settings, owner.load_again, security)
+        self._owner = owner
         self._loop = asyncio.get_running_loop()
         self._outcome: asyncio.Future[_Outcome] = self._loop.create_future()
         self._listeners: dict[str, asyncio.Server] = {}
         self._socket_errors = 0  # outside any connection, such as running out of descriptors
         self._is_stopping = False
-        self._log = log
+        self._log = owner.log
         clock = clock_of(os.environ)
         self._measures = measures = Measures()
         server = make_server(settings, store, recovered, bootstrap, clock, measures)
@@ -131,10 +123,10 @@ class Node:
             measures=measures,
             log_turn=TurnLogger(settings.node_id).log,
         )
-        self._clients = ClientListener(server, driver.wake, _client_bounds(settings))
+        self._clients = ClientListener(server, driver.wake, _client_bounds(settings, owner))
         self._damage = recovered.damage
         self._make_threads()
-        self._manager = ServiceManager(os.environ, os.getpid())
+        self._manager = owner.service_manager()
         self._watch = self._make_watch()
         own = make_hello(settings, store, bootstrap)
         server.introduce(own.node_id, own.address, own.client_address)
@@ -269,9 +261,12 @@ class Node:
         self._snapshots.start()
         if self._settings.scrub_every_ms:
             self._scrubber.start()
-        for what, listener in self._listeners.items():
-            await serve(listener, what)
-        self._watch_signals()
+        try:
+            for what, listener in self._listeners.items():
+                await serve(listener, what)
+        except OSError:
+            self._close()
+            raise
         self._peers.start()
         self._driver.start()
         self._watch.start()
@@ -351,6 +346,41 @@ class Node:
             disk_busy_seconds=disk.busy_seconds if disk.is_stalled else 0.0,
         )
 
+    # ---- for the owner -------------------------------------------------------------------------
+
+    @property
+    def server(self) -> CoordinationServer:
+        """The pure server; the owner only reads it."""
+        return self._server
+
+    @property
+    def why_stopped(self) -> str:
+        """Why the node stops or has stopped; empty while it runs."""
+        return self._outcome.result().words if self._outcome.done() else ""
+
+    def stop(self, reason: str) -> None:
+        """Begin a graceful shutdown."""
+        self._finish(exit_codes.EXIT_CLEAN, reason)
+
+    def reload(self) -> None:
+        """Reload certificates, SASL users and the log level."""
+        self._reloader.reload()
+
+    def connect_client(self) -> asyncio.Protocol:
+        """The protocol for a client connection that did not come through a listener."""
+        return self._clients.connect()
+
+    def transfer_to_next(self) -> int:
+        """If leading, transfer leadership to the linked voter with the next id; return it, or 0."""
+        own, configuration = self._settings.node_id, self._server.configuration()
+        others = [node for node in self._peers.linked() if configuration.may_lead(node)]
+        if not others or not self._server.replica.leadership.established:
+            return 0
+        successor = min(others, key=lambda node: (node < own, node))
+        self._server.transfer_leadership(successor)
+        self._driver.wake()
+        return successor
+
     # ---- start ---------------------------------------------------------------------------------
 
     async def listen(self) -> None:
@@ -407,22 +437,13 @@ class Node:
                 self._listeners[what] = await bind(connect, hosts, address.port, what)
             bound |= {(host, address.port) for host in hosts}
 
-    def _watch_signals(self) -> None:
-        for number in (signal.SIGTERM, signal.SIGINT):
-            self._loop.add_signal_handler(number, self._signalled, signal.Signals(number).name)
-        # Not the loop's handler: closing the loop would restore the default, which kills us.
-        reload = self._reloader.reload
-        signal.signal(signal.SIGHUP, lambda *_: self._loop.call_soon_threadsafe(reload))
-        if self._stop_with_stdin:
-            self._loop.add_reader(sys.stdin.fileno(), self._stdin_ended)
-
     def _log_start(self) -> None:
         settings = self._settings
         events.NODE_STARTED.say(
             version=__version__,
             build=build_info.details(),
             listen=_client_addresses(settings),
-            milliseconds=round(process_age_seconds() * 1000),
+            milliseconds=round(self._owner.age_seconds() * 1000),
             data=settings.data,
             peer_listen=self._bootstrap.peer_listen or "none",
             admin_listen=settings.admin_listen or "none",
@@ -444,17 +465,6 @@ class Node:
     def _finish(self, code: int, words: str) -> None:
         if not self._outcome.done():
             self._outcome.set_result(_Outcome(code, words))
-
-    def _signalled(self, name: str) -> None:
-        if self._outcome.done():
-            events.QUITTING.say(signal=name)
-            exit_codes.quit_at_once()
-        self._finish(exit_codes.EXIT_CLEAN, name)
-
-    def _stdin_ended(self) -> None:
-        if not os.read(sys.stdin.fileno(), 4096):
-            self._loop.remove_reader(sys.stdin.fileno())
-            self._finish(exit_codes.EXIT_CLEAN, "the parent process is gone")
 
     def _broken(self, words: str) -> None:
         self._finish(exit_codes.EXIT_INVARIANT, f"{words}; this node stops to protect the data")
@@ -576,7 +586,6 @@ class Node:
         if not self._disk.stop(seconds) or not self._snapshots.stop(seconds):
             events.DISK_UNFINISHED.say(seconds=seconds)
         self._manager.close()
-        signal.signal(signal.SIGHUP, signal.SIG_IGN)
 
 
 def _is_a_bug(error: BaseException) -> bool:
@@ -586,27 +595,23 @@ def _is_a_bug(error: BaseException) -> bool:
 def _client_addresses(settings: NodeSettings) -> str:
     found = [str(address) for address in settings.listen]
     found += [f"{address} with TLS" for address in settings.tls.client_tls_listen]
-    return " and ".join(found)
+    return " and ".join(found) or "its own program"
 
 
 def _text(addresses: tuple[Address, ...]) -> str:
     return ",".join(map(str, addresses)) or "none"
 
 
-def _client_bounds(settings: NodeSettings) -> ClientBounds:
+def _client_bounds(settings: NodeSettings, owner: Owner) -> ClientBounds:
     """Raise the open-file limit; cap clients to leave descriptors for the WAL and peers."""
     limits = settings.limits
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = limits.connections_max + _RESERVED_DESCRIPTORS + _BURST_DESCRIPTORS
-    if soft < wanted:
-        with contextlib.suppress(ValueError, OSError):
-            soft = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
-            resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+    owner.allow_descriptors(limits.connections_max + _RESERVED_DESCRIPTORS + _BURST_DESCRIPTORS)
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     is_low = soft < 4 * _RESERVED_DESCRIPTORS  # then reserve only half
     reserved = _RESERVED_DESCRIPTORS // 2 if is_low else _RESERVED_DESCRIPTORS
     possible = max(1, soft - reserved)
-    if soft != resource.RLIM_INFINITY and possible < limits.connections_max:
+    listens = settings.listen or settings.tls.client_tls_listen
+    if listens and soft != resource.RLIM_INFINITY and possible < limits.connections_max:
         events.FEW_DESCRIPTORS.say(allowed=soft, clients=possible, wanted=limits.connections_max)
     else:
         possible = limits.connections_max

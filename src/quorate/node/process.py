@@ -10,7 +10,6 @@ import contextlib
 import logging
 import os
 import secrets
-import signal
 import sys
 from collections.abc import Callable, Coroutine, Iterator
 from dataclasses import replace
@@ -22,7 +21,6 @@ from quorate.errors import (
     CorruptData,
     QuorateError,
 )
-from quorate.node import memory
 from quorate.node.bootstrap import (
     JOINED,
     begin_again,
@@ -31,10 +29,11 @@ from quorate.node.bootstrap import (
     founders_of,
 )
 from quorate.node.data_directory import check_access
-from quorate.node.event_log import EventHandler, configure_logging
+from quorate.node.event_log import configure_logging
 from quorate.node.events import DIRECTORY_FOREIGN, NODE_FAILED, PROFILED
 from quorate.node.exit_codes import EXIT_CLEAN, EXIT_SETTINGS, RESTART, exit_code
-from quorate.node.service_manager import ServiceManager, report_while_waiting
+from quorate.node.owner import Owner, ProcessOwner
+from quorate.node.service_manager import report_while_waiting
 from quorate.node.settings.node_settings import NodeSettings, cluster_text
 from quorate.node.tls.security import Security
 from quorate.storage.disk import Disk
@@ -47,6 +46,7 @@ from quorate.storage.identity import (
     save_identity,
 )
 from quorate.storage.notes import check_not_retired, load_members
+from quorate.storage.real_disk import RealDisk
 
 _T = TypeVar("_T")
 
@@ -71,9 +71,9 @@ def run_node(
             "data; start python without it\n"
         )
         return EXIT_SETTINGS
-    handler = configure_logging(settings)
+    owner = ProcessOwner(configure_logging(settings), load_again, stop_with_stdin=stop_with_stdin)
     try:
-        code = _run(settings, stop_with_stdin, handler, load_again)
+        code = run_once(settings, owner)
         if code == RESTART:
             logging.shutdown()
             os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - ourselves
@@ -86,33 +86,36 @@ def run_node(
         return EXIT_SETTINGS
 
 
-def _run(
-    settings: NodeSettings,
-    stop_with_stdin: bool,
-    handler: EventHandler,
-    load_again: Callable[[], NodeSettings] | None,
-) -> int:
-    from quorate.node.assemble import open_store  # noqa: PLC0415 - after logging works
-    from quorate.storage.real_disk import RealDisk  # noqa: PLC0415
+def run_once(settings: NodeSettings, owner: Owner) -> int:
+    """Run a node in this thread, then release its directory; returns the exit code or ``RESTART``.
 
+    Raises:
+        QuorateError, OSError: the node could not start.
+    """
     # Before anything is touched.
     if warning := check_access(settings.data):
         DIRECTORY_FOREIGN.say(warning=warning)
     security = Security(settings.tls, settings.node_id, settings.dialled_address)
-    disk = RealDisk(settings.data, refuse_foreign)
+    with contextlib.closing(RealDisk(settings.data, refuse_foreign)) as disk:
+        return _run(settings, owner, disk, security)
+
+
+def _run(settings: NodeSettings, owner: Owner, disk: RealDisk, security: Security) -> int:
+    from quorate.node.assemble import open_store  # noqa: PLC0415 - after logging works
+
     check_not_retired(disk)
     identity = load_identity(disk)
     try:
         if identity is None or not identity.is_founded:
-            identity = _begin(settings, disk, identity, security, stop_with_stdin)
+            identity = _begin(settings, disk, identity, security, owner)
         bootstrap = begin_again(settings, identity, load_members(disk))
-        memory.begin_loading()
+        owner.begin_loading()
 
         def repair(identity: Identity, damage: CorruptData) -> None:
             from quorate.node.peers.log_backfill import backfill_log  # noqa: PLC0415 - rare
 
             work = partial(backfill_log, disk, identity, bootstrap, security.peers, damage)
-            _run_loop(lambda: _unless_stopped(work, stop_with_stdin))
+            _run_loop(lambda: _unless_stopped(work, owner))
 
         store, recovered = open_store(settings, disk, bootstrap, identity.directory_id, repair)
     except _Stopped:
@@ -123,24 +126,15 @@ def _run(
             from quorate.node.founding import check_peer_cluster  # noqa: PLC0415
             from quorate.node.node import Node  # noqa: PLC0415 - needs the loop
 
-            node = Node(
-                settings,
-                store,
-                recovered,
-                bootstrap,
-                security,
-                stop_with_stdin=stop_with_stdin,
-                log=handler,
-                load_again=load_again,
-            )
+            node = Node(settings, store, recovered, bootstrap, security, owner)
             if others := node.unneeded_addresses():
                 asking = partial(
                     check_peer_cluster, store.identity, bootstrap, others, security.peers
                 )
-                await _unless_stopped(asking, stop_with_stdin)
-            await _unless_stopped(node.listen, stop_with_stdin)
-            memory.begin_serving()
-            return await node.run()
+                await _unless_stopped(asking, owner)
+            await _unless_stopped(node.listen, owner)
+            with owner.serving(node):
+                return await node.run()
 
         with _profiling(settings.profile):
             return _run_loop(work)
@@ -155,7 +149,7 @@ def _begin(
     disk: Disk,
     identity: Identity | None,
     security: Security,
-    stop_with_stdin: bool,
+    owner: Owner,
 ) -> Identity:
     """Initialise the data directory by founding or joining a cluster.
 
@@ -171,7 +165,7 @@ def _begin(
         check_joiner(settings)
         directory_id = secrets.token_bytes(16)
         asking = partial(ask_permission, settings, directory_id, peers.asking)
-        permission = _run_loop(lambda: _waiting(asking, stop_with_stdin, settings, security))
+        permission = _run_loop(lambda: _waiting(asking, owner, settings, security))
         starts = permission.first_incarnation - 1
         if identity is not None:
             forget_founder(disk)
@@ -205,12 +199,12 @@ def _begin(
         identity = replace(identity, founding=text)
         save_identity(disk, identity)
     work = partial(found, disk, identity, founders, begin_again(settings, identity), peers)
-    return _run_loop(lambda: _waiting(work, stop_with_stdin, settings, security))
+    return _run_loop(lambda: _waiting(work, owner, settings, security))
 
 
 async def _waiting(
     work: Callable[[], Coroutine[Any, Any, _T]],
-    stop_with_stdin: bool,
+    owner: Owner,
     settings: NodeSettings,
     security: Security,
 ) -> _T:
@@ -218,19 +212,19 @@ async def _waiting(
     from quorate.node.admin.early_pages import early_pages  # noqa: PLC0415 - first start only
 
     async with early_pages(settings, security):
-        manager = ServiceManager(os.environ, os.getpid())
-        return await report_while_waiting(_unless_stopped(work, stop_with_stdin), manager)
+        manager = owner.service_manager()
+        return await report_while_waiting(_unless_stopped(work, owner), manager)
 
 
 class _Stopped(Exception):
     """The node was told to stop while it waited for others."""
 
 
-async def _unless_stopped(work: Callable[[], Coroutine[Any, Any, _T]], stop_with_stdin: bool) -> _T:
+async def _unless_stopped(work: Callable[[], Coroutine[Any, Any, _T]], owner: Owner) -> _T:
     """Run a start-up step that may wait for peers; cancel it if the node is told to stop.
 
     Raises:
-        _Stopped: by SIGTERM, SIGINT or the end of standard input.
+        _Stopped: by the owner.
     """
     loop = asyncio.get_running_loop()
     task, is_told = loop.create_task(work()), False
@@ -240,25 +234,13 @@ async def _unless_stopped(work: Callable[[], Coroutine[Any, Any, _T]], stop_with
         is_told = True
         task.cancel()
 
-    def read() -> None:
-        if not os.read(sys.stdin.fileno(), 4096):
-            stop()
-
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, stop)
-    if stop_with_stdin:
-        loop.add_reader(sys.stdin.fileno(), read)
     try:
-        return await task
+        with owner.waiting(stop):
+            return await task
     except asyncio.CancelledError:
         if is_told:
             raise _Stopped from None
         raise
-    finally:
-        if stop_with_stdin:
-            loop.remove_reader(sys.stdin.fileno())
-        for number in (signal.SIGTERM, signal.SIGINT):
-            loop.remove_signal_handler(number)
 
 
 @contextlib.contextmanager

@@ -20,7 +20,7 @@ from quorate.node.clock import Clock
 from quorate.node.clock_watch import ClockWatch
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.node.disk.space_watch import SpaceWatch
-from quorate.node.event_log import EventHandler
+from quorate.node.event_log import RateLimit
 from quorate.node.events import LOOP_BLOCKED
 from quorate.node.membership.member_watch import MemberWatch
 from quorate.node.service_manager import ServiceManager
@@ -50,7 +50,7 @@ class Watch:
         disk: DiskWatch,
         space: SpaceWatch,
         manager: ServiceManager,
-        log: EventHandler | None,
+        log: RateLimit | None,
         late_ms: int,
     ) -> None:
         self._health = health

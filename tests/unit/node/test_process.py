@@ -18,6 +18,7 @@ from quorate.node.admin.measures import Measures
 from quorate.node.admin.server_info import make_server_info
 from quorate.node.clock import Clock
 from quorate.node.node import _client_bounds
+from quorate.node.owner import ProcessOwner
 from quorate.node.settings.sources import load_settings
 from quorate.protocol.four_letter import ServiceStatistics, View, answer_word
 
@@ -75,7 +76,7 @@ def test_the_log_has_descriptors_while_a_crowd_connects(
     limits = [(min(1_024, hard), hard)]
     monkeypatch.setattr(resource, "getrlimit", lambda _: limits[-1])
     monkeypatch.setattr(resource, "setrlimit", lambda _, wanted: limits.append(wanted))
-    assert _client_bounds(SETTINGS).connections_max == clients
+    assert _client_bounds(SETTINGS, ProcessOwner()).connections_max == clients
     assert limits[-1] == (raised_to, hard)
 
 

@@ -1,0 +1,146 @@
+"""The owner of a node: everything that differs between ``quorate serve`` and an embedded member.
+
+Signals, standard input, the garbage collector, resource limits and the service manager belong to
+the whole process. A node uses them only through its owner.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import resource
+import signal
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager
+from typing import TYPE_CHECKING, Protocol
+
+from quorate.node import events, exit_codes, memory
+from quorate.node.admin.process_usage import process_age_seconds
+from quorate.node.event_log import RateLimit
+from quorate.node.service_manager import ServiceManager
+from quorate.node.settings.node_settings import NodeSettings
+
+if TYPE_CHECKING:
+    from quorate.node.node import Node
+
+_STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
+
+
+class Owner(Protocol):
+    """What runs a node. All methods are called in the node's thread.
+
+    Attributes:
+        log: polled for suppressed lines.
+        load_again: reloads all settings.
+    """
+
+    log: RateLimit | None
+    load_again: Callable[[], NodeSettings] | None
+
+    def begin_loading(self) -> None:
+        """Prepare for reading the snapshot and the log."""
+
+    def waiting(self, stop: Callable[[], None]) -> AbstractContextManager[None]:
+        """Surround a start-up step that may wait for peers; ``stop`` cancels it."""
+
+    def serving(self, node: Node) -> AbstractContextManager[None]:
+        """Surround the node's run; ``node.stop`` ends it."""
+
+    def allow_descriptors(self, wanted: int) -> None:
+        """Raise the open-file limit, if the node may."""
+
+    def service_manager(self) -> ServiceManager:
+        """Where the node reports readiness and progress; the caller closes it."""
+
+    def age_seconds(self) -> float:
+        """Time since the start-up began."""
+
+
+class ProcessOwner:
+    """A process that exists for its node. ``Owner`` documents the methods.
+
+    Args:
+        log: the log handler.
+        load_again: reloads all settings, for SIGHUP.
+        stop_with_stdin: stop when standard input ends.
+    """
+
+    def __init__(
+        self,
+        log: RateLimit | None = None,
+        load_again: Callable[[], NodeSettings] | None = None,
+        *,
+        stop_with_stdin: bool = False,
+    ) -> None:
+        self.log, self.load_again = log, load_again
+        self._stop_with_stdin = stop_with_stdin
+
+    def begin_loading(self) -> None:
+        """Disable garbage collection."""
+        memory.begin_loading()
+
+    @contextlib.contextmanager
+    def waiting(self, stop: Callable[[], None]) -> Iterator[None]:
+        """Stop at SIGTERM, SIGINT or the end of standard input."""
+        loop = asyncio.get_running_loop()
+        for number in _STOP_SIGNALS:
+            loop.add_signal_handler(number, stop)
+        self._watch_stdin(stop)
+        try:
+            yield
+        finally:
+            if self._stop_with_stdin:
+                loop.remove_reader(sys.stdin.fileno())
+            for number in _STOP_SIGNALS:
+                loop.remove_signal_handler(number)
+
+    @contextlib.contextmanager
+    def serving(self, node: Node) -> Iterator[None]:
+        """Stop likewise, quit at a second signal, and reload at SIGHUP."""
+        loop = asyncio.get_running_loop()
+
+        def signalled(name: str) -> None:
+            if node.why_stopped:
+                events.QUITTING.say(signal=name)
+                exit_codes.quit_at_once()
+            node.stop(name)
+
+        memory.begin_serving()
+        for number in _STOP_SIGNALS:
+            loop.add_signal_handler(number, signalled, number.name)
+        # Not the loop's handler: closing the loop would restore the default, which kills us.
+        signal.signal(signal.SIGHUP, lambda *_: loop.call_soon_threadsafe(node.reload))
+        self._watch_stdin(lambda: node.stop("the parent process is gone"))
+        try:
+            yield
+        finally:
+            signal.signal(signal.SIGHUP, signal.SIG_IGN)
+
+    def _watch_stdin(self, stop: Callable[[], None]) -> None:
+        loop = asyncio.get_running_loop()
+
+        def read() -> None:
+            if not os.read(sys.stdin.fileno(), 4096):
+                loop.remove_reader(sys.stdin.fileno())
+                stop()
+
+        if self._stop_with_stdin:
+            loop.add_reader(sys.stdin.fileno(), read)
+
+    def allow_descriptors(self, wanted: int) -> None:
+        """Raise the soft limit, up to the hard one."""
+        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        if soft < wanted:
+            with contextlib.suppress(ValueError, OSError):
+                soft = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
+                resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+    def service_manager(self) -> ServiceManager:
+        """The one that the environment names."""
+        return ServiceManager(os.environ, os.getpid())
+
+    def age_seconds(self) -> float:
+        """The age of the process."""
+        return process_age_seconds()
