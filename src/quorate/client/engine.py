@@ -68,6 +68,7 @@ class Engine:
         self._lingering: _Link | None = None
         self._timeouts: dict[Request[Any], asyncio.TimerHandle] = {}
         self._tls = tls
+        self._open_socket: Callable[[], socket.socket] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._link: _Link | None = None
         self._dialling: asyncio.Task[None] | None = None
@@ -77,6 +78,10 @@ class Engine:
         self._listeners: list[Inbox[State]] = []
 
     # ---- for callers ---------------------------------------------------------------------------
+
+    def connect_through(self, open_socket: Callable[[], socket.socket]) -> None:
+        """Get connections from this function. If it raises a ``QuorateError``, the client ends."""
+        self._open_socket = open_socket
 
     async def start(self) -> None:
         """Connect, and wait for the session.
@@ -440,6 +445,9 @@ class Engine:
         loop = self._running_loop()
         reason = "its name has no address"
         try:
+            if self._open_socket is not None:
+                await loop.create_connection(lambda: link, sock=self._open_socket())
+                return
             for address in await self._resolve(endpoint):
                 try:
                     await loop.create_connection(
@@ -454,7 +462,12 @@ class Engine:
                 else:
                     return
         except OSError as error:
-            reason = f"its name cannot be resolved: {_error_text(error)}"
+            what = "" if self._open_socket else "its name cannot be resolved: "
+            reason = what + _error_text(error)
+        except QuorateError as error:
+            self.core.failure = error
+            self.core.close(now_ms())
+            self._turn()
         except UnicodeError as error:  # invalid host name
             reason = f"its name cannot be resolved: {error}"
         self.on_closed(link, reason)

@@ -547,6 +547,12 @@ LOOP_BLOCKED = Event(
     "the event loop ran {milliseconds} ms late: the process was paused, starved of CPU or busy",
     "more than half the election timeout; peers may consider this node dead",
 )
+PROGRAM_BUSY = Event(
+    "program_busy",
+    WARNING,
+    "the program's threads keep delaying this member: transferring leadership to node {successor}",
+    "embedded members only; a delayed leader slows the clients of all nodes",
+)
 LINES_LEFT_OUT = Event(
     "lines_left_out",
     INFO,

@@ -15,7 +15,9 @@ import logging
 import os
 
 from quorate.errors import (
+    InvariantBroken,
     NoQuorum,
+    QuorateError,
     SettingsError,
     StorageError,
     WasRemoved,
@@ -32,20 +34,23 @@ RESTART = -1
 EXIT_NOT_JOINED = 6
 EXIT_REMOVED = 7
 
+_ERRORS: dict[int, type[QuorateError]] = {  # subclasses first
+    EXIT_REMOVED: WasRemoved,
+    EXIT_DIRECTORY: WrongDirectory,
+    EXIT_DISK: StorageError,
+    EXIT_SETTINGS: SettingsError,
+    EXIT_NOT_JOINED: NoQuorum,
+}
+
 
 def exit_code(error: BaseException) -> int:
     """Map an error to its exit code."""
-    if isinstance(error, WasRemoved):
-        return EXIT_REMOVED
-    if isinstance(error, WrongDirectory):
-        return EXIT_DIRECTORY
-    if isinstance(error, StorageError):
-        return EXIT_DISK
-    if isinstance(error, SettingsError):
-        return EXIT_SETTINGS
-    if isinstance(error, NoQuorum):
-        return EXIT_NOT_JOINED
-    return EXIT_INVARIANT
+    return next((code for code, kind in _ERRORS.items() if isinstance(error, kind)), EXIT_INVARIANT)
+
+
+def error_for(code: int, reason: str) -> QuorateError:
+    """The error that an embedded member raises where a process exits with this code."""
+    return _ERRORS.get(code, InvariantBroken)(reason)
 
 
 def quit_at_once() -> None:

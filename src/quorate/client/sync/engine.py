@@ -44,6 +44,7 @@ class Engine:
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
         self._engine = AsyncEngine(settings, tls)
         self._engine.has_own_thread = True
+        self.connect_through = self._engine.connect_through
         self.forget = self._engine.forget
         self.warn_if_open = self._engine.warn_if_open
         self._thread: LoopThread | None = None

@@ -391,12 +391,15 @@ def describe(settings: NodeSettings) -> dict[str, str]:
     return found
 
 
-def complete(values: Mapping[str, Any], *, is_tick_given: bool) -> NodeSettings:
+def complete(
+    values: Mapping[str, Any], *, is_tick_given: bool, is_embedded: bool = False
+) -> NodeSettings:
     """Fill in computed defaults and check the settings for consistency.
 
     Args:
         values: parsed values by ``Setting.field``; may lack whatever has no default.
         is_tick_given: whether ``tick`` was set, rather than left at its default.
+        is_embedded: the node runs in its client's process, and needs no client port.
 
     Raises:
         SettingsError: something required is missing or two settings contradict each other.
@@ -440,6 +443,11 @@ def complete(values: Mapping[str, Any], *, is_tick_given: bool) -> NodeSettings:
     known["client_address"] = "" if told == NOT_ADVERTISED else told
     settings = NodeSettings(**known)
     _check(settings)
+    if not listen and not is_embedded:
+        raise SettingsError(
+            "--listen is none and --client-tls-listen is not given: no client "
+            "could connect; give one of them an address"
+        )
     return settings
 
 
@@ -472,11 +480,6 @@ def _check(settings: NodeSettings) -> None:
     check_access(settings.required_schemes, settings.sasl_users, settings.tls)
     if settings.slow_disk_ms < 1:
         raise SettingsError("--slow-disk must be at least 1ms")
-    if not settings.listen and not settings.tls.client_tls_listen:
-        raise SettingsError(
-            "--listen is none and --client-tls-listen is not given: no client "
-            "could connect; give one of them an address"
-        )
     used: dict[Address, str] = {}
     for flag, address in (
         *(("--listen", address) for address in settings.listen),

@@ -73,7 +73,7 @@ class Gathered:
         except SettingsError as error:
             self.problems.append(SettingsError(f"{where}: {error}"))
 
-    def complete(self) -> NodeSettings:
+    def complete(self, *, is_embedded: bool = False) -> NodeSettings:
         """Validate the values and build the settings.
 
         Raises:
@@ -81,7 +81,9 @@ class Gathered:
         """
         if self.problems:
             raise self.problems[0]
-        return complete(self.values, is_tick_given=self.origins["tick"] != DEFAULT)
+        return complete(
+            self.values, is_tick_given=self.origins["tick"] != DEFAULT, is_embedded=is_embedded
+        )
 
 
 def load_settings(
