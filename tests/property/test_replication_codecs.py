@@ -31,7 +31,7 @@ def test_entry_round_trip(time_ms, subs):
     payload = encode_entry(time_ms, [encode_sub_batch(*sub) for sub in subs])
     decoded_time, decoded = decode_entry(payload)
     assert decoded_time == time_ms
-    assert [tuple(sub[:4]) for sub in decoded] == subs
+    assert [(sub.node, sub.incarnation, sub.number, sub.payload) for sub in decoded] == subs
     assert list(origins_of(payload)) == [sub[:2] for sub in subs]
 
 

@@ -48,13 +48,13 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from enum import Enum
-from typing import Any, NamedTuple, Protocol, TypeAlias
+from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 from quorate.consensus.change import Change
 from quorate.consensus.entry import Entry, Persist, SnapshotMeta
 from quorate.consensus.membership import Configuration
 
-NO_LEADER = 0
+NO_LEADER: Final = 0
 """Neutral node id: node ids start at 1, so "no leader" needs no ``None`` checks."""
 
 Draw: TypeAlias = Callable[[int], int]
@@ -69,6 +69,9 @@ simulator's checkers count what that node once stored.
 
 
 # ---- events ------------------------------------------------------------------------------------
+
+# Every write makes Received, Propose and Persisted. Their constructors are written out, because
+# mypyc leaves generated ones to the interpreter.
 
 
 class Tick(NamedTuple):
@@ -86,23 +89,36 @@ class Clock(NamedTuple):
     now_ms: int
 
 
-class Received(NamedTuple):
+@dataclass(slots=True, init=False)
+class Received:
     """A message of another node's engine arrived (perhaps late, twice or out of order)."""
 
     sender: int
     message: Message
 
+    def __init__(self, sender: int, message: Message) -> None:
+        self.sender = sender
+        self.message = message
 
-class Propose(NamedTuple):
+
+@dataclass(slots=True, init=False)
+class Propose:
     """Append this payload as a BATCH entry. Ignored (counted) unless leadership is established."""
 
     payload: bytes
 
+    def __init__(self, payload: bytes) -> None:
+        self.payload = payload
 
-class Persisted(NamedTuple):
+
+@dataclass(slots=True, init=False)
+class Persisted:
     """Persistence step ``sequence`` and all before it are durable."""
 
     sequence: int
+
+    def __init__(self, sequence: int) -> None:
+        self.sequence = sequence
 
 
 class HardStatePersisted(NamedTuple):
@@ -391,7 +407,7 @@ class MembershipStatistics:
     last_failure: str  # why this leader last aborted a change; empty: never
 
 
-NO_MEMBERSHIP = MembershipStatistics(0, True, "voter", "", (), "")
+NO_MEMBERSHIP: Final = MembershipStatistics(0, True, "voter", "", (), "")
 """Reported by an engine that does not support membership changes."""
 
 

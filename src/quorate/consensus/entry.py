@@ -30,17 +30,24 @@ WITHHELD_BODY = b"withheld: this node votes and keeps no data\n"
 """What a witness stores in place of a snapshot's body."""
 
 
-@dataclass(slots=True, unsafe_hash=True)
+@dataclass(slots=True, unsafe_hash=True, init=False)
 class Entry:
     """One position of the replicated log. Never changed once made.
 
-    Not ``frozen`` only because freezing makes building one three times slower.
+    Not ``frozen`` only because freezing makes building one three times slower. The constructor is
+    written out, as for all classes that every write makes, so that mypyc compiles it.
     """
 
     index: int
     epoch: int
     kind: int  # an EntryKind
     payload: bytes
+
+    def __init__(self, index: int, epoch: int, kind: int, payload: bytes) -> None:
+        self.index = index
+        self.epoch = epoch
+        self.kind = kind
+        self.payload = payload
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +88,7 @@ class PartialSnapshot(NamedTuple):
     size_bytes: int
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, init=False)
 class Persist:
     """One step of persistence, carried out in the order of the fields, then fsynced as one.
 
@@ -99,12 +106,30 @@ class Persist:
     """
 
     sequence: int
-    hard_state: bytes | None = None
-    truncate_from: int | None = None
-    entries: list[Entry] = field(default_factory=list)
-    chunk: SnapshotChunk | None = None
-    compact_to: int | None = None
-    is_repaired: bool = False
+    hard_state: bytes | None
+    truncate_from: int | None
+    entries: list[Entry]
+    chunk: SnapshotChunk | None
+    compact_to: int | None
+    is_repaired: bool
+
+    def __init__(
+        self,
+        sequence: int,
+        hard_state: bytes | None = None,
+        truncate_from: int | None = None,
+        entries: list[Entry] | None = None,
+        chunk: SnapshotChunk | None = None,
+        compact_to: int | None = None,
+        is_repaired: bool = False,
+    ) -> None:
+        self.sequence = sequence
+        self.hard_state = hard_state
+        self.truncate_from = truncate_from
+        self.entries = [] if entries is None else entries
+        self.chunk = chunk
+        self.compact_to = compact_to
+        self.is_repaired = is_repaired
 
 
 @dataclass(frozen=True, slots=True)

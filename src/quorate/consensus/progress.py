@@ -24,6 +24,7 @@ from __future__ import annotations
 
 from collections import deque
 from enum import Enum
+from typing import Final
 
 from quorate.consensus.entry import SnapshotMeta
 
@@ -37,10 +38,10 @@ class ProgressState(Enum):
     DISK = "disk"
 
 
-PROBE = ProgressState.PROBE
-REPLICATE = ProgressState.REPLICATE
-SNAPSHOT = ProgressState.SNAPSHOT
-DISK = ProgressState.DISK
+PROBE: Final = ProgressState.PROBE
+REPLICATE: Final = ProgressState.REPLICATE
+SNAPSHOT: Final = ProgressState.SNAPSHOT
+DISK: Final = ProgressState.DISK
 
 
 class Progress:

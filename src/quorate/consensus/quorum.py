@@ -18,10 +18,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import Enum
+from typing import Final
 
 from quorate.consensus.membership import Configuration
 
-EVERYTHING = (1 << 63) - 1
+EVERYTHING: Final = (1 << 63) - 1
 """What an empty quorum has committed: larger than any index."""
 
 

@@ -18,21 +18,23 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import cast
+from typing import Final, cast
 
 from quorate.errors import RemoteProtocolError
 from quorate.node.events import CLIENT_REFUSED, CLIENT_UNREAD
-from quorate.node.peers.write_now import descriptor_of, write_now
+from quorate.node.peers.write_now import descriptor_of, write_one
 from quorate.node.refusal_log import RefusalLog
 from quorate.node.tls.failures import NO_TLS_HERE, TLS_RECORD
 from quorate.protocol.x509 import subject_of
 from quorate.protocol.zookeeper import OpCode, Xid, encode_request
 from quorate.service.server import CoordinationServer
 
-_HIGH_WATER_BYTES = 256 << 10
-_LINGER_SECONDS = 5.0
-_PING = encode_request(Xid.PING, OpCode.PING)
-_RESET = (ConnectionResetError, BrokenPipeError)
+_HIGH_WATER_BYTES: Final = 256 << 10
+_LINGER_SECONDS: Final = 5.0
+_ALONE_CHUNKS: Final = 3
+"""A client that sent this many chunks in a row is alone: waiting for others would gain nothing."""
+_PING: Final = encode_request(Xid.PING, OpCode.PING)
+_RESET: Final = (ConnectionResetError, BrokenPipeError)
 """Errors that the client's end causes. After a timeout the client may be alive and unaware."""
 
 
@@ -59,6 +61,9 @@ class ClientListener:
     ) -> None:
         self.server = server
         self.wake = wake
+        self.wake_now = wake  # the driver replaces it
+        self._last_sender = 0
+        self._chunks_in_a_row = 0
         self.bounds = bounds
         self.refused = 0
         self.refusals = RefusalLog("--listen")
@@ -143,6 +148,17 @@ class ClientListener:
         CLIENT_REFUSED.say(address=host, reason=reason, count=self.refused)
         return False
 
+    def heard(self, conn: int) -> None:
+        """Ask for a turn for the requests that this connection has just sent."""
+        if conn != self._last_sender:
+            self._last_sender = conn
+            self._chunks_in_a_row = 0
+        self._chunks_in_a_row += 1
+        if self._chunks_in_a_row > _ALONE_CHUNKS:
+            self.wake_now()
+        else:
+            self.wake()
+
     def forget(self, connection: ClientConnection, host: str) -> None:
         """Unregister a closed connection."""
         removed = self._connections.pop(connection.conn)
@@ -166,8 +182,8 @@ class ClientConnection(asyncio.Protocol):
         "_has_hung_up",
         "_host",
         "_is_closed_here",
+        "_is_new",
         "_listener",
-        "_received",
         "_wake",
         "conn",
         "transport",
@@ -175,8 +191,7 @@ class ClientConnection(asyncio.Protocol):
 
     def __init__(self, listener: ClientListener) -> None:
         self._listener = listener
-        # Inspects the first chunk, then replaces itself with the server's method.
-        self._received: Callable[[int, bytes], None] = self._first_received
+        self._is_new = True  # nothing was received yet
         self._wake = listener.wake
         self._congested = False
         self._has_hung_up = self._is_closed_here = False
@@ -203,17 +218,18 @@ class ClientConnection(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """A chunk arrived: the hot path."""
         if self.conn:
-            self._received(self.conn, data)
+            if self._is_new:
+                self._inspect_first(self.conn, data)
+            self._listener.server.client_received(self.conn, data)
             if data != _PING:  # a ping can wait for the next tick; else pings cause most turns
-                self._wake()
+                self._listener.heard(self.conn)
 
-    def _first_received(self, conn: int, data: bytes) -> None:
-        self._received = self._listener.server.client_received
+    def _inspect_first(self, conn: int, data: bytes) -> None:
+        self._is_new = False
         if data[0] == TLS_RECORD:
             self._listener.refusals.say(self._host, NO_TLS_HERE)
         elif subject := _certified_subject(self.transport):
             self._listener.server.client_certified(conn, subject)
-        self._received(conn, data)
 
     def eof_received(self) -> bool:
         """Handle a half-close: the client may still expect replies (``echo ruok | nc``)."""
@@ -224,7 +240,6 @@ class ClientConnection(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """The connection is gone, for whatever reason."""
-        self._received = self._listener.server.client_received  # breaks the reference cycle
         if isinstance(exc, _RESET):
             self._has_hung_up |= not self._is_closed_here
         if self.conn:
@@ -247,10 +262,8 @@ class ClientConnection(asyncio.Protocol):
     def write(self, data: bytes) -> None:
         """Send data; abort the connection if too much is unread."""
         transport = self.transport
-        if transport.is_closing():
-            return
-        write_now(transport, self._descriptor, (data,))
-        if self._congested:
+        write_one(transport, self._descriptor, data)
+        if self._congested and not transport.is_closing():
             unread = transport.get_write_buffer_size()
             if unread > self._listener.bounds.buffer_bytes_max:
                 CLIENT_UNREAD.say(address=self._host, unread=unread)

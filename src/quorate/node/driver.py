@@ -3,6 +3,7 @@
 A turn handles everything that arrived since the previous one:
 
     client bytes, ticks      ->  server  ->  wake()         (any number of times per iteration)
+    a lone client's bytes    ->  server  ->  wake_now()     (a turn at once)
     call_soon                ->  take()  ->  carry out      (once)
     peer bytes, "durable"    ->  server  ->  wake_if_due()  (a turn at once, if one is due)
 
@@ -22,9 +23,9 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Callable
-from time import monotonic
-from typing import Protocol
+from typing import Final, Protocol
 
 from quorate.consensus.engine import ConfigurationInForce, MembershipAnswer
 from quorate.consensus.entry import SnapshotMeta
@@ -41,11 +42,13 @@ from quorate.service.reconfigurations import ReconfigRequest
 from quorate.service.server import CoordinationServer, ServerTurn
 from quorate.storage.store import Store
 
-TICK_SECONDS = 0.010
-MOMENT_SECONDS = 0.001
-MOMENT_SECONDS_MAX = 0.005
-IDLE_TICK_SECONDS = 0.020
-IDLE_TICKS_MAX = 4
+monotonic: Final = time.monotonic  # compiled code looks an imported name up at each use
+
+TICK_SECONDS: Final = 0.010
+MOMENT_SECONDS: Final = 0.001
+MOMENT_SECONDS_MAX: Final = 0.005
+IDLE_TICK_SECONDS: Final = 0.020
+IDLE_TICKS_MAX: Final = 4
 
 
 class Peers(Protocol):
@@ -102,9 +105,11 @@ class Driver:
         self._observes_clock = observes_clock
         self._loop = asyncio.get_running_loop()
         self._scheduled = False
+        self._is_turning = False
         self._stopped = False
         self._announce_due = False
         self._announce_armed = False
+        self._announce_since_seconds = 0.0
         self._ticker: asyncio.TimerHandle | None = None
         self._clients: ClientListener
         self._peers: Peers
@@ -125,6 +130,7 @@ class Driver:
     ) -> None:
         """Set the receivers of effects, which need ``wake`` first. Call once, before ``start``."""
         self._clients = clients
+        clients.wake_now = self.wake_now
         self._peers = peers
         self._disk = disk
         self._snapshots = snapshots
@@ -148,6 +154,14 @@ class Driver:
             self._scheduled = True
             self._woken_seconds = monotonic()
             self._loop.call_soon(self._turn)
+
+    def wake_now(self) -> None:
+        """Take a turn at once: no other input is expected that could share it."""
+        if self._scheduled or self._is_turning:  # a transport may deliver bytes when it is resumed
+            self.wake()
+        else:
+            self._woken_seconds = monotonic()
+            self._turn()
 
     def wake_if_due(self) -> None:
         """Take a turn at once if the server has work.
@@ -177,11 +191,13 @@ class Driver:
         if self._stopped:
             return
         self._begun_seconds = monotonic()
+        self._is_turning = True
         try:
             while self._carry_out(self._take()):
                 pass  # persisted inline: the next turn sends what waited for it
         except OSError as error:  # must not be taken for a socket error: half a turn is lost
             raise InvariantBroken("a turn was not carried out to its end") from error
+        self._is_turning = False
 
     def _take(self) -> ServerTurn:
         if self._observes_clock:  # after all input, or a lease could be checked at a stale time
@@ -254,14 +270,21 @@ class Driver:
         return False
 
     def _announce_soon(self) -> None:
-        self._announce_due = True
+        if not self._announce_due:
+            self._announce_due = True
+            self._announce_since_seconds = self._begun_seconds
         if not self._announce_armed:
             self._announce_armed = True
             self._loop.call_later(MOMENT_SECONDS, self._announce)
 
     def _announce(self) -> None:
         self._announce_armed = False
-        if self._announce_due and not self._stopped:
+        if not self._announce_due or self._stopped:
+            return
+        if monotonic() - self._announce_since_seconds < MOMENT_SECONDS / 2:
+            # The timer was set for an earlier commit. The next entry will most likely carry this.
+            self._announce_soon()
+        else:
             self._announce_due = False
             self._server.announce()
             self.wake()
@@ -274,24 +297,20 @@ class Driver:
     def _answer(self, turn: ServerTurn) -> None:
         if turn.writes:
             begin = monotonic()
-            write = self._clients.write
+            clients = self._clients
             for conn, data in turn.writes:
-                write(conn, data)
+                clients.write(conn, data)
             self._measures.stages.reply.observe(monotonic() - begin)
 
     def _carry_out_rare_effects(self, turn: ServerTurn) -> None:
         """Carry out the effects that few turns have."""
-        clients = self._clients
         for answer in turn.membership:
             self._membership.answered(answer)
-        for asked in turn.reconfig_requests:
-            self._membership.begin_reconfig(asked)
-        for conn in turn.closings:
-            clients.close(conn)
-        for conn in turn.pauses:
-            clients.pause(conn)
-        for conn in turn.resumes:
-            clients.resume(conn)
+        if turn.reconfig_requests:
+            for asked in turn.reconfig_requests:
+                self._membership.begin_reconfig(asked)
+        if turn.closings or turn.pauses or turn.resumes:
+            self._control_connections(turn)
         if turn.abandon_snapshot:
             self._snapshots.cancel()
         if turn.install is not None:
@@ -310,6 +329,14 @@ class Driver:
             or turn.changed_timeouts
         ):
             self._log_turn(turn)
+
+    def _control_connections(self, turn: ServerTurn) -> None:
+        for conn in turn.closings:
+            self._clients.close(conn)
+        for conn in turn.pauses:
+            self._clients.pause(conn)
+        for conn in turn.resumes:
+            self._clients.resume(conn)
 
     def _install(self, meta: SnapshotMeta) -> None:
         assert not self._snapshots.is_saving  # of a state that is about to be replaced

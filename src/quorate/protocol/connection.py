@@ -17,19 +17,20 @@ from __future__ import annotations
 from collections.abc import Callable
 from enum import IntEnum
 from struct import Struct
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from quorate.protocol.four_letter import WORDS
 from quorate.protocol.handshake import CONNECT_BYTES_MAX, CONNECT_BYTES_MIN
 from quorate.protocol.unfinished import Unfinished
 from quorate.protocol.zookeeper import FRAME_SIZE_MAX, READS, REQUEST_HEADER, WRITES, OpCode
 
-_LENGTH = Struct(">i")
-_HTTP = frozenset({b"GET ", b"POST", b"HEAD", b"PUT ", b"OPTI", b"DELE", b"PRI "})
+_LENGTH: Final = Struct(">i")
+_HTTP: Final = frozenset({b"GET ", b"POST", b"HEAD", b"PUT ", b"OPTI", b"DELE", b"PRI "})
 """First bytes of HTTP requests. As a frame length, each would mean over a gigabyte."""
 
-_HEAD_BYTES = REQUEST_HEADER.size
-_FRAME_BYTES_MIN = 8
+_HEAD_BYTES: Final = REQUEST_HEADER.size
+_FRAME_BYTES_MIN: Final = 8
+_length_and_opcode: Final = Struct(">i4xi").unpack_from
 
 
 class FrameKind(IntEnum):
@@ -57,14 +58,14 @@ class FrameKind(IntEnum):
 
 Pieces: TypeAlias = list[tuple[FrameKind, bytes]]
 
-_WATCH_REQUESTS = (
+_WATCH_REQUESTS: Final = (
     OpCode.SET_WATCHES,
     OpCode.SET_WATCHES2,
     OpCode.ADD_WATCH,
     OpCode.CHECK_WATCHES,
     OpCode.REMOVE_WATCHES,
 )
-_PIECES: dict[int, FrameKind] = {
+_PIECES: Final[dict[int, FrameKind]] = {
     **dict.fromkeys(map(int, sorted(WRITES)), FrameKind.WRITES),
     **dict.fromkeys(map(int, sorted(READS)), FrameKind.READ),
     **dict.fromkeys(map(int, _WATCH_REQUESTS), FrameKind.WATCH),
@@ -184,16 +185,15 @@ class ClientConnection:
         """The hot loop: classify the frames of ``data`` from ``position`` on."""
         end = len(data)
         limit = self._short_bytes_max
-        unpack = REQUEST_HEADER.unpack_from
-        kind_of = _PIECES.get
         # Locals: an enum member lookup takes as long as unpacking the frame's header.
         writes, reads = FrameKind.WRITES, FrameKind.READ
         run = -1  # where the present run of writes begins
         while position + _HEAD_BYTES <= end:
-            length, _xid, opcode = unpack(data, position)
+            head: tuple[int, int] = _length_and_opcode(data, position)
+            length, opcode = head
             stop = position + 4 + length
             if _FRAME_BYTES_MIN <= length <= limit and stop <= end:
-                kind = kind_of(opcode)
+                kind = _PIECES.get(opcode)
             elif stop > end or not self._is_allowed(length):
                 break
             else:

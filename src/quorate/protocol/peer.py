@@ -26,37 +26,40 @@ Invariants:
 from __future__ import annotations
 
 import struct
+import zlib
 from struct import Struct
-from typing import NamedTuple
-from zlib import crc32
+from typing import Final, NamedTuple
 
 from quorate.errors import RemoteProtocolError
 
-HELLO_CHANNEL = 0
-PEER_FRAME_BYTES_MAX = 64 << 20
-HELLO_BYTES_MAX = 1024
-REQUEST_FRAME_BYTES_MAX = 64 << 10
-PEER_PROTOCOL_VERSION = 2
+crc32: Final = zlib.crc32
+
+HELLO_CHANNEL: Final = 0
+PEER_FRAME_BYTES_MAX: Final = 64 << 20
+HELLO_BYTES_MAX: Final = 1024
+REQUEST_FRAME_BYTES_MAX: Final = 64 << 10
+PEER_PROTOCOL_VERSION: Final = 2
 """The newest version that this release speaks. See docs/compatibility.md."""
-PEER_PROTOCOL_VERSION_MIN = 2
+PEER_PROTOCOL_VERSION_MIN: Final = 2
 """The oldest one."""
 
-_MAGIC = b"QUORATE\n"
-_TLS_RECORD = 0x16  # as a frame's first byte it would mean hundreds of megabytes
-_HEAD = Struct(">IIB")
-_HELLO = Struct(">8sHIQQ")
-_NAME_LENGTH = Struct(">H")
-_NAME_BYTES_MAX = 128
-_ADDRESS_BYTES_MAX = 262  # a host name of 255 bytes, a colon and a port
-_FIELD = Struct(">BH")
-_VERSION = Struct(">H")
-_FINGERPRINT = Struct(">I")
-_NODE = Struct(">I")
+_MAGIC: Final = b"QUORATE\n"
+_TLS_RECORD: Final = 0x16  # as a frame's first byte it would mean hundreds of megabytes
+_HEAD: Final = Struct(">IIB")
+_HEAD_BYTES: Final = _HEAD.size
+_HELLO: Final = Struct(">8sHIQQ")
+_NAME_LENGTH: Final = Struct(">H")
+_NAME_BYTES_MAX: Final = 128
+_ADDRESS_BYTES_MAX: Final = 262  # a host name of 255 bytes, a colon and a port
+_FIELD: Final = Struct(">BH")
+_VERSION: Final = Struct(">H")
+_FINGERPRINT: Final = Struct(">I")
+_NODE: Final = Struct(">I")
 _LOWEST_VERSION, _ADDRESS, _CLIENT_ADDRESS, _MORE_ADDRESSES, _LEVEL, _BEGAN_WITH, _MEANT = range(
     1, 8
 )
 # The checksum starts with the channel, which is known before the payload: no copy is needed.
-_CHANNEL_CRC = tuple(crc32(bytes((channel,))) for channel in range(256))
+_CHANNEL_CRC: Final = tuple(crc32(bytes((channel,))) for channel in range(256))
 
 
 class Hello(NamedTuple):
@@ -232,7 +235,7 @@ class PeerConnection:
         self._limit = HELLO_BYTES_MAX
         self._held: list[bytes] = []  # an incomplete frame
         self._held_bytes = 0
-        self._needed_bytes = _HEAD.size
+        self._needed_bytes = _HEAD_BYTES
 
     def receive(self, chunk: bytes) -> list[tuple[int, bytes]]:
         """Consume bytes; return the frames that they complete. The hello goes to ``hello``.
@@ -260,9 +263,10 @@ class PeerConnection:
     def _split(self, data: bytes) -> list[tuple[int, bytes]]:
         frames: list[tuple[int, bytes]] = []
         position, end = 0, len(data)
-        needed = _HEAD.size
-        while end - position >= _HEAD.size:
-            length, checksum, channel = _HEAD.unpack_from(data, position)
+        needed = _HEAD_BYTES
+        while end - position >= _HEAD_BYTES:
+            head: tuple[int, int, int] = _HEAD.unpack_from(data, position)
+            length, checksum, channel = head
             if not 1 <= length <= self._limit:
                 if self.hello is None and data[position] == _TLS_RECORD:
                     raise RemoteProtocolError(
@@ -273,7 +277,7 @@ class PeerConnection:
             if stop > end:
                 needed = 8 + length
                 break
-            payload = data[position + _HEAD.size : stop]
+            payload = data[position + _HEAD_BYTES : stop]
             if crc32(payload, _CHANNEL_CRC[channel]) != checksum:
                 raise RemoteProtocolError("a peer frame was damaged on the way (wrong checksum)")
             if self.hello is None:

@@ -21,29 +21,58 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from dataclasses import dataclass
+from typing import Final
 
 from quorate.errors import RemoteProtocolError
 
-_TIME = struct.Struct(">Q")
-_HEADER = struct.Struct(">IQQI")
-HEADER_BYTES = _HEADER.size
-_ENTRY_BYTES_MIN = _TIME.size + HEADER_BYTES
+_TIME: Final = struct.Struct(">Q")
+_TIME_BYTES: Final = _TIME.size
+_HEADER: Final = struct.Struct(">IQQI")
+HEADER_BYTES: Final = _HEADER.size
+_ENTRY_BYTES_MIN: Final = _TIME_BYTES + HEADER_BYTES
 
 
-class SubBatch(NamedTuple):
-    """One decoded sub-batch; ``raw`` is its encoded form, header included."""
+@dataclass(slots=True, init=False)
+class SubBatch:
+    """One decoded sub-batch."""
 
     node: int
     incarnation: int
     number: int
     payload: bytes
-    raw: bytes
+
+    def __init__(self, node: int, incarnation: int, number: int, payload: bytes) -> None:
+        self.node = node
+        self.incarnation = incarnation
+        self.number = number
+        self.payload = payload
+
+    @property
+    def raw(self) -> bytes:
+        """The encoded form, header included."""
+        return encode_sub_batch(self.node, self.incarnation, self.number, self.payload)
 
 
 def encode_sub_batch(node: int, incarnation: int, number: int, payload: bytes) -> bytes:
     """Encode one sub-batch, header first."""
     return _HEADER.pack(node, incarnation, number, len(payload)) + payload
+
+
+def read_sub_batch(data: bytes, offset: int) -> SubBatch:
+    """Decode the sub-batch at ``offset``.
+
+    Raises:
+        RemoteProtocolError: it is cut short.
+    """
+    body = offset + HEADER_BYTES
+    if body > len(data):
+        raise RemoteProtocolError("a sub-batch header is cut short")
+    header: tuple[int, int, int, int] = _HEADER.unpack_from(data, offset)
+    node, incarnation, number, length = header
+    if body + length > len(data):
+        raise RemoteProtocolError(f"a sub-batch of {length} bytes is cut short")
+    return SubBatch(node, incarnation, number, data[body : body + length])
 
 
 def iterate_sub_batches(data: bytes, offset: int = 0) -> Iterator[SubBatch]:
@@ -52,17 +81,10 @@ def iterate_sub_batches(data: bytes, offset: int = 0) -> Iterator[SubBatch]:
     Raises:
         RemoteProtocolError: the lengths do not add up. Sub-batches yielded earlier are intact.
     """
-    end = len(data)
-    while offset < end:
-        body = offset + HEADER_BYTES
-        if body > end:
-            raise RemoteProtocolError("a sub-batch header is cut short")
-        node, incarnation, number, length = _HEADER.unpack_from(data, offset)
-        stop = body + length
-        if stop > end:
-            raise RemoteProtocolError(f"a sub-batch of {length} bytes is cut short")
-        yield SubBatch(node, incarnation, number, data[body:stop], data[offset:stop])
-        offset = stop
+    while offset < len(data):
+        sub = read_sub_batch(data, offset)
+        yield sub
+        offset += HEADER_BYTES + len(sub.payload)
 
 
 def origins_of(payload: bytes) -> Iterator[tuple[int, int]]:
@@ -73,7 +95,7 @@ def origins_of(payload: bytes) -> Iterator[tuple[int, int]]:
     """
     if note_in(payload):
         return
-    offset, end = _TIME.size, len(payload)
+    offset, end = _TIME_BYTES, len(payload)
     while offset + HEADER_BYTES <= end:
         node, incarnation, _, length = _HEADER.unpack_from(payload, offset)
         yield node, incarnation
@@ -84,7 +106,7 @@ def origins_of(payload: bytes) -> Iterator[tuple[int, int]]:
 
 def encode_entry(time_ms: int, sub_batches: Sequence[bytes]) -> bytes:
     """Join encoded sub-batches into the payload of one entry."""
-    return b"".join((_TIME.pack(time_ms), *sub_batches))
+    return b"".join([_TIME.pack(time_ms), *sub_batches])
 
 
 def encode_note(time_ms: int, note: bytes) -> bytes:
@@ -93,23 +115,28 @@ def encode_note(time_ms: int, note: bytes) -> bytes:
     return _TIME.pack(time_ms) + note
 
 
-def decode_entry(payload: bytes) -> tuple[int, Iterator[SubBatch]]:
+def decode_entry(payload: bytes) -> tuple[int, list[SubBatch]]:
     """Return the leader's time in ms and the sub-batches of an entry.
 
     A note is returned as a batch of the reserved node id 0; it must not reach the state machine.
 
     Raises:
-        RemoteProtocolError: too short to be an entry's payload.
+        RemoteProtocolError: the lengths do not add up.
     """
     if len(payload) < _ENTRY_BYTES_MIN:
-        if len(payload) < _TIME.size:
+        if len(payload) < _TIME_BYTES:
             raise RemoteProtocolError("an entry payload is cut short")
         note = note_in(payload)
-        found = [SubBatch(0, 0, 0, note, note)] if note else []
-        return _TIME.unpack_from(payload)[0], iter(found)
-    return _TIME.unpack_from(payload)[0], iterate_sub_batches(payload, _TIME.size)
+        return _TIME.unpack_from(payload)[0], [SubBatch(0, 0, 0, note)] if note else []
+    found: list[SubBatch] = []
+    offset = _TIME_BYTES
+    while offset < len(payload):
+        sub = read_sub_batch(payload, offset)
+        found.append(sub)
+        offset += HEADER_BYTES + len(sub.payload)
+    return _TIME.unpack_from(payload)[0], found
 
 
 def note_in(payload: bytes) -> bytes:
     """The note in an entry's payload; empty if there is none."""
-    return payload[_TIME.size :] if len(payload) < _ENTRY_BYTES_MIN else b""
+    return payload[_TIME_BYTES:] if len(payload) < _ENTRY_BYTES_MIN else b""

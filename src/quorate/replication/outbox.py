@@ -128,7 +128,10 @@ class Outbox:
             self._limit = _NO_LIMIT
         else:
             count = self._limit
-        fresh = list(islice(self._pending, self._sent, count))
+        if count == self._sent + 1:
+            fresh = [self._pending[self._sent]]
+        else:
+            fresh = list(islice(self._pending, self._sent, count))
         self._sent = count
         return fresh
 

@@ -20,9 +20,14 @@ Invariants:
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
 
-from quorate.replication.batch import encode_entry, encode_note, iterate_sub_batches
+from quorate.replication.batch import (
+    HEADER_BYTES,
+    encode_entry,
+    encode_note,
+    iterate_sub_batches,
+    read_sub_batch,
+)
 from quorate.replication.group_commit import GroupCommitDelay
 from quorate.replication.origins import AppliedBatches
 
@@ -102,15 +107,19 @@ class Proposer:
             self._held.append(data)
             self._held_bytes += len(data)
             return
-        for sub in iterate_sub_batches(data):
+        offset = 0
+        while offset < len(data):
+            sub = read_sub_batch(data, offset)
+            raw = data[offset : offset + HEADER_BYTES + len(sub.payload)]
+            offset += len(raw)
             if not admitted.is_next(sub.node, sub.incarnation, sub.number) or (
-                self.queued_bytes + len(sub.raw) > self._queued_bytes_max and self._queue
+                self.queued_bytes + len(raw) > self._queued_bytes_max and self._queue
             ):
                 self.dropped += 1
                 continue
             admitted.record(sub.node, sub.incarnation, sub.number)
-            self._queue.append(sub.raw)
-            self.queued_bytes += len(sub.raw)
+            self._queue.append(raw)
+            self.queued_bytes += len(raw)
 
     def admit_own(self, node: int, incarnation: int, number: int, raw: bytes) -> None:
         """``admit`` for this node's own next sub-batch, which needs no decoding."""
@@ -138,14 +147,16 @@ class Proposer:
         """Whether batches are queued that neither a commit nor a running delay will release."""
         return bool(self._queue) and not self.in_flight and not self.delay.waiting
 
-    def entries(self, now_ms: int) -> Iterator[bytes]:
+    def entries(self, now_ms: int) -> list[bytes]:
         """Empty the queue into entry payloads with this time or a later one."""
-        while self._queue:
+        payloads: list[bytes] = []
+        while self.queued_bytes:
             self._time_ms = max(now_ms, self._time_ms)
             payload = encode_entry(self._time_ms, self.take(self._entry_bytes_max))
             self.in_flight += 1
             self.delay.proposed(len(payload))
-            yield payload
+            payloads.append(payload)
+        return payloads
 
     def take(self, bytes_max: int) -> list[bytes]:
         """Dequeue the sub-batches of one entry; only the first may exceed ``bytes_max``."""

@@ -22,6 +22,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Hashable, Iterable
+from typing import Final
 
 from quorate.consensus.change import Change
 from quorate.consensus.engine import (
@@ -61,8 +62,12 @@ from quorate.replication.state_machine import StateMachine
 from quorate.replication.timekeeper import Timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, SnapshotJob, Turn
 
-DEFERRALS_MAX = 2
-WITHHELD_WEIGHT = 1024
+# Comparing with an enum member is slow, compiled or not.
+_ENGINE: Final = int(Channel.ENGINE)
+_BATCH: Final = int(EntryKind.BATCH)
+
+DEFERRALS_MAX: Final = 2
+WITHHELD_WEIGHT: Final = 1024
 """Log bytes that a witness counts for each entry stored without its payload."""
 
 
@@ -168,7 +173,7 @@ class Replica(Replicated):
         Raises:
             RemoteProtocolError: malformed; close that peer's connection. The replica stays valid.
         """
-        if channel == Channel.ENGINE:
+        if channel == _ENGINE:
             self.engine.step(Received(peer, self.engine.decode(payload)))
         elif channel == Channel.FORWARD:
             if self.leadership.leader == self.node_id:
@@ -397,11 +402,11 @@ class Replica(Replicated):
     # ---- effects -------------------------------------------------------------------------------
 
     def _carry_out(self, effects: Effects, turn: Turn) -> None:
-        encode = self.engine.encode
+        engine = self.engine
         previous, data = None, b""
         for peer, message in effects.messages:
             if message is not previous:  # members at the same index are sent the same message
-                previous, data = message, encode(message)
+                previous, data = message, engine.encode(message)
             turn.sends.append((peer, Channel.ENGINE, data))
         if effects.persist is not None:
             assert effects.persist.sequence == self._issued + 1
@@ -409,9 +414,9 @@ class Replica(Replicated):
             turn.persists.append(effects.persist)
         for peer, message in effects.messages_after_persist:
             if self._issued == self._durable:
-                turn.sends.append((peer, Channel.ENGINE, encode(message)))
+                turn.sends.append((peer, Channel.ENGINE, engine.encode(message)))
             else:
-                self._waiting_for_disk.append((self._issued, peer, encode(message)))
+                self._waiting_for_disk.append((self._issued, peer, engine.encode(message)))
         if effects.install is not None:
             self._begin_install(effects.install, turn)
         if effects.committed:
@@ -467,8 +472,8 @@ class Replica(Replicated):
         """Queue entries for apply; a leader may propose the next ones meanwhile."""
         self._committed += entries
         if self._proposer.in_flight:
-            own = [entry for entry in entries if entry.epoch == self.leadership.epoch]
-            sizes = [len(entry.payload) for entry in own if entry.kind == EntryKind.BATCH]
+            epoch = self.leadership.epoch
+            sizes = [len(e.payload) for e in entries if e.epoch == epoch and e.kind == _BATCH]
             self._proposer.committed(sizes)
 
     def _may_apply_later(self, turn: Turn) -> bool:
@@ -495,7 +500,7 @@ class Replica(Replicated):
                 raise InvariantBroken(
                     f"node {self.node_id}: entry {entry.index} delivered after {self.applied_index}"
                 )
-            if entry.kind == EntryKind.BATCH and not self._is_witness:
+            if entry.kind == _BATCH and not self._is_witness:
                 self._apply(entry)
                 self._counters.bytes_applied += len(entry.payload)
                 self._snapshots.bytes_since_last += len(entry.payload)
@@ -524,7 +529,8 @@ class Replica(Replicated):
         date_ms = time_ms + state.offset_ms  # LogState.date_ms, inlined
         context.date_ms = date_ms if date_ms > state.still_ms else state.still_ms  # noqa: FURB136
         context.epoch = entry.epoch
-        for node, incarnation, number, payload, _ in sub_batches:
+        for sub in sub_batches:
+            node, incarnation, number, payload = sub.node, sub.incarnation, sub.number, sub.payload
             if not self._applied.is_next(node, incarnation, number):
                 if node:
                     self._counters.duplicates_refused += 1

@@ -48,6 +48,7 @@ class SnapshotPolicy:
         "_round",
         "_running",
         "_size_bytes",
+        "_spread",
         "bytes_since_last",
         "last_size_bytes",
     )
@@ -57,6 +58,7 @@ class SnapshotPolicy:
         self._factor = factor
         self._node_id = node_id
         self._round = 0
+        self._spread = _spread(node_id, 0)
         self._running: object | None = None
         self._size_bytes = 0  # of the running snapshot
         self._is_asked = False
@@ -84,9 +86,7 @@ class SnapshotPolicy:
         """How much log makes a snapshot due."""
         threshold = max(self._bytes_min, int(self.last_size_bytes * self._factor))
         if self._node_id:
-            # Sixteen bits of a checksum give deterministic jitter.
-            spread = crc32(_SPREAD.pack(self._node_id, self._round)) >> 16
-            threshold += threshold * spread >> 17
+            threshold += threshold * self._spread >> 17
         return threshold
 
     def ask(self) -> None:
@@ -98,6 +98,7 @@ class SnapshotPolicy:
         assert self._running is None
         ticket = self._running = object()
         self._round += 1
+        self._spread = _spread(self._node_id, self._round)
         self._is_asked = False
         self._bytes_before, self.bytes_since_last = self.bytes_since_last, 0
         return self._pieces(ticket, header, body)
@@ -136,6 +137,11 @@ class SnapshotPolicy:
             yield piece
         if self._running is not ticket:
             raise InvariantBroken("an abandoned snapshot was pulled to its end")
+
+
+def _spread(node_id: int, round_: int) -> int:
+    """Deterministic jitter: sixteen bits of a checksum."""
+    return crc32(_SPREAD.pack(node_id, round_)) >> 16
 
 
 def encode_header(state: LogState, applied: AppliedBatches) -> bytes:

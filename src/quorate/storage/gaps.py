@@ -138,7 +138,7 @@ class Gap:
 
     def _encode(self, records: Sequence[Record], chain: int) -> tuple[bytes, int]:
         key = segment_key(self.stamp, self.segment)
-        parts, after = encode_group(records, key=key, sequence=self.sequence, chain=chain)
+        parts, after = encode_group(list(records), key=key, sequence=self.sequence, chain=chain)
         return b"".join(parts), after
 
 
@@ -229,7 +229,7 @@ def _add(image: LogImage, pieces: Sequence[_Piece]) -> None:
     for piece in pieces:
         if piece.header is not None and piece.header.next_index != image.state.next_index:
             raise InvariantBroken("a segment begins with another entry")
-        image.add(piece.records)
+        image.add(list(piece.records))
 
 
 def _gap(

@@ -13,13 +13,12 @@ Invariant: marks increase in both index and position.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Sequence
 from threading import Lock
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-from quorate.storage.record import Record, RecordKind
+from quorate.storage.record import ENTRY, RESET, TRUNCATE, Record
 
-MARK_BYTES = 64 << 10
+MARK_BYTES: Final = 64 << 10
 """Distance between marks, which bounds the bytes scanned to reach an entry."""
 
 
@@ -44,19 +43,19 @@ class LogMarks:
         """Entries are about to be removed from the files; ``note`` ends it."""
         self.cuts += 1
 
-    def note(self, segment: int, offset: int, records: Sequence[Record]) -> None:
+    def note(self, segment: int, offset: int, records: list[Record]) -> None:
         """Index a group that was appended at this position."""
         marks = self._marks
         for kind, _, _, index, _ in records:
-            if kind == RecordKind.ENTRY:
+            if kind == ENTRY:
                 if self._is_due or self._is_far(segment, offset):
                     self._is_due = False
                     with self._lock:
                         marks.append(Mark(index, segment, offset))
-            elif kind in (RecordKind.TRUNCATE, RecordKind.RESET):
+            elif kind in (TRUNCATE, RESET):
                 self._is_due = True
                 with self._lock:
-                    while marks and (kind == RecordKind.RESET or marks[-1].first >= index):
+                    while marks and (kind == RESET or marks[-1].first >= index):
                         marks.pop()
         self.cuts += self.cuts % 2
 

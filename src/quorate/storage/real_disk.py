@@ -26,6 +26,7 @@ from time import sleep
 from typing import TypeVar
 
 from quorate.errors import DiskFailed, DiskFull, OutOfResources, Unreadable, WrongDirectory
+from quorate.storage.disk import File
 
 LOCK_NAME = "LOCK"
 NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
@@ -85,7 +86,7 @@ def _with_descriptor(call: Callable[[], _T]) -> _T:
     return call()
 
 
-class RealFile:
+class RealFile(File):
     """An open file; see ``quorate.storage.disk.File``."""
 
     def __init__(self, descriptor: int, name: str) -> None:

@@ -19,28 +19,31 @@ What the format must make possible:
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
+import zlib
 from enum import IntEnum
-from typing import NamedTuple, TypeAlias
-from zlib import crc32
+from typing import Final, NamedTuple, TypeAlias
 
-VERSION = 1
+crc32: Final = zlib.crc32
 
-SEGMENT_MAGIC = b"QUORAWAL"
-GROUP_MAGIC = b"QGRP"
+VERSION: Final = 1
 
-_SEGMENT = struct.Struct(">8sI16s16sQQQQQI4x")
-_GROUP = struct.Struct(">4sIQIII")
-_BODY = struct.Struct(">IBBxxQQ")
-_CRC = struct.Struct(">I")
-_U64 = struct.Struct(">Q")
+SEGMENT_MAGIC: Final = b"QUORAWAL"
+GROUP_MAGIC: Final = b"QGRP"
 
-SEGMENT_HEADER_BYTES = _SEGMENT.size + _CRC.size
-GROUP_HEADER_BYTES = _GROUP.size + _CRC.size
-RECORD_HEADER_BYTES = _CRC.size + _BODY.size
+_SEGMENT: Final = struct.Struct(">8sI16s16sQQQQQI4x")
+_GROUP: Final = struct.Struct(">4sIQIII")
+_BODY: Final = struct.Struct(">IBBxxQQ")
+_CRC: Final = struct.Struct(">I")
+_U64: Final = struct.Struct(">Q")
+_pack_group: Final = _GROUP.pack
+_pack_body: Final = _BODY.pack
+
+SEGMENT_HEADER_BYTES: Final = _SEGMENT.size + _CRC.size
+GROUP_HEADER_BYTES: Final = _GROUP.size + _CRC.size
+RECORD_HEADER_BYTES: Final = _CRC.size + _BODY.size
 assert (SEGMENT_HEADER_BYTES, GROUP_HEADER_BYTES, RECORD_HEADER_BYTES) == (96, 32, 28)
 
-GROUP_BYTES_MAX = (1 << 32) - 1
+GROUP_BYTES_MAX: Final = (1 << 32) - 1
 
 
 class RecordKind(IntEnum):
@@ -53,6 +56,12 @@ class RecordKind(IntEnum):
     RESET = 5  # the log is empty and continues after the snapshot at ``index``
     SPLICE = 6  # lost groups were here: the next one is ``index`` and continues the CRC ``epoch``
 
+
+# Every write compares with these, which is slow with an enum member.
+ENTRY: Final = int(RecordKind.ENTRY)
+HARD_STATE: Final = int(RecordKind.HARD_STATE)
+TRUNCATE: Final = int(RecordKind.TRUNCATE)
+RESET: Final = int(RecordKind.RESET)
 
 Record: TypeAlias = tuple[int, int, int, int, bytes]
 """``(kind, entry kind, epoch, index, payload)``; a plain tuple because there are many."""
@@ -128,27 +137,25 @@ def decode_segment_header(data: bytes) -> DecodedHeader | None:
     return DecodedHeader(version, Stamp(cluster, directory, node), SegmentHeader(*rest), crc)
 
 
-def group_size(records: Sequence[Record]) -> int:
+def group_size(records: list[Record]) -> int:
     """Size of the encoded group in bytes."""
     payloads = sum(len(record[4]) for record in records)
     return GROUP_HEADER_BYTES + RECORD_HEADER_BYTES * len(records) + payloads
 
 
 def encode_group(
-    records: Sequence[Record], *, key: int, sequence: int, chain: int
+    records: list[Record], *, key: int, sequence: int, chain: int
 ) -> tuple[list[bytes], int]:
     """Return the pieces of a group, to be joined once, and the CRC that the next one continues."""
     length = group_size(records) - GROUP_HEADER_BYTES
     assert length <= GROUP_BYTES_MAX
-    header = _GROUP.pack(GROUP_MAGIC, key, sequence, length, len(records), chain)
+    header = _pack_group(GROUP_MAGIC, key, sequence, length, len(records), chain)
     chain = crc32(header)
-    pack_crc = _CRC.pack
-    pack_body = _BODY.pack
-    parts = [header, pack_crc(chain)]
+    parts = [header, chain.to_bytes(4, "big")]
     for kind, entry_kind, epoch, index, payload in records:
-        body = pack_body(len(payload), kind, entry_kind, epoch, index)
+        body = _pack_body(len(payload), kind, entry_kind, epoch, index)
         chain = crc32(payload, crc32(body, chain))
-        parts += (pack_crc(chain), body, payload)
+        parts += (chain.to_bytes(4, "big"), body, payload)
     return parts, chain
 
 

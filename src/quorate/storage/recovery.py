@@ -35,7 +35,11 @@ from quorate.errors import (
 from quorate.storage.disk import Disk, read_around_holes
 from quorate.storage.marks import LogMarks
 from quorate.storage.record import (
+    ENTRY,
+    HARD_STATE,
+    RESET,
     SEGMENT_HEADER_BYTES,
+    TRUNCATE,
     VERSION,
     DecodedHeader,
     Record,
@@ -67,9 +71,9 @@ def segment_numbers(disk: Disk) -> list[int]:
     return sorted(int(match[1]) for match in matches if match)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, init=False)
 class LogState:
-    """The log state needed to continue writing.
+    """The log state needed to continue writing. Never changed once made.
 
     Attributes:
         next_index: of the next entry.
@@ -80,12 +84,20 @@ class LogState:
             one is in use.
     """
 
-    next_index: int = 1
-    floor: int = 0
-    hard_state: bytes | None = None
-    covered: int = 0
+    next_index: int
+    floor: int
+    hard_state: bytes | None
+    covered: int
 
-    def after(self, records: Sequence[Record]) -> LogState:
+    def __init__(
+        self, next_index: int = 1, floor: int = 0, hard_state: bytes | None = None, covered: int = 0
+    ) -> None:
+        self.next_index = next_index
+        self.floor = floor
+        self.hard_state = hard_state
+        self.covered = covered
+
+    def after(self, records: list[Record]) -> LogState:
         """The state after these records.
 
         Raises:
@@ -94,13 +106,13 @@ class LogState:
         next_index, floor, hard_state = self.next_index, self.floor, self.hard_state
         covered = max(self.covered, floor)
         for kind, _, _, index, payload in records:
-            if kind == RecordKind.ENTRY:
+            if kind == ENTRY:
                 if index != next_index:
                     raise InvariantBroken(f"entry {index} where {next_index} must follow")
                 next_index += 1
-            elif kind == RecordKind.HARD_STATE:
+            elif kind == HARD_STATE:
                 hard_state = payload
-            elif kind == RecordKind.TRUNCATE:
+            elif kind == TRUNCATE:
                 if not covered < index <= next_index:
                     raise InvariantBroken(
                         f"truncation at {index} outside of the log {covered + 1} .. {next_index}"
@@ -110,7 +122,7 @@ class LogState:
                 if index >= next_index:
                     raise InvariantBroken(f"compaction to {index} beyond the log's end")
                 floor, covered = max(floor, index), max(covered, index)
-            elif kind == RecordKind.RESET:
+            elif kind == RESET:
                 if index < covered:
                     raise InvariantBroken(f"reset to {index}, before the compacted {covered}")
                 next_index, floor, covered = index + 1, index, index
@@ -140,7 +152,7 @@ class LogImage:
     first: int
     entries: list[Entry] = field(default_factory=list)
 
-    def add(self, records: Sequence[Record]) -> None:
+    def add(self, records: list[Record]) -> None:
         """Apply one group.
 
         Raises:
@@ -148,12 +160,12 @@ class LogImage:
         """
         self.state = self.state.after(records)
         for kind, entry_kind, epoch, index, payload in records:
-            if kind == RecordKind.ENTRY:
+            if kind == ENTRY:
                 self.entries.append(Entry(index, epoch, entry_kind, payload))
-            elif kind == RecordKind.TRUNCATE:
+            elif kind == TRUNCATE:
                 self.first = min(self.first, index)
                 del self.entries[index - self.first :]
-            elif kind == RecordKind.RESET:
+            elif kind == RESET:
                 self.first = index + 1
                 self.entries.clear()
         assert self.first + len(self.entries) == self.state.next_index
@@ -177,15 +189,15 @@ class SegmentUse:
     last_index: int = 0  # highest index among its entries that are still part of the log
 
 
-def note_use(segments: Sequence[SegmentUse], records: Sequence[Record]) -> None:
+def note_use(segments: list[SegmentUse], records: list[Record]) -> None:
     """Update ``last_index`` after ``records`` were written to the last segment."""
     for kind, _, _, index, _ in records:
-        if kind == RecordKind.ENTRY:
+        if kind == ENTRY:
             segments[-1].last_index = index
-        elif kind == RecordKind.TRUNCATE:
+        elif kind == TRUNCATE:
             for segment in segments:
                 segment.last_index = min(segment.last_index, index - 1)
-        elif kind == RecordKind.RESET:
+        elif kind == RESET:
             for segment in segments:
                 segment.last_index = 0
 

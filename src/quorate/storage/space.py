@@ -28,22 +28,22 @@ state does not flap.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
-from typing import NamedTuple
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
 
 from quorate.consensus.entry import Persist
 
-MARGIN_DIVISOR = 8
+MARGIN_DIVISOR: Final = 8
 """The reserve divided by this is kept for votes and terms."""
 
-_GROUP_BYTES = 256
+_GROUP_BYTES: Final = 256
 """Upper bound on a segment header, a group header and the group's hard state."""
 
-_STEP_BYTES = 160
+_STEP_BYTES: Final = 160
 """Upper bound on one step's hard state, truncation and compaction records."""
 
-_RECORD_BYTES = 32
-_CHUNK_BYTES = 2_048
+_RECORD_BYTES: Final = 32
+_CHUNK_BYTES: Final = 2_048
 """Upper bound on the overhead of a snapshot chunk."""
 
 
@@ -67,12 +67,18 @@ class SpaceGauge:
         return self.is_full is not was_full
 
 
-class Need(NamedTuple):
+@dataclass(slots=True, init=False)
+class Need:
     """How much space steps of persistence take, at most."""
 
     log_bytes: int
     beside_log_bytes: int  # for an incoming snapshot
     is_small: bool  # only hard state, truncation and compaction
+
+    def __init__(self, log_bytes: int, beside_log_bytes: int, is_small: bool) -> None:
+        self.log_bytes = log_bytes
+        self.beside_log_bytes = beside_log_bytes
+        self.is_small = is_small
 
 
 def need_of(steps: Sequence[Persist]) -> Need:

@@ -48,7 +48,7 @@ from quorate.storage.identity import (
 from quorate.storage.incoming import INCOMING_NAME, LIST_NAME, IncomingSnapshot
 from quorate.storage.log_reader import read_entries
 from quorate.storage.notes import retire, save_members
-from quorate.storage.record import Record, RecordKind, Stamp
+from quorate.storage.record import ENTRY, HARD_STATE, RESET, TRUNCATE, Record, RecordKind, Stamp
 from quorate.storage.recovery import (
     LogImage,
     LogState,
@@ -236,11 +236,11 @@ class Store:
         records: list[Record] = []
         for step in steps:
             if step.hard_state is not None:
-                records.append((RecordKind.HARD_STATE, 0, 0, 0, step.hard_state))
+                records.append((HARD_STATE, 0, 0, 0, step.hard_state))
             if step.truncate_from is not None:
-                records.append((RecordKind.TRUNCATE, 0, 0, step.truncate_from, b""))
+                records.append((TRUNCATE, 0, 0, step.truncate_from, b""))
             records += [
-                (RecordKind.ENTRY, entry.kind, entry.epoch, entry.index, entry.payload)
+                (ENTRY, entry.kind, entry.epoch, entry.index, entry.payload)
                 for entry in step.entries
             ]
             if step.chunk is not None:
@@ -416,7 +416,7 @@ class Store:
         index, state = chunk.meta.index, self._wal.state
         record: Record = (RecordKind.COMPACT, 0, 0, index, b"")
         if chunk.discard_log or index >= state.next_index:
-            record = (RecordKind.RESET, 0, chunk.meta.epoch, index, b"")
+            record = (RESET, 0, chunk.meta.epoch, index, b"")
         state.after([record])  # validate the record before the snapshot is published
         self._incoming.finish()
         return [record]
@@ -513,9 +513,9 @@ def _open_wal(
     wal = Wal(disk, stamp, settings, scan)
     records: list[Record] = []
     if marker is not None and marker.is_pending and marker.hard_state is not None:
-        records.append((RecordKind.HARD_STATE, 0, 0, 0, marker.hard_state))
+        records.append((HARD_STATE, 0, 0, 0, marker.hard_state))
     if snapshot is not None and _contradicts(image, snapshot):
-        records.append((RecordKind.RESET, 0, snapshot.epoch, index, b""))
+        records.append((RESET, 0, snapshot.epoch, index, b""))
     image.add(records)
     wal.append(records)
     assert wal.state == image.state

@@ -17,15 +17,15 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from quorate.errors import DiskFailed
 from quorate.storage.disk import Disk, File
 from quorate.storage.marks import LogMarks
 from quorate.storage.record import (
+    HARD_STATE,
+    RESET,
     SEGMENT_HEADER_BYTES,
+    TRUNCATE,
     Record,
-    RecordKind,
     SegmentHeader,
     Stamp,
     encode_group,
@@ -35,8 +35,6 @@ from quorate.storage.record import (
 )
 from quorate.storage.recovery import LogState, Scan, SegmentUse, note_use, segment_name
 from quorate.storage.settings import StorageSettings
-
-_CUTTING = (RecordKind.TRUNCATE, RecordKind.RESET)
 
 
 class Wal:
@@ -107,7 +105,7 @@ class Wal:
         end = self._offset + size_bytes
         return not self._must_rotate and end <= min(self._filled, self._settings.segment_bytes)
 
-    def append(self, records: Sequence[Record]) -> None:
+    def append(self, records: list[Record]) -> None:
         """Write one group and sync it. An empty group proves that all earlier ones were durable.
 
         Raises:
@@ -120,11 +118,12 @@ class Wal:
         after = self.state.after(records)
         if after.hard_state is not None and after.hard_state is self.state.hard_state:
             # In every group, so that damage elsewhere never leaves term and vote in doubt.
-            records = [(RecordKind.HARD_STATE, 0, 0, 0, after.hard_state), *records]
-        if any(record[0] in _CUTTING for record in records):
+            records = [(HARD_STATE, 0, 0, 0, after.hard_state), *records]
+        if any(record[0] in (TRUNCATE, RESET) for record in records):
             self.marks.begin_cut()
+        size = group_size(records)
         if self._must_rotate or (
-            self._offset + group_size(records) > self._settings.segment_bytes
+            self._offset + size > self._settings.segment_bytes
             and self._offset > SEGMENT_HEADER_BYTES
         ):
             self._begin_segment(records)
@@ -133,7 +132,7 @@ class Wal:
         self.state = after
         self._is_broken = False
         note_use(self._segments, records)
-        begin = self._offset - group_size(records)
+        begin = self._offset - size
         self.marks.note(self._segments[-1].number, begin, records)
 
     def drop_unneeded(self) -> None:
@@ -193,7 +192,7 @@ class Wal:
         else:
             self._disk.remove(name)
 
-    def _begin_segment(self, records: Sequence[Record]) -> None:
+    def _begin_segment(self, records: list[Record]) -> None:
         """Start the next file with a header and ``records``, in one write."""
         number = self._segments[-1].number + 1 if self._segments else 1
         name = segment_name(number)
@@ -219,7 +218,7 @@ class Wal:
         self._segments.append(SegmentUse(number))
         self._must_rotate = False
 
-    def _write(self, records: Sequence[Record], header: bytes, chain: int) -> None:
+    def _write(self, records: list[Record], header: bytes, chain: int) -> None:
         """Write a group, after ``header`` if there is one, and sync."""
         file = self._file
         assert file is not None

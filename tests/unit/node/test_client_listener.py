@@ -244,3 +244,13 @@ def test_the_server_learns_who_ended_a_connection(end: str, by_client: bool) -> 
         assert server.named("client_closed") == [("client_closed", 1, by_client)]
 
     run(story)
+
+
+def test_only_a_client_that_is_alone_gets_its_turn_at_once() -> None:
+    """Clients that take turns share a turn, and one chunk of another client ends the privilege."""
+    asked: list[str] = []
+    clients = ClientListener(FakeServer(), lambda: asked.append("s"), BOUNDS)
+    clients.wake_now = lambda: asked.append("N")
+    for conn in (1, 2, 1, 2, 1, 1, 1, 1, 1, 2, 1):
+        clients.heard(conn)
+    assert "".join(asked) == "sssssssNNss"

@@ -318,3 +318,39 @@ def test_a_leader_waits_for_its_disk_only_if_nobody_waits_for_an_answer() -> Non
         await eventually(lambda: ("disk", "now", second) in recorder.done)
 
     run(story)
+
+
+def test_a_turn_at_once_never_starts_inside_another() -> None:
+    """A transport that delivers bytes when it is resumed gets the next turn."""
+
+    async def story() -> None:
+        server = FakeServer()
+        driver, _ = build(server, [])
+        driver._clients.resume = lambda _: driver.wake_now()
+        server.turns.append(FakeTurn(resumes=[1]))
+        driver.wake_now()
+        assert server.takes == 1
+        await eventually(lambda: server.takes == 2)
+
+    run(story)
+
+
+def test_the_timer_of_an_earlier_commit_announces_no_fresh_one(monkeypatch) -> None:
+    """The next entry gets time to carry the commit index; without one it is announced."""
+    now = [0.0]
+    monkeypatch.setattr("quorate.node.driver.monotonic", lambda: now[0])
+
+    async def story() -> None:
+        server = FakeServer()
+        driver, _ = build(server, [])
+        commit, entry = FakeTurn(announce_soon=True), FakeTurn(persists=[Persist(1)])
+        for turn in (commit, entry, commit):
+            now[0] += 0.0004
+            server.turns.append(turn)
+            driver.wake_now()
+        driver._announce()
+        assert server.named("announce") == []
+        now[0] += 0.001
+        await eventually(lambda: server.named("announce"))
+
+    run(story)

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
 from quorate.consensus.membership import Configuration
@@ -45,21 +45,27 @@ from quorate.consensus.raft.messages import (
 )
 from quorate.errors import RemoteProtocolError
 
-_APPEND, _INSTALL_CHUNK = 3, 11
+_APPEND: Final = 3
+_APPEND_REPLY: Final = 4
+_INSTALL_CHUNK: Final = 11
+_BATCH: Final = int(EntryKind.BATCH)
 
-_APPEND_HEADER = struct.Struct(">BQQQQI")  # kind, term, prev index, prev term, commit, count
-_ENTRY_HEADER = struct.Struct(">QBI")  # epoch, kind, payload length
-_CHUNK_HEADER = struct.Struct(">BQQQQ?BI")
+_APPEND_HEADER: Final = struct.Struct(">BQQQQI")  # kind, term, prev index, prev term, commit, count
+_ENTRY_HEADER: Final = struct.Struct(">QBI")  # epoch, kind, payload length
+_APPEND_HEADER_BYTES: Final = _APPEND_HEADER.size
+_ENTRY_HEADER_BYTES: Final = _ENTRY_HEADER.size
+_REPLY: Final = struct.Struct(">BQQ")  # kind, term, match index
+_REPLY_BYTES: Final = _REPLY.size
+_CHUNK_HEADER: Final = struct.Struct(">BQQQQ?BI")
 """Kind, term, index, epoch, offset, last; lengths of identity and configuration."""
 
-IDENTITY_BYTES_MAX = 64
-_CHUNK_FLAG_AT = struct.calcsize(">BQQQQ")
+IDENTITY_BYTES_MAX: Final = 64
+_CHUNK_FLAG_AT: Final = struct.calcsize(">BQQQQ")
 
 # Messages of fixed fields: kind byte, class, layout after the kind byte, fields in order.
-_FIXED: tuple[tuple[int, type[Any], str, tuple[str, ...]], ...] = (
+_FIXED: Final[tuple[tuple[int, type[Any], str, tuple[str, ...]], ...]] = (
     (1, VoteRequest, "QQQ??", ("term", "last_index", "last_term", "is_pre_vote", "is_forced")),
     (2, VoteReply, "QQ??", ("term", "request_term", "is_pre_vote", "is_granted")),
-    (4, AppendReply, "QQ", ("term", "match_index")),
     (5, AppendRejected, "QQQQ", ("term", "rejected_index", "conflict_term", "conflict_index")),
     (6, Heartbeat, "QQQ", ("term", "commit_index", "round")),
     (7, HeartbeatReply, "QQ", ("term", "round")),
@@ -116,38 +122,35 @@ def _encode_append(message: Append) -> bytes:
             len(entries),
         )
     ]
-    pack = _ENTRY_HEADER.pack
-    parts.extend([pack(entry.epoch, entry.kind, len(entry.payload)) for entry in entries])
-    parts.extend([entry.payload for entry in entries])
+    parts += [_ENTRY_HEADER.pack(entry.epoch, entry.kind, len(entry.payload)) for entry in entries]
+    parts += [entry.payload for entry in entries]
     return b"".join(parts)
 
 
 def _decode_append(data: bytes) -> Append:
     size = len(data)
-    if size < _APPEND_HEADER.size:
+    if size < _APPEND_HEADER_BYTES:
         raise RemoteProtocolError(f"Append has {size} bytes, less than its header")
-    _, term, prev_index, prev_term, commit_index, count = _APPEND_HEADER.unpack_from(data)
-    position = _APPEND_HEADER.size
-    payload_at = position + count * _ENTRY_HEADER.size
+    header: tuple[int, int, int, int, int, int] = _APPEND_HEADER.unpack_from(data)
+    _, term, prev_index, prev_term, commit_index, count = header
+    position = _APPEND_HEADER_BYTES
+    payload_at = position + count * _ENTRY_HEADER_BYTES
     if payload_at > size:
         raise RemoteProtocolError(f"Append announces {count} entries in {size} bytes")
     entries: list[Entry] = []
     index, epoch_before = prev_index, prev_term
     for _ in range(count):
-        epoch, kind, length = _ENTRY_HEADER.unpack_from(data, position)
-        position += _ENTRY_HEADER.size
+        fields: tuple[int, int, int] = _ENTRY_HEADER.unpack_from(data, position)
+        epoch, kind, length = fields
+        position += _ENTRY_HEADER_BYTES
         index += 1
         if not epoch_before <= epoch <= term:
             raise RemoteProtocolError(f"entry {index} has epoch {epoch} after {epoch_before}")
-        if kind > EntryKind.WITHHELD:
-            raise RemoteProtocolError(f"entry {index} has unknown kind {kind}")
         if payload_at + length > size:
             raise RemoteProtocolError(f"entry {index} announces {length} bytes beyond the end")
         payload = data[payload_at : payload_at + length]
-        if kind == EntryKind.CONFIGURATION:
-            Configuration.decode(payload)  # refuse it here rather than when it is in the log
-        elif kind == EntryKind.WITHHELD and length:
-            raise RemoteProtocolError(f"entry {index} is withheld and has {length} bytes")
+        if kind != _BATCH:
+            _check_other_kind(index, kind, payload)
         entries.append(Entry(index, epoch, kind, payload))
         payload_at += length
         epoch_before = epoch
@@ -156,6 +159,22 @@ def _decode_append(data: bytes) -> Append:
     if prev_term > term:
         raise RemoteProtocolError(f"Append of term {term} follows an entry of term {prev_term}")
     return Append(term, prev_index, prev_term, commit_index, entries)
+
+
+def _check_other_kind(index: int, kind: int, payload: bytes) -> None:
+    if kind > EntryKind.WITHHELD:
+        raise RemoteProtocolError(f"entry {index} has unknown kind {kind}")
+    if kind == EntryKind.CONFIGURATION:
+        Configuration.decode(payload)  # refuse it here rather than when it is in the log
+    elif kind == EntryKind.WITHHELD and payload:
+        raise RemoteProtocolError(f"entry {index} is withheld and has {len(payload)} bytes")
+
+
+def _decode_reply(data: bytes) -> AppendReply:
+    if len(data) != _REPLY_BYTES:
+        raise RemoteProtocolError(f"AppendReply has {len(data)} bytes, expected {_REPLY_BYTES}")
+    fields: tuple[int, int, int] = _REPLY.unpack(data)
+    return AppendReply(fields[1], fields[2])
 
 
 def _encode_chunk(message: InstallChunk) -> bytes:
@@ -202,13 +221,11 @@ def _decode_chunk(data: bytes) -> InstallChunk:
     )
 
 
-_ENCODERS: dict[type[Any], Callable[[Any], bytes]] = {
-    Append: _encode_append,
+_ENCODERS: Final[dict[type[Any], Callable[[Any], bytes]]] = {
     InstallChunk: _encode_chunk,
     **{cls: _fixed_encoder(kind, layout, fields) for kind, cls, layout, fields in _FIXED},
 }
-_DECODERS: dict[int, Callable[[bytes], RaftMessage]] = {
-    _APPEND: _decode_append,
+_DECODERS: Final[dict[int, Callable[[bytes], RaftMessage]]] = {
     _INSTALL_CHUNK: _decode_chunk,
     **{kind: _fixed_decoder(cls, layout) for kind, cls, layout, _ in _FIXED},
 }
@@ -216,6 +233,10 @@ _DECODERS: dict[int, Callable[[bytes], RaftMessage]] = {
 
 def encode(message: RaftMessage) -> bytes:
     """Turn a message into bytes."""
+    if isinstance(message, AppendReply):  # the two messages of every write skip the tables
+        return _REPLY.pack(_APPEND_REPLY, message.term, message.match_index)
+    if isinstance(message, Append):
+        return _encode_append(message)
     return _ENCODERS[type(message)](message)
 
 
@@ -227,13 +248,17 @@ def decode(data: bytes) -> RaftMessage:
     """
     if not data:
         raise RemoteProtocolError("an empty message")
+    if data[0] == _APPEND:
+        return _decode_append(data)
+    if data[0] == _APPEND_REPLY:
+        return _decode_reply(data)
     decoder = _DECODERS.get(data[0])
     if decoder is None:
         raise RemoteProtocolError(f"unknown kind of message {data[0]}")
     return decoder(data)
 
 
-_HARD_STATE = struct.Struct(">QI")
+_HARD_STATE: Final = struct.Struct(">QI")
 
 
 def encode_hard_state(term: int, voted_for: int) -> bytes:

@@ -19,7 +19,7 @@ would be passed around), and messages that mutate state outside ``step``.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 from quorate.consensus.engine import (
     NO_LEADER,
@@ -29,6 +29,7 @@ from quorate.consensus.engine import (
     DiskSpace,
     Draw,
     Effects,
+    Engine,
     EngineStatistics,
     Event,
     HardStatePersisted,
@@ -85,8 +86,8 @@ from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
 
 
-class RaftEngine:
-    """One node's Raft, behind the Engine interface."""
+class RaftEngine(Engine):
+    """One node's Raft. It names its protocol, so that compiled callers skip look-ups by name."""
 
     def __init__(
         self,
@@ -402,10 +403,10 @@ def _on_term_notice(state: RaftState, sender: int, message: TermNotice) -> None:
     assert message.term == state.term, "terms are settled before"
 
 
-_WITHOUT_TERM = (VoteRequest, VoteReply, RemovalNotice)
+_WITHOUT_TERM: Final = (VoteRequest, VoteReply, RemovalNotice)
 """Messages exempt from the term check in ``_on_received``."""
 
-_ON_EVENT: dict[type[Any], Callable[[RaftState, Any], None]] = {
+_ON_EVENT: Final[dict[type[Any], Callable[[RaftState, Any], None]]] = {
     Tick: _on_tick,
     Clock: _on_clock,
     Received: _on_received,
@@ -424,7 +425,7 @@ _ON_EVENT: dict[type[Any], Callable[[RaftState, Any], None]] = {
     LogRead: _on_log_read,
 }
 
-_ON_MESSAGE: dict[type[Any], Callable[[RaftState, int, Any], None]] = {
+_ON_MESSAGE: Final[dict[type[Any], Callable[[RaftState, int, Any], None]]] = {
     VoteRequest: election.on_vote_request,
     VoteReply: election.on_vote_reply,
     Append: follower.on_append,

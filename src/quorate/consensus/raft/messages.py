@@ -5,7 +5,7 @@ one exception: a request for a pre-vote carries the term that its sender *would*
 ``codec.py`` encodes them; the sender's id travels outside the message.
 
 The classes are mutable only because frozen dataclasses are three times slower to build; a message
-is never modified.
+is never modified. Frequent messages have explicit constructors, which mypyc compiles.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class VoteReply:
     is_granted: bool
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, init=False)
 class Append:
     """Entries that follow ``prev_index`` (AppendEntries, §5.3)."""
 
@@ -51,13 +51,26 @@ class Append:
     commit_index: int
     entries: list[Entry]
 
+    def __init__(
+        self, term: int, prev_index: int, prev_term: int, commit_index: int, entries: list[Entry]
+    ) -> None:
+        self.term = term
+        self.prev_index = prev_index
+        self.prev_term = prev_term
+        self.commit_index = commit_index
+        self.entries = entries
 
-@dataclass(slots=True)
+
+@dataclass(slots=True, init=False)
 class AppendReply:
     """Everything up to ``match_index`` equals the leader's log *and is on this node's disk*."""
 
     term: int
     match_index: int
+
+    def __init__(self, term: int, match_index: int) -> None:
+        self.term = term
+        self.match_index = match_index
 
 
 @dataclass(slots=True)
@@ -74,13 +87,18 @@ class AppendRejected:
     conflict_index: int
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, init=False)
 class Heartbeat:
     """Asserts leadership and carries the commit index. Rounds other than 0 are echoed (§6.4)."""
 
     term: int
     commit_index: int
     round: int
+
+    def __init__(self, term: int, commit_index: int, round: int) -> None:  # noqa: A002
+        self.term = term
+        self.commit_index = commit_index
+        self.round = round
 
 
 @dataclass(slots=True)

@@ -505,10 +505,9 @@ class RaftState:
         ):
             return
         self.sequence += 1
-        persist = Persist(self.sequence)
-        if last > handed:
-            persist.entries = self.log.since(handed + 1)
-            self.handed_index = last
+        entries = self.log.since(handed + 1) if last > handed else []
+        persist = Persist(self.sequence, entries=entries)
+        self.handed_index += len(entries)
         if self.is_hard_dirty:
             persist.hard_state = encode_hard_state(self.term, self.voted_for)
             self.is_hard_dirty = False

@@ -2,14 +2,13 @@
 
 Other metrics are counted where they occur and read at scrape time (``metric_catalogue.py``).
 Observations are per fsync, batch, tick, snapshot or garbage collection, never per request; each
-costs one bisection of about a dozen bounds.
+costs a few comparisons.
 
 Invariant: a histogram is cumulative, never overflows and has a fixed size.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -33,14 +32,19 @@ class Histogram:
 
     def __init__(self, bounds: Sequence[float] = FINE_SECONDS) -> None:
         assert list(bounds) == sorted(set(bounds))
-        self.bounds = tuple(bounds)
+        self.bounds = tuple(float(bound) for bound in bounds)
         self.counts = [0] * (len(bounds) + 1)
         self.total = 0.0
         self.maximum = 0.0
 
     def observe(self, value: float) -> None:
         """Count one observation."""
-        self.counts[bisect_left(self.bounds, value)] += 1
+        bucket = 0
+        for bound in self.bounds:  # most values are in the first few buckets
+            if value <= bound:
+                break
+            bucket += 1
+        self.counts[bucket] = self.counts[bucket] + 1
         self.total += value
         if value > self.maximum:
             self.maximum = value

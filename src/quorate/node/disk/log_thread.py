@@ -18,23 +18,27 @@ Invariants:
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Sequence
 from queue import Empty, SimpleQueue
-from time import monotonic
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 from quorate.consensus.entry import Persist
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.storage.space import next_write
 
-NOW_BYTES_MAX = 4 << 10
+monotonic: Final = time.monotonic
+
+NOW_BYTES_MAX: Final = 4 << 10
 """Largest inline write, about twenty requests. With more, the loop has other work to overlap."""
 
-SPACE_RETRY_SECONDS = 0.1
+SPACE_RETRY_SECONDS: Final = 0.1
 """Retry interval for steps that do not fit on the disk."""
 
-SLOW_SECONDS = 0.005
-COOLDOWN_SECONDS = 1.0
+SLOW_SECONDS: Final = 0.025
+"""A quarter of the default heartbeat. Healthy disks take 5 ms too often for a lower limit."""
+
+COOLDOWN_SECONDS: Final = 1.0
 """How long inline writes stay disabled after a slow one."""
 
 
@@ -189,6 +193,8 @@ class DiskThread:
             step = self._queue.get(timeout=wait_seconds)
             while step is not None:
                 waiting.append(step)
+                if self._queue.empty():  # cheaper than the exception
+                    return False
                 step = self._queue.get_nowait()
         except Empty:
             return False

@@ -331,11 +331,11 @@ class IncomingConnection(asyncio.Protocol):
                 return
             if not self._node_id and self._receiver.hello is not None and not self._judge():
                 return
-            received, node_id = self._network.server.peer_received, self._node_id
+            server, node_id = self._network.server, self._node_id
             for channel, payload in frames:
                 if channel == CONTROL_CHANNEL:
                     raise RemoteProtocolError("a verdict from the side that dialled")
-                received(node_id, channel, payload)
+                server.peer_received(node_id, channel, payload)
         except RemoteProtocolError as error:
             who = f"node {self._node_id}" if self._node_id else "an unidentified peer"
             LINK_DROPPED.say(who=who, address=self._host, error=error)

@@ -15,9 +15,28 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Sequence
+from typing import Final
 
-_PARTS_MAX = 256  # well below IOV_MAX
-_NO_DESCRIPTOR = -1
+_PARTS_MAX: Final = 256  # well below IOV_MAX
+_NO_DESCRIPTOR: Final = -1
+_JOIN_BYTES_MAX: Final = 16 << 10
+"""Up to this size, copying the parts together costs less than a vectored write."""
+_write: Final = os.write
+
+
+def write_one(transport: asyncio.Transport, descriptor: int, data: bytes) -> None:
+    """``write_now`` for a single part."""
+    if transport.is_closing():
+        return
+    if descriptor >= 0 and transport.get_write_buffer_size() == 0:
+        try:
+            sent = _write(descriptor, data)
+        except OSError:  # full, or broken: the transport finds out which
+            sent = 0
+        if sent == len(data):
+            return
+        data = data[sent:]
+    transport.writelines((data,))
 
 
 def write_now(transport: asyncio.Transport, descriptor: int, parts: Sequence[bytes]) -> None:
@@ -25,30 +44,21 @@ def write_now(transport: asyncio.Transport, descriptor: int, parts: Sequence[byt
 
     Errors are not raised: the transport meets them itself and loses its connection.
     """
+    size = sum(len(part) for part in parts)
+    if size <= _JOIN_BYTES_MAX or len(parts) > _PARTS_MAX:
+        write_one(transport, descriptor, b"".join(parts))
+        return
     if transport.is_closing():
         return
-    if descriptor < 0:
-        transport.writelines(parts)
-        return
-    if len(parts) > _PARTS_MAX:
-        parts = (b"".join(parts),)
-    if transport.get_write_buffer_size() == 0:
-        parts = _try(descriptor, parts)
-        if not parts:
+    if descriptor >= 0 and transport.get_write_buffer_size() == 0:
+        try:
+            sent = os.writev(descriptor, parts)
+        except OSError:
+            sent = 0
+        if sent == size:
             return
+        parts = [b"".join(parts)[sent:]]
     transport.writelines(parts)
-
-
-def _try(descriptor: int, parts: Sequence[bytes]) -> Sequence[bytes]:
-    """Write what the socket takes; return the rest."""
-    try:
-        sent = os.writev(descriptor, parts)
-    except OSError:  # full, or broken: the transport finds out which
-        return parts
-    missing = sum(map(len, parts)) - sent
-    if not missing:
-        return ()
-    return (b"".join(parts)[-missing:],)
 
 
 def descriptor_of(transport: asyncio.Transport) -> int:
