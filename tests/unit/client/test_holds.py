@@ -9,12 +9,13 @@ import pytest
 from scripted_service import Story, stat
 
 import quorate
-from quorate.client.core import layout, requests
+from quorate.client.core import requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.lease import Lease
 from quorate.client.core.participant import Stage
 from quorate.client.core.watching import WatchInbox
 from quorate.errors import RemoteProtocolError
+from quorate.protocol import recipe_layout as layout
 from quorate.protocol.extensions import OWN_SESSION_PREFIX, Granted, encode_granted
 from quorate.protocol.jute import Reader, encode_buffer, encode_strings
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode

@@ -15,13 +15,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
-from quorate.client.core import layout, requests
-from quorate.client.core.layout import EXCLUSIVE, SHARED, Place
+from quorate.client.core import requests
 from quorate.client.core.lease import MARGIN_PARTS
 from quorate.client.core.participant import Participant, Stage, Steps, ask
 from quorate.client.errors import BadVersion, NodeExists, NoNode, Refused, Unreachable
 from quorate.client.values import OPEN_ACL, AclEntry, Stat
 from quorate.errors import Overloaded, QuorateError
+from quorate.protocol import recipe_layout as layout
+from quorate.protocol.recipe_layout import EXCLUSIVE, SHARED, Place
 
 
 class ContenderCore(Participant):

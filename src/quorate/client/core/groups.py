@@ -12,10 +12,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 from itertools import takewhile
 
-from quorate.client.core import layout, requests
+from quorate.client.core import requests
 from quorate.client.core.participant import Participant, Stage, Steps, ask
 from quorate.client.errors import BadVersion, ExpiredMeanwhile, NoNode
 from quorate.client.values import OPEN_ACL, AclEntry
+from quorate.protocol import recipe_layout as layout
 
 
 class MemberCore(Participant):

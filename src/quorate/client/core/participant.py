@@ -22,12 +22,12 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, cast
 
 from quorate.client.address import encode_path, join
 from quorate.client.core import requests
-from quorate.client.core.layout import Place
 from quorate.client.core.requests import Request
 from quorate.client.core.watching import WatchInbox
 from quorate.client.errors import NoAuth, NodeExists, NoNode, SessionExpired, Unreachable
 from quorate.client.values import OPEN_ACL, AclEntry, EventKind, Stat
 from quorate.errors import OutcomeUnknown, Overloaded, QuorateError, UsageError
+from quorate.protocol.recipe_layout import Place
 
 if TYPE_CHECKING:
     from quorate.client.core.session import SessionCore

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.client.caller import Interruption, current
 from quorate.client.clock import due, now_ms
-from quorate.client.core import layout
 from quorate.client.core.contender import ContenderCore
 from quorate.client.engine import Engine
 from quorate.client.errors import HoldLost, HoldLostMeanwhile, TimedOutBefore
@@ -16,6 +15,7 @@ from quorate.client.recipes.follow import read_queue
 from quorate.client.recipes.hold import Hold
 from quorate.client.values import Contender
 from quorate.errors import UsageError
+from quorate.protocol import recipe_layout as layout
 
 if TYPE_CHECKING:
     from quorate.client.client import Client

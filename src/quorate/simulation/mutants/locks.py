@@ -15,7 +15,6 @@ from typing import Any
 
 from quorate.client.core import lease, participant, requests
 from quorate.client.core.contender import ContenderCore
-from quorate.client.core.layout import SHARED, Place
 from quorate.client.core.lease import Lease
 from quorate.client.core.participant import Participant, Stage, Steps
 from quorate.client.core.participants import Participants
@@ -23,6 +22,7 @@ from quorate.client.core.session import SessionCore
 from quorate.client.errors import SessionExpired
 from quorate.client.values import EventKind
 from quorate.errors import QuorateError
+from quorate.protocol.recipe_layout import SHARED, Place
 from quorate.protocol.zookeeper import REPLY_HEADER, Xid
 from quorate.service import service
 from quorate.service.batch import Expire

@@ -11,10 +11,10 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Generic, Self, TypeVar
 
 from quorate.client.clock import due, left
-from quorate.client.core import layout
 from quorate.client.errors import ClientClosed, NoNode, Unreachable
 from quorate.client.sync.watch import Watch
 from quorate.client.values import Contender, Znode
+from quorate.protocol import recipe_layout as layout
 
 if TYPE_CHECKING:
     from quorate.client.sync.client import Client

@@ -8,7 +8,6 @@ from types import TracebackType
 from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.client.clock import due, now_ms
-from quorate.client.core import layout
 from quorate.client.core.contender import ContenderCore
 from quorate.client.errors import HoldLost, HoldLostMeanwhile, TimedOutBefore
 from quorate.client.sync.caller import Interruption, current
@@ -17,6 +16,7 @@ from quorate.client.sync.recipes.follow import read_queue
 from quorate.client.sync.recipes.hold import Hold
 from quorate.client.values import Contender
 from quorate.errors import UsageError
+from quorate.protocol import recipe_layout as layout
 
 if TYPE_CHECKING:
     from quorate.client.sync.client import Client

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Self
 
 from quorate.client.clock import due
 from quorate.client.core.groups import MemberCore
-from quorate.client.core.layout import MEMBER
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.follow import Changes, read_queue
 from quorate.client.values import AclEntry
 from quorate.errors import UsageError
+from quorate.protocol.recipe_layout import MEMBER
 
 if TYPE_CHECKING:
     from quorate.client.sync.client import Client
