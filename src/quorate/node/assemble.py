@@ -123,12 +123,13 @@ def make_server(
     bootstrap: Bootstrap,
     clock: Clock,
     measures: Measures,
+    build: Callable[..., CoordinationServer],
 ) -> CoordinationServer:
     """Build the pure server from settings and what the disk held."""
     first = bootstrap.first_configuration()
     if recovered.damage is not None and bootstrap.last_known is not None:
         first = bootstrap.last_known  # the founders may be just this node, and the log is damaged
-    server = CoordinationServer(
+    server = build(
         node_id=settings.node_id,
         incarnation=store.identity.incarnation,
         configuration=first,

@@ -553,6 +553,24 @@ PROGRAM_BUSY = Event(
     "the program's threads keep delaying this member: transferring leadership to node {successor}",
     "embedded members only; a delayed leader slows the clients of all nodes",
 )
+RECORDING_STARTED = Event(
+    "recording_started",
+    INFO,
+    "recording to {directory}",
+    "with --record: at start-up, and after a pause",
+)
+RECORDING_PAUSED = Event(
+    "recording_paused",
+    WARNING,
+    "recording paused for {seconds} s: {reason}",
+    "the node goes on, and the recording has a gap",
+)
+RECORDING_ENDED = Event(
+    "recording_ended",
+    INFO,
+    "recording ended at index {index} with state digest {digest}",
+    "a replay must reach this digest",
+)
 LINES_LEFT_OUT = Event(
     "lines_left_out",
     INFO,

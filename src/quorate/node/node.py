@@ -10,9 +10,10 @@ from __future__ import annotations
 import asyncio
 import os
 import resource
+import time
 import traceback
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from quorate import __version__, build_info
 from quorate.consensus.entry import Recovered
@@ -22,6 +23,7 @@ from quorate.identity.incarnations import start_of
 from quorate.identity.peer_checks import OLD_COPY, PeerChecks
 from quorate.node import events, exit_codes
 from quorate.node.admin.cluster import ClusterPages, why_not
+from quorate.node.admin.live_page import add_live_pages, write_stages
 from quorate.node.admin.measures import Measures
 from quorate.node.admin.metric_catalogue import METRICS, MetricSources
 from quorate.node.admin.metrics import render
@@ -64,6 +66,9 @@ from quorate.replication.eras import newest_in_log
 from quorate.service.server import CoordinationServer
 from quorate.storage.notes import OLD_COPY_NAME, REMOVED_NAME
 from quorate.storage.store import Store
+
+if TYPE_CHECKING:
+    from quorate.node.recording.recorder import Recorder
 
 _RESERVED_DESCRIPTORS = 256  # WAL, snapshots, listeners, peer and admin connections
 _BURST_DESCRIPTORS = 2 * BACKLOG
@@ -111,7 +116,10 @@ class Node:
         self._log = owner.log
         clock = clock_of(os.environ)
         self._measures = measures = Measures()
-        server = make_server(settings, store, recovered, bootstrap, clock, measures)
+        self._recorder = _make_recorder(settings, bootstrap)
+        build = CoordinationServer if self._recorder is None else self._recorder.make_server
+        server = make_server(settings, store, recovered, bootstrap, clock, measures, build)
+        self._turn_logger = TurnLogger(settings.node_id)
         self._server = server
         bootstrap = located_by(bootstrap, settings.node_id, server.configuration())
         self._bootstrap = bootstrap
@@ -121,7 +129,7 @@ class Node:
             self._broken,
             observes_clock=settings.reads == "lease",
             measures=measures,
-            log_turn=TurnLogger(settings.node_id).log,
+            log_turn=self._turn_logger.log,
         )
         self._clients = ClientListener(server, driver.wake, _client_bounds(settings, owner))
         self._damage = recovered.damage
@@ -318,6 +326,9 @@ class Node:
             "incarnation": start_of(self._store.identity.incarnation),
             "linked": self._peers.linked(),
             "peer_versions": self._peers.versions(),
+            "date_ms": time.time_ns() // 1_000_000,
+            "leaders": list(self._turn_logger.leaders),
+            "write_stages": write_stages(self._measures),
         }
 
     def metrics(self) -> str:
@@ -388,9 +399,12 @@ class Node:
 
         Raises:
             OSError: one of them cannot be used.
+            SettingsError: the directory of ``--record`` cannot be used.
         """
         try:
             await self._listen()
+            if self._recorder is not None:
+                self._recorder.start()
         except BaseException:  # including cancellation while waiting
             for listener in self._listeners.values():
                 listener.close()
@@ -411,13 +425,15 @@ class Node:
             ).answer
             add_zookeeper_pages(
                 pages,
-                words=self._server.service.words,
+                server=self._server,
                 status=self.status,
                 settings=settings,
                 store=self._store,
                 measures=self._measures,
                 refusal=refusal,
             )
+            shows_notes = not settings.required_schemes
+            add_live_pages(pages, self._server.service.tree, shows_notes=shows_notes)
             connect, admin = pages.connect, self._security.admin
             secured = admin.secure(connect) if admin else connect
             await self._listen_on("--admin-listen", (settings.admin_listen,), secured)
@@ -585,7 +601,17 @@ class Node:
         seconds = self._settings.drain_timeout_ms / 1000
         if not self._disk.stop(seconds) or not self._snapshots.stop(seconds):
             events.DISK_UNFINISHED.say(seconds=seconds)
+        if self._recorder is not None:
+            self._recorder.stop(self.why_stopped, seconds)
         self._manager.close()
+
+
+def _make_recorder(settings: NodeSettings, bootstrap: Bootstrap) -> Recorder | None:
+    if settings.record is None:
+        return None
+    from quorate.node.recording.recorder import Recorder  # noqa: PLC0415 - rarely needed
+
+    return Recorder(settings.record, settings.record_bytes, bootstrap.cluster_id.hex())
 
 
 def _is_a_bug(error: BaseException) -> bool:

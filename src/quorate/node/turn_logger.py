@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import time
+from collections import deque
+
 from quorate.consensus.engine import NO_LEADER, Leadership
 from quorate.node import events
 from quorate.service.server import ServerTurn
 
+_LEADERS_MAX = 50
 _BY_CLIENT = frozenset({"hung up", "the client closed its session", "four-letter word"})
 _BY_ROLE = {
     "candidate": events.CAMPAIGNING,
@@ -15,11 +19,16 @@ _BY_ROLE = {
 
 
 class TurnLogger:
-    """Converts one node's turns to log events."""
+    """Converts one node's turns to log events.
+
+    Attributes:
+        leaders: the latest changes of leader that this node saw, with dates; leader 0: none.
+    """
 
     def __init__(self, node_id: int) -> None:
         self._node_id = node_id
         self._leader = NO_LEADER
+        self.leaders: deque[dict[str, int]] = deque(maxlen=_LEADERS_MAX)
 
     def log(self, turn: ServerTurn) -> None:
         """Log this turn's events."""
@@ -51,4 +60,7 @@ class TurnLogger:
             events.LEADER_KNOWN.say(leader=leader, epoch=epoch)
         elif established:
             events.SERVING.say(epoch=epoch)
+        if leader != self._leader or (leader != NO_LEADER and epoch != self.leaders[-1]["epoch"]):
+            since_ms = time.time_ns() // 1_000_000
+            self.leaders.append({"leader": leader, "epoch": epoch, "since_ms": since_ms})
         self._leader = leader

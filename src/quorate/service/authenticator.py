@@ -110,12 +110,14 @@ class Authenticator:
 
     Attributes:
         find_user: returns a SASL user's password hashes; None disables SASL.
+        prove: the only reader of passwords; a replay replaces it by its recorded results.
     """
 
     def __init__(self, settings: ServiceSettings, random_bytes: Callable[[int], bytes]) -> None:
         self._settings = settings
         self._random_bytes = random_bytes
         self.find_user: Callable[[str], Secrets | None] | None = None
+        self.prove: Callable[[Credentials, str, bytes], tuple[Identity, ...]] = self._prove
 
     def guard(
         self, connection: ClientConnection, credentials: Credentials
@@ -130,7 +132,7 @@ class Authenticator:
         shown = [("x509", credentials.subject)] if credentials.subject else []
         return (("ip", plain_address(address)), *self._admit(credentials, shown))
 
-    def prove(self, credentials: Credentials, address: str, frame: bytes) -> tuple[Identity, ...]:
+    def _prove(self, credentials: Credentials, address: str, frame: bytes) -> tuple[Identity, ...]:
         """The identities that an ``auth`` or ``sasl`` request proves; if none, call ``answer``."""
         try:
             if _opcode(frame) == OpCode.SASL:

@@ -26,6 +26,7 @@ class FourLetterWords:
 
     Attributes:
         view: the data behind the answers; the driver sets its ``info``.
+        format: builds an answer; a replay replaces it by its recorded results.
     """
 
     def __init__(
@@ -37,6 +38,7 @@ class FourLetterWords:
         settings: ServiceSettings,
     ) -> None:
         self.view = View(ServerInfo, statistics, inspector, settings.words, settings.list_max)
+        self.format: Callable[[bytes, View], bytes] = answer_word
         self._clients = clients
         self._counters = counters
 
@@ -44,7 +46,7 @@ class FourLetterWords:
         """Answer a four-letter word; for ``crst`` and ``srst``, if allowed, reset first."""
         if word in RESETS and word in self.view.allowed:
             self.reset_counters(server=word == b"srst")
-        return answer_word(word, self.view)
+        return self.format(word, self.view)
 
     def reset_counters(self, *, server: bool) -> None:
         """Reset the per-connection counters; with ``server``, the node's too."""

@@ -152,11 +152,14 @@ class CoordinationServer:
             machine=self.service,
             settings=settings.replica,
             new_turn=ServerTurn,
-            may_compare=lambda: not self.service.tree.is_digest_behind,
+            may_compare=self._may_compare_digests,
         )
         if recovered.snapshot is not None:
             self.replica.restore(recovered.snapshot, restore(recovered.snapshot))
         self.replica.tick(now_ms, wall_ms)
+
+    def _may_compare_digests(self) -> bool:
+        return not self.service.tree.is_digest_behind
 
     # ---- clock ---------------------------------------------------------------------------------
 
@@ -206,6 +209,10 @@ class CoordinationServer:
     def client_congested(self, connection: int, congested: bool) -> None:
         """Note that the transport's output buffer is over or under its bound."""
         self.service.client_congested(connection, congested)
+
+    def reset_counters(self, *, server: bool) -> None:
+        """Reset the counters of the connections; with ``server``, the node's too."""
+        self.service.words.reset_counters(server=server)
 
     # ---- peers and disk ------------------------------------------------------------------------
 

@@ -12,15 +12,24 @@ from quorate.node.admin.measures import Measures
 from quorate.node.admin.metrics import CONTENT_TYPE
 from quorate.node.admin.server import AdminPages
 from quorate.node.admin.snapshot_pages import SnapshotStore
-from quorate.node.admin.zookeeper_commands import Sources, Words, answer_command
+from quorate.node.admin.zookeeper_commands import Sources, answer_command
 from quorate.node.admin.zookeeper_metrics import render_for_zookeeper
 from quorate.node.settings.node_settings import NodeSettings, describe
+from quorate.service.server import CoordinationServer
+
+
+class _Words:
+    """Resets counters through the server, so that a recording has the reset."""
+
+    def __init__(self, server: CoordinationServer) -> None:
+        self.view = server.service.words.view
+        self.reset_counters = server.reset_counters
 
 
 def add_zookeeper_pages(
     pages: AdminPages,
     *,
-    words: Words,
+    server: CoordinationServer,
     status: Callable[[], dict[str, Any]],
     settings: NodeSettings,
     store: SnapshotStore,
@@ -28,6 +37,7 @@ def add_zookeeper_pages(
     refusal: str,
 ) -> None:
     """Add ``/commands`` and ``/metrics/zookeeper``; a non-empty ``refusal`` forbids resets."""
+    words = _Words(server)
 
     def newest_snapshot() -> tuple[int, int] | None:
         newest = store.newest_snapshot()

@@ -283,6 +283,23 @@ SETTINGS: tuple[Setting, ...] = (
         "Write a CPU profile here at shutdown (folded stacks, for flame graphs).",
     ),
     Setting(
+        "record",
+        "record",
+        Path,
+        None,
+        "DIR",
+        "Record this node's latest inputs here, for quorate replay. Protect the directory like "
+        "--data (default: no recording).",
+    ),
+    Setting(
+        "record_size",
+        "record_bytes",
+        parse_size_bytes,
+        "1GiB",
+        "SIZE",
+        "Maximum size of --record; at least four times the node's data and log in memory.",
+    ),
+    Setting(
         "log_level",
         "log_level",
         OneOf(*LOG_LEVELS),
@@ -344,6 +361,8 @@ class NodeSettings:
     exists_needs_read: str
     slow_disk_ms: int
     profile: Path | None
+    record: Path | None
+    record_bytes: int
     log_level: str
     log_format: str
     client_address: str  # told to the other nodes; empty: never advertised to clients
@@ -433,6 +452,7 @@ def complete(
     known.setdefault("peer_address", None)
     known.setdefault("sasl_users", None)
     known.setdefault("profile", None)
+    known.setdefault("record", None)
     known["tls"] = take_tls_settings(known)
     known["limits"] = take_client_limits(known, is_tick_given=is_tick_given)
     listen = known.get("listen") or known["tls"].client_tls_listen
@@ -448,6 +468,7 @@ def complete(
             "--listen is none and --client-tls-listen is not given: no client "
             "could connect; give one of them an address"
         )
+    _check_recording(settings)
     return settings
 
 
@@ -492,6 +513,13 @@ def _check(settings: NodeSettings) -> None:
         if address in used:
             raise SettingsError(f"{flag} and {used[address]} are both {address}; choose two ports")
         used[address] = flag
+
+
+def _check_recording(settings: NodeSettings) -> None:
+    if settings.record_bytes < 1 << 20:
+        raise SettingsError("--record-size must be at least 1MiB")
+    if settings.record and settings.record.resolve().is_relative_to(settings.data.resolve()):
+        raise SettingsError(f"--record {settings.record} is in --data; choose another directory")
 
 
 def cluster_text(cluster: Mapping[int, Address]) -> str:

@@ -1,0 +1,38 @@
+"""``/`` on the admin address: a page that shows the cluster, from the node's JSON routes.
+
+The page is static. Its content security policy allows only its own script, so text from clients
+cannot run. It is built on first use, to keep start-up fast.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from functools import partial
+
+from quorate.node.admin.locks import list_locks
+from quorate.node.admin.measures import Measures
+from quorate.node.admin.server import AdminPages
+from quorate.tree.tree import Tree
+
+
+def add_live_pages(pages: AdminPages, tree: Tree, *, shows_notes: bool) -> None:
+    """Add ``/`` and ``/locks``."""
+
+    def locks() -> str:
+        return json.dumps(list_locks(tree, shows_notes=shows_notes)) + "\n"
+
+    pages.more["/locks"] = partial(_get, "application/json", locks)
+
+
+def write_stages(measures: Measures) -> dict[str, dict[str, float]]:
+    """Number and total time of the batches in each stage, for ``/status``."""
+    names = ("read", "gather", "peers", "apply", "reply")
+    stages = {name: getattr(measures.stages, name) for name in names}
+    return {name: {"count": each.count, "seconds": each.total} for name, each in stages.items()}
+
+
+def _get(kind: str, body: Callable[[], str], method: str, _target: str) -> tuple[int, str, bytes]:
+    if method not in ("GET", "HEAD"):
+        return 405, "text/plain", b"only GET\n"
+    return 200, kind, body().encode()

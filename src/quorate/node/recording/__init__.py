@@ -1,0 +1,1 @@
+"""Records the inputs of a node's pure server, and replays them (docs/recording.md)."""

@@ -1,0 +1,139 @@
+"""The boundary of a recorded server: what it asks of the outside, and its checkpoints.
+
+The server calls out for random numbers, to check credentials and to answer four-letter words. The
+answers are recorded, and a replay gives them back. So a replay needs no password and no user file.
+
+A checkpoint is the image of the server without these functions and without credentials.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from quorate.consensus.engine import Draw
+from quorate.node.recording.credentials import without_credentials
+from quorate.node.recording.image import Fields, ImageError, ImageWriter, constants, decode, encode
+from quorate.node.recording.recorded_server import RecordedServer
+from quorate.node.recording.tape import ANSWER, Tape
+from quorate.protocol.connection import ClientConnection
+from quorate.service.authenticator import Credentials
+from quorate.service.client import Client
+from quorate.service.server import CoordinationServer
+from quorate.service.settings import ServiceSettings
+
+_T = TypeVar("_T")
+_OUTSIDE = ("draw", "random_bytes", "prove", "format", "info", "find_user")
+
+
+class Source:
+    """A server whose inputs go to a tape. Takes the arguments of ``CoordinationServer``."""
+
+    def __init__(
+        self, *, draw: Draw, random_bytes: Callable[[int], bytes], **arguments: Any
+    ) -> None:
+        self.tape = Tape()
+        self._draw = self._recorded(draw)
+        self._random_bytes = self._recorded(random_bytes)
+        self.server = RecordedServer(draw=self._draw, random_bytes=self._random_bytes, **arguments)
+        self.server.record_to(self.tape)
+        service = self.server.service
+        service.words.format = self._recorded(service.words.format)
+        self._check_credentials = service.authenticator.prove
+        service.authenticator.prove = self._prove
+
+    def _recorded(self, ask: Callable[..., _T]) -> Callable[..., _T]:
+        def recorded(*arguments: object) -> _T:
+            answer = ask(*arguments)
+            self.tape.add(ANSWER, data=encode(answer))
+            return answer
+
+        return recorded
+
+    def _prove(self, credentials: Credentials, address: str, frame: bytes) -> Any:
+        identities = self._check_credentials(credentials, address, frame)
+        self.tape.add(ANSWER, data=encode((identities, credentials)))
+        return identities
+
+    @property
+    def may_checkpoint(self) -> bool:
+        """False during a snapshot, whose generators have no image."""
+        return not self.server.replica.statistics().snapshot_running
+
+    def write_checkpoint(self, emit: Callable[[bytes], None]) -> None:
+        """Emit the checkpoint in pieces; the server does not change.
+
+        Raises:
+            ImageError: the server holds something that cannot be recorded.
+        """
+        words, authenticator = self.server.service.words, self.server.service.authenticator
+        outside = (
+            *(self._draw, self._random_bytes, authenticator.prove),
+            *(words.format, words.view.info, authenticator.find_user),
+        )
+        given = dict(zip(_OUTSIDE, outside, strict=True))
+        ImageWriter(emit, given, constants(), _EDITS).write(self.server)
+
+
+def _plain_server(fields: Fields) -> type:
+    del fields["_tape"], fields["_filters"]
+    return CoordinationServer
+
+
+def _without_super_digest(fields: Fields) -> type:
+    fields["super_digest"] = ""
+    return ServiceSettings
+
+
+def _without_waiting_credentials(fields: Fields) -> type:
+    for queue in ("pending", "held"):
+        fields[queue] = deque(
+            tuple(without_credentials(part) if type(part) is bytes else part for part in request)
+            for request in fields[queue]
+        )
+    return Client
+
+
+def _without_partial_credentials(fields: Fields) -> type:
+    if fields["_connected"]:
+        fields["_held"] = bytearray(without_credentials(bytes(fields["_held"])))
+    return ClientConnection
+
+
+_EDITS: dict[type, Callable[[Fields], type]] = {
+    RecordedServer: _plain_server,
+    ServiceSettings: _without_super_digest,
+    Client: _without_waiting_credentials,
+    ClientConnection: _without_partial_credentials,
+}
+
+
+class CheckpointLoader:
+    """Loads servers that get the recorded answers.
+
+    Args:
+        answer: returns the next recorded answer.
+    """
+
+    def __init__(self, answer: Callable[[], Any]) -> None:
+        self._answer = answer
+        self._given: dict[str, object] = dict.fromkeys(_OUTSIDE, lambda *_: answer())
+        self._given["prove"] = self._prove
+
+    def _prove(self, credentials: Credentials, _address: str, _frame: bytes) -> Any:
+        identities, after = self._answer()
+        for name in Credentials.__slots__:
+            setattr(credentials, name, getattr(after, name))
+        return identities
+
+    def load(self, image: bytes) -> CoordinationServer:
+        """The server of a checkpoint.
+
+        Raises:
+            ImageError: it is malformed, or does not fit this release.
+        """
+        server = decode(image, self._given)
+        if not isinstance(server, CoordinationServer):
+            raise ImageError("it does not hold a server")
+        return server
