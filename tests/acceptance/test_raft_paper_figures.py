@@ -11,8 +11,8 @@ import pytest
 from raft_cluster import Generator, RaftCluster
 from removed_rules import commits_old_terms_by_counting
 
+from quorate.consensus.common import follower
 from quorate.consensus.entry import Entry
-from quorate.consensus.raft import follower
 from quorate.consensus.raft.messages import Append
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings

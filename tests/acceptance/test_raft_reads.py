@@ -11,8 +11,8 @@ from ensemble_stories import cut_off, others, started, stop_the_clock
 from raft_cluster import Letter, RaftCluster
 from virtual_client import Client, sync
 
+from quorate.consensus.common import reads
 from quorate.consensus.engine import Received, Tick
-from quorate.consensus.raft import reads
 from quorate.consensus.raft.messages import Append, HeartbeatReply, ReadReply
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get, set_data

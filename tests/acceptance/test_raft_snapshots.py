@@ -8,7 +8,7 @@ import pytest
 from ensemble_stories import agree, digests, followers, others, settle, started
 from virtual_client import Client, RoamingClient
 
-from quorate.consensus.raft import snapshots
+from quorate.consensus.common import snapshots
 from quorate.consensus.raft.codec import decode
 from quorate.consensus.raft.messages import InstallChunk
 from quorate.consensus.settings import EngineSettings

@@ -20,12 +20,13 @@ from known_bugs import (
     must_notice,
     sent,
 )
+from quorate.consensus.common import follower
 from quorate.consensus.engine import Propose, Received
 from quorate.consensus.entry import Entry, EntryKind, Persist, SnapshotMeta
 from quorate.consensus.log import Log
 from quorate.consensus.progress import Progress
 from quorate.consensus.quorum import Quorum, VoteResult
-from quorate.consensus.raft import election, engine, follower, leader
+from quorate.consensus.raft import election, engine, leader
 from quorate.consensus.raft.messages import (
     Append,
     AppendRejected,

@@ -15,9 +15,10 @@ from known_bugs import (
     persist_all,
     sent,
 )
+from quorate.consensus.common import follower, snapshots
 from quorate.consensus.engine import Received
 from quorate.consensus.entry import SnapshotMeta
-from quorate.consensus.raft import election, engine, follower, snapshots
+from quorate.consensus.raft import election, engine
 from quorate.consensus.raft.messages import (
     Append,
     AppendReply,

@@ -7,10 +7,10 @@ from raft_cluster import RaftCluster, add, remove
 
 from known_bugs import Mutants, Patch, Scenario, must_notice, settle_with_disks
 from quorate.consensus.change import Change, MemberRole, NewMember
+from quorate.consensus.common import sending, snapshots, transfer
 from quorate.consensus.engine import ChangeOutcome
 from quorate.consensus.entry import WITHHELD_BODY, EntryKind
 from quorate.consensus.membership import Configuration
-from quorate.consensus.raft import leader, snapshots, transfer
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import UsageError
@@ -209,12 +209,12 @@ def blames_a_disk_that_is_idle(patch: pytest.MonkeyPatch) -> None:
 
 @MUTANTS.breaks(test_a_witness_makes_a_majority_and_never_holds_a_payload)
 def gives_a_witness_everything(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(leader, "withheld", lambda entries, last_index: entries)
+    patch.setattr(sending, "withheld", lambda entries, last_index: entries)
 
 
 @MUTANTS.breaks(test_a_witness_is_never_the_only_one_to_have_an_entry)
 def tells_a_witness_what_is_on_no_disk(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(leader, "witness_bound", lambda state: state.log.last_index)
+    patch.setattr(sending, "witness_bound", lambda state: state.log.last_index)
 
 
 @MUTANTS.breaks(test_a_witness_never_campaigns)

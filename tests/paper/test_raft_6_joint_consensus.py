@@ -9,11 +9,11 @@ from removed_rules import forgets_a_change_that_it_finds, leaves_the_joint_state
 from known_bugs import Mutants, Patch, Scenario, must_notice
 from quorate.consensus import change as steps
 from quorate.consensus.change import Change, NewMember
+from quorate.consensus.common import sending
 from quorate.consensus.engine import ChangeOutcome, Received
 from quorate.consensus.entry import EntryKind
 from quorate.consensus.membership import Configuration
 from quorate.consensus.quorum import Quorum
-from quorate.consensus.raft import leader
 from quorate.consensus.raft.messages import AppendReply, VoteReply
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
@@ -217,7 +217,7 @@ def asks_the_old_majority_alone(patch: pytest.MonkeyPatch) -> None:
 
 @MUTANTS.breaks(test_6_a_leader_needs_both_majorities_to_stay)
 def stays_with_the_old_majority(patch: pytest.MonkeyPatch) -> None:
-    check_quorum = leader.check_quorum
+    check_quorum = sending.check_quorum
 
     def only_old(state: RaftState) -> None:
         for voter in state.configuration.voters:
@@ -225,7 +225,7 @@ def stays_with_the_old_majority(patch: pytest.MonkeyPatch) -> None:
                 state.actives[voter] = state.now_ms
         check_quorum(state)
 
-    patch.setattr(leader, "check_quorum", only_old)
+    patch.setattr(sending, "check_quorum", only_old)
 
 
 MUTANTS.breaks(test_6_the_end_of_a_joint_configuration_is_proposed_once)(

@@ -16,6 +16,8 @@ from zlib import crc32
 from contents import contents
 
 from quorate.consensus.change import Change, MemberRole, NewMember
+from quorate.consensus.common import invariants
+from quorate.consensus.common.codec import encode_hard_state
 from quorate.consensus.engine import (
     ChangeMembership,
     ChangeOutcome,
@@ -48,8 +50,6 @@ from quorate.consensus.entry import (
     SnapshotMeta,
 )
 from quorate.consensus.membership import Configuration
-from quorate.consensus.raft import invariants
-from quorate.consensus.raft.codec import encode_hard_state
 from quorate.consensus.raft.engine import RaftEngine
 from quorate.consensus.raft.messages import RaftMessage
 from quorate.consensus.raft.state import RaftState, Role

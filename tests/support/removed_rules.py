@@ -10,9 +10,10 @@ from typing import Any
 
 import pytest
 
+from quorate.consensus.common import reads, snapshots
 from quorate.consensus.membership import Configuration
 from quorate.consensus.quorum import Quorum
-from quorate.consensus.raft import leader, membership, reads, snapshots
+from quorate.consensus.raft import leader, membership
 from quorate.consensus.raft.state import RaftState
 
 

@@ -53,9 +53,9 @@ def check_steps(name: str, engine: Engine) -> Engine:
         SettingsError: no engine has this name.
     """
     if name == "raft":
-        from quorate.consensus.raft.invariants import CheckedRaft  # noqa: PLC0415 - registry
+        from quorate.consensus.common.invariants import CheckedEngine  # noqa: PLC0415 - registry
 
-        return cast("Engine", CheckedRaft(engine))
+        return cast("Engine", CheckedEngine(engine))
     raise SettingsError(f"unknown engine {name!r}; known engines: raft")
 
 
@@ -63,7 +63,7 @@ def describe_hard_state(data: bytes | None) -> str:
     """Describe an engine's hard state, for tools that inspect a data directory."""
     if data is None:
         return "no vote yet"
-    from quorate.consensus.raft import codec  # noqa: PLC0415 - registry
+    from quorate.consensus.common import codec  # noqa: PLC0415 - registry
 
     words = codec.describe_hard_state(data)
     return words or f"a state of {len(data)} bytes that no known engine wrote"

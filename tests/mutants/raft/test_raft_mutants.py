@@ -20,11 +20,12 @@ from removed_rules import (
 )
 
 from known_bugs import Mutants, Patch, Scenario, goes_as_written, must_notice
+from quorate.consensus.common import follower, reads, sending, snapshots
 from quorate.consensus.engine import Received
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
 from quorate.consensus.progress import Progress
 from quorate.consensus.quorum import VoteResult
-from quorate.consensus.raft import election, engine, follower, leader, reads, snapshots
+from quorate.consensus.raft import election, engine, leader
 from quorate.consensus.raft.messages import (
     Append,
     AppendReply,
@@ -351,7 +352,7 @@ mutant(story("learner"))(counts_learners)
 
 @mutant(story("check_quorum"), story("old_leader_cut_off"))
 def leads_without_a_majority(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(leader, "check_quorum", lambda state: None)
+    patch.setattr(sending, "check_quorum", lambda state: None)
 
 
 @mutant(story("transfer"))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from raft_cluster import Generator, RaftCluster
 
+from quorate.consensus.common.codec import encode_hard_state
 from quorate.consensus.engine import (
     Leadership,
     PeerOpened,
@@ -15,7 +16,6 @@ from quorate.consensus.engine import (
 )
 from quorate.consensus.entry import Entry, EntryKind, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
-from quorate.consensus.raft.codec import encode_hard_state
 from quorate.consensus.raft.engine import RaftEngine
 from quorate.consensus.raft.messages import VoteRequest
 from quorate.consensus.registry import create_engine

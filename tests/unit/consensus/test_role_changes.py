@@ -2,7 +2,7 @@
 
 from raft_cluster import RaftCluster
 
-from quorate.consensus.raft.state import ROLE_CHANGES
+from quorate.consensus.common.state import ROLE_CHANGES
 
 
 def causes(cluster: RaftCluster, node_id: int) -> dict[tuple[str, str], int]:

@@ -25,18 +25,13 @@ Invariants:
 
 from __future__ import annotations
 
+from quorate.consensus.common import timers
+from quorate.consensus.common.timers import has_live_leader
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.quorum import VoteResult
 from quorate.consensus.raft import leader, membership
 from quorate.consensus.raft.messages import TimeoutNow, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
-
-HINT_STAGGER_MS = 25
-"""Maximum delay from a hint to the pre-vote: longer than a round trip, short for a user."""
-
-FAST_RETRIES = 6
-"""Number of fast retries after a hint. After a timeout, ``election_retries`` applies instead."""
-
 
 # ---- starting ----------------------------------------------------------------------------------
 
@@ -58,36 +53,8 @@ def may_campaign(state: RaftState) -> bool:
 def on_election_timeout(state: RaftState) -> None:
     """Start a pre-vote, if allowed, because the election timer expired."""
     assert state.role is not Role.LEADER, "a leader has no election timer"
-    if not may_campaign(state):
-        state.reset_election_timer()
-        state.ignore("election timeout of a node that may not campaign")
-        return
-    if state.promise.is_kept(state.now_ms):  # our own vote is promised like any other
-        _arm_after_promise(state)
-        return
-    if state.fast_retries_left == 0:
-        state.campaign_cause = "election timeout"
-        if state.leader != NO_LEADER:  # the first timeout since the leader was last heard
-            state.fast_retries_left = state.settings.election_retries
-            state.fast_retry_ms = HINT_STAGGER_MS
-    start_pre_vote(state)
-
-
-def _arm_retry(state: RaftState) -> None:
-    """Set this round's deadline: short while fast retries remain, else an election timeout."""
-    if state.fast_retries_left == 0:
-        state.reset_election_timer()
-        return
-    state.fast_retries_left -= 1
-    delay = min(state.fast_retry_ms, state.settings.election_timeout_ms)
-    state.fast_retry_ms *= 2
-    state.election_deadline_ms = state.now_ms + delay + state.draw(delay)
-
-
-def _arm_after_promise(state: RaftState) -> None:
-    """Campaign soon after this node may vote again."""
-    over_ms = state.promise.until_ms(state.now_ms)
-    state.election_deadline_ms = over_ms + state.draw(HINT_STAGGER_MS)
+    if timers.on_timeout(state, may_campaign=may_campaign(state)):
+        start_pre_vote(state)
 
 
 def start_pre_vote(state: RaftState) -> None:
@@ -99,7 +66,7 @@ def start_pre_vote(state: RaftState) -> None:
     state.set_leader(NO_LEADER)
     state.votes.clear()
     state.is_campaign_forced = False
-    _arm_retry(state)
+    timers.arm_retry(state)
     record_vote(state, state.node_id, granted=True)  # costs nothing, so it counts at once
     _ask_for_votes(state)
     _tally(state)
@@ -116,7 +83,7 @@ def campaign(state: RaftState, *, forced: bool) -> None:
     state.set_leader(NO_LEADER)
     state.votes.clear()
     state.is_campaign_forced = forced
-    _arm_retry(state)
+    timers.arm_retry(state)
     _ask_for_votes(state)
 
 
@@ -135,15 +102,6 @@ def _ask(state: RaftState, member: int) -> None:
 
 
 # ---- voting ------------------------------------------------------------------------------------
-
-
-def has_live_leader(state: RaftState, candidate: int) -> bool:
-    """Whether this node should refuse ``candidate`` because a leader works (stickiness)."""
-    if state.role is Role.LEADER:
-        return True  # check-quorum makes a leader without a majority step down by itself
-    if state.leader in (NO_LEADER, candidate) or state.is_leader_gone:
-        return False
-    return state.now_ms - state.heard_leader_ms < state.settings.election_timeout_ms
 
 
 def on_vote_request(state: RaftState, sender: int, message: VoteRequest) -> None:
@@ -184,7 +142,7 @@ def _maybe_yield(state: RaftState, sender: int, message: VoteRequest) -> None:
     if is_equal and state.node_id < sender:
         return
     state.become_follower(state.term, NO_LEADER)
-    _arm_retry(state)
+    timers.arm_retry(state)
 
 
 def is_log_acceptable(state: RaftState, message: VoteRequest) -> bool:
@@ -292,11 +250,7 @@ def on_leader_closed(state: RaftState) -> None:
 def _begin_fast_retries(state: RaftState, cause: str) -> None:
     """Begin a pre-vote within milliseconds, and repeat it early."""
     if may_campaign(state):
-        state.fast_retries_left = FAST_RETRIES
-        state.fast_retry_ms = HINT_STAGGER_MS
-        state.campaign_cause = cause
-        soon = state.promise.until_ms(state.now_ms) + state.draw(HINT_STAGGER_MS)
-        state.election_deadline_ms = min(state.election_deadline_ms, soon)
+        timers.begin_fast_retries(state, cause)
 
 
 def on_voter_opened(state: RaftState, peer: int) -> None:

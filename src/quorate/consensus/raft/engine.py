@@ -1,7 +1,7 @@
 """The Raft engine: dispatches events to handlers and collects each turn's effects.
 
 This is the only way in and out; all state is in ``state.py`` and all rules are in the modules
-beside it::
+beside it and in ``common/``::
 
     step(event) --by type--> election | leader | follower | reads | snapshots | membership |
                              transfer | space
@@ -21,6 +21,17 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from quorate.consensus.common import (
+    follower,
+    reads,
+    repair,
+    sending,
+    snapshots,
+    space,
+    status,
+    timers,
+    transfer,
+)
 from quorate.consensus.engine import (
     NO_LEADER,
     Announce,
@@ -37,7 +48,6 @@ from quorate.consensus.engine import (
     Message,
     PeerClosed,
     PeerOpened,
-    PeerStatistics,
     Persisted,
     Propose,
     ReadBarrier,
@@ -49,19 +59,7 @@ from quorate.consensus.engine import (
 )
 from quorate.consensus.entry import Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
-from quorate.consensus.raft import (
-    codec,
-    election,
-    follower,
-    leader,
-    log_paging,
-    membership,
-    reads,
-    repair,
-    snapshots,
-    space,
-    transfer,
-)
+from quorate.consensus.raft import codec, election, leader, membership
 from quorate.consensus.raft.messages import (
     Append,
     AppendRejected,
@@ -118,7 +116,7 @@ class RaftEngine(Engine):
         """Return the effects produced since the last call."""
         state = self.state
         if state.role is Role.LEADER:
-            leader.flush(state)
+            sending.flush(state)
         else:
             if state.repair is not None:
                 repair.advance(state)
@@ -153,7 +151,7 @@ class RaftEngine(Engine):
         ):
             return False
         if state.role is Role.LEADER:
-            return leader.is_quiet(state)
+            return sending.is_quiet(state)
         return not (state.is_ack_due or state.reads_unsent or state.repair is not None)
 
     def encode(self, message: Message) -> bytes:
@@ -178,32 +176,7 @@ class RaftEngine(Engine):
 
     def statistics(self) -> EngineStatistics:
         """Statistics for monitoring; never used for a decision."""
-        state = self.state
-        active_since = state.now_ms - state.settings.election_timeout_ms
-        return EngineStatistics(
-            engine="raft",
-            role=_role_name(state),
-            epoch=state.term,
-            leader=state.leader,
-            commit_index=state.commit_index,
-            first_index=state.compacted_index + 1,
-            last_index=state.log.last_index,
-            durable_index=state.durable_index,
-            peers=tuple(
-                PeerStatistics(
-                    node_id=peer.node_id,
-                    match_index=peer.match_index,
-                    is_active=state.actives[peer.node_id] > active_since,
-                    state=peer.state.value,
-                )
-                for peer in state.peers
-            ),
-            ignored=dict(state.ignored),
-            role_changes=dict(state.role_changes),
-            commit_heard=_commit_heard(state),
-            lease_until_ms=state.lease.until_ms,
-            membership=membership.statistics(state),
-        )
+        return status.statistics(self.state, "raft", membership.statistics(self.state))
 
     def describe(self) -> str:
         """A stable multi-line dump of the state, for traces and failure messages."""
@@ -233,39 +206,12 @@ def _name(node_id: int) -> str:
     return f"n{node_id}" if node_id else "-"
 
 
-def _commit_heard(state: RaftState) -> int:
-    """The highest commit index known from the leader's messages or its snapshot."""
-    incoming = state.incoming.meta.index if state.incoming is not None else 0
-    return max(state.commit_index, state.leader_commit, incoming)
-
-
-def _role_name(state: RaftState) -> str:
-    if state.repair is not None:
-        return "repairing"
-    if state.role is Role.PRE_CANDIDATE:
-        return "candidate"
-    if state.role is Role.FOLLOWER:
-        role = state.configuration.role(state.node_id)
-        return role if role in ("learner", "witness") else "follower"
-    name: str = state.role.value
-    return name
-
-
 # ---- events ------------------------------------------------------------------------------------
 
 
 def _on_tick(state: RaftState, event: Tick) -> None:
-    if event.now_ms < state.now_ms:
-        state.ignore("tick that goes back in time")
+    if not timers.advance(state, event.now_ms):
         return
-    gap_ms = event.now_ms - state.now_ms
-    state.now_ms = event.now_ms
-    log_paging.evict(state)
-    state.promise.tick(event.now_ms)
-    # After this process paused (stopped or busy), peers' messages are still unread, so this tick
-    # must not time them out. The next tick does, however late it comes.
-    is_stalled = gap_ms * 2 > state.settings.election_timeout_ms and not state.is_stalled
-    state.is_stalled = is_stalled
     if state.role is Role.LEADER:
         leader.on_tick(state)
         return
@@ -273,7 +219,7 @@ def _on_tick(state: RaftState, event: Tick) -> None:
         reads.on_tick(state)
     if state.repair is not None:
         repair.on_tick(state)
-    if event.now_ms >= state.election_deadline_ms and not is_stalled:
+    if event.now_ms >= state.election_deadline_ms and not state.is_stalled:
         election.on_election_timeout(state)
 
 
@@ -283,7 +229,7 @@ def _on_received(state: RaftState, event: Received) -> None:
     if event.sender == state.node_id:
         state.ignore("message from ourselves")
         return
-    if state.repair is not None and not repair.may_hear(state, kind):
+    if state.repair is not None and kind is not VoteRequest and not repair.may_hear(state, kind):
         state.ignore("message while the disk may have lost our vote")
         return
     if message.term != state.term and kind not in _WITHOUT_TERM:
@@ -332,14 +278,8 @@ def _on_persisted(state: RaftState, event: Persisted) -> None:
 
 
 def _on_hard_state_persisted(state: RaftState, event: HardStatePersisted) -> None:
-    assert event.sequence <= state.sequence, "confirmed a step that was never handed out"
-    if state.is_hard_durable:
-        return
-    if state.is_hard_dirty or event.sequence < state.hard_sequence:
-        state.ignore("an older hard state became durable ahead of its step")
-        return
-    state.hard_sequence = state.persisted_sequence  # as if a step that is durable had carried it
-    election.on_hard_state_ahead(state)
+    if state.confirm_hard_state(event.sequence):
+        election.on_hard_state_ahead(state)
 
 
 def _on_read_barrier(state: RaftState, event: ReadBarrier) -> None:
@@ -353,7 +293,7 @@ def _on_clock(state: RaftState, event: Clock) -> None:
 
 def _on_peer_opened(state: RaftState, event: PeerOpened) -> None:
     if state.role is Role.LEADER:
-        leader.on_peer_opened(state, event.peer)
+        sending.on_peer_opened(state, event.peer)
     else:
         if event.peer == state.leader:
             state.fail_forwarded_reads()  # they may be lost with the old connection: ask again
@@ -394,7 +334,7 @@ def _on_snapshot_read(state: RaftState, event: SnapshotRead) -> None:
 
 
 def _on_log_read(state: RaftState, event: LogRead) -> None:
-    leader.on_log_read(state, event)
+    sending.on_log_read(state, event)
 
 
 def _on_term_notice(state: RaftState, sender: int, message: TermNotice) -> None:
@@ -430,10 +370,10 @@ _ON_MESSAGE: Final[dict[type[Any], Callable[[RaftState, int, Any], None]]] = {
     VoteReply: election.on_vote_reply,
     Append: follower.on_append,
     AppendReply: leader.on_append_reply,
-    AppendRejected: leader.on_append_rejected,
+    AppendRejected: sending.on_append_rejected,
     Heartbeat: follower.on_heartbeat,
-    HeartbeatReply: leader.on_heartbeat_reply,
-    LeasePromise: leader.on_lease_promise,
+    HeartbeatReply: sending.on_heartbeat_reply,
+    LeasePromise: sending.on_lease_promise,
     TermNotice: _on_term_notice,
     ReadRequest: reads.on_read_request,
     ReadReply: reads.on_read_reply,

@@ -1,13 +1,6 @@
-"""The leader: log replication, commitment and check-quorum.
+"""The Raft leader: its first entry, proposals and commitment.
 
-A leader ships entries before its own disk has them and counts itself by its durable index like any
-member; it may commit before its own write is done (dissertation §10.2.1). Members that are known to
-agree get a pipelined stream, bounded in bytes and messages (§10.2.2). Progress never waits for a
-timer while messages are answered: every acknowledgement leads to ``flush`` in the same turn, which
-sends until the member has everything or its window is full. Timers only repair loss.
-
-Cost sketch: one proposal = one Append per member, one acknowledgement each, one commit notice each
-(none if the next proposal is already there to carry it).
+``common/sending.py`` ships the log; this module decides what the acknowledgements commit.
 
 Invariants:
     * a leader only appends to its own log (Fig. 3: Leader Append-Only)
@@ -18,41 +11,21 @@ Invariants:
 
 from __future__ import annotations
 
-from quorate.consensus.engine import NO_LEADER, LogRead
+from quorate.consensus.common import log_paging, sending, snapshots, transfer
 from quorate.consensus.entry import Entry, EntryKind
-from quorate.consensus.progress import DISK, PROBE, REPLICATE, SNAPSHOT, Progress
-from quorate.consensus.raft import log_paging, membership, reads, snapshots, transfer
+from quorate.consensus.progress import DISK, PROBE, SNAPSHOT, Progress
+from quorate.consensus.raft import membership
 from quorate.consensus.raft.messages import (
-    Append,
-    AppendRejected,
     AppendReply,
-    Heartbeat,
-    HeartbeatReply,
     InstallReply,
-    LeasePromise,
 )
 from quorate.consensus.raft.state import RaftState, Role
-
-# ---- becoming and ceasing ----------------------------------------------------------------------
 
 
 def become_leader(state: RaftState) -> None:
     """An election is won: set up progress and append the term's first entry (§8)."""
-    assert state.role is Role.CANDIDATE, "only a candidate is elected"
-    assert state.is_hard_durable, "term and vote are on disk before we act on them"
-    state.role = Role.LEADER
-    state.set_leader(state.node_id)
-    state.fast_retries_left = 0
-    state.note_role("leader", state.campaign_cause)
-    now, node_id = state.now_ms, state.node_id
-    following = state.log.last_index + 1
-    state.transfer.durable_mark = (state.durable_index, now)
+    sending.begin_leading(state)
     membership.take_over(state)
-    state.matches[node_id] = state.durable_index
-    state.lease.begin_term()
-    state.term_start_index = following
-    state.is_heartbeat_due = True
-    state.heartbeat_deadline_ms = now + state.settings.heartbeat_ms
     append_first_entry(state)
 
 
@@ -86,204 +59,18 @@ def on_propose(state: RaftState, payload: bytes) -> None:
 def on_tick(state: RaftState) -> None:
     """Run the leader's timers: heartbeat, membership, transfer, rate limit and check-quorum."""
     assert state.role is Role.LEADER, "only a leader leads"
-    now = state.now_ms
-    state.is_announce_due = any(peer.sent_commit < state.commit_index for peer in state.peers)
-    if now >= state.heartbeat_deadline_ms:
-        state.heartbeat_deadline_ms = now + state.settings.heartbeat_ms
-        state.is_heartbeat_due = True
-        _repair_losses(state)
+    sending.schedule_heartbeat(state)
     membership.on_tick(state)
     transfer.on_tick(state)
     snapshots.refill_budget(state)
-    _serve_waiting(state)
+    sending.serve_waiting(state)
     if not state.is_stalled:
-        check_quorum(state)
-
-
-def _serve_waiting(state: RaftState) -> None:
-    """Resume rate-limited members in FIFO order, while budget remains."""
-    waiting = state.snapshots_waiting
-    while waiting and state.snapshot_budget_millibytes > 0:
-        node_id = next(iter(waiting))
-        del waiting[node_id]
-        peer = state.progress.get(node_id)
-        if peer is not None and peer.state is SNAPSHOT:
-            snapshots.read_next(state, peer)
-        elif peer is not None and peer.state is DISK:
-            log_paging.read_next(state, peer)
-
-
-def check_quorum(state: RaftState) -> None:
-    """Step down when a majority was silent for an election timeout (dissertation §6.2)."""
-    actives = state.actives
-    actives[state.node_id] = state.now_ms
-    for voter in (*state.configuration.voters, *state.configuration.outgoing):
-        actives.setdefault(voter, state.now_ms)
-    heard_ms = state.quorum.committed(actives)
-    if state.now_ms - heard_ms >= state.settings.election_timeout_ms:
-        state.ignore("stepped down: no majority answers")
-        state.become_follower(state.term, NO_LEADER, "no majority answers")
-
-
-# ---- sending -----------------------------------------------------------------------------------
-
-
-def flush(state: RaftState) -> None:
-    """Once per turn: ship entries, the commit index and a heartbeat round, as far as due."""
-    assert state.is_hard_durable, "a leader's term is on disk before it speaks"
-    reads.begin_round(state)
-    state.shared_append = None
-    last = state.log.last_index
-    for peer in state.peers:
-        if peer.next_index <= last or peer.state is PROBE:
-            replicate(state, peer)
-    out = state.out.messages
-    commit = state.commit_index
-    if state.is_heartbeat_due:
-        state.is_heartbeat_due = False
-        heartbeat = Heartbeat(state.term, commit, state.round)
-        for peer in state.peers:
-            peer.sent_commit = commit
-            out.append((peer.node_id, heartbeat))
-        if state.transfer.is_resigned:
-            transfer.resign(state)
-        return
-    if not (state.is_announce_due or state.settings.announce_at_once):
-        return
-    state.is_announce_due = False
-    for peer in state.peers:
-        if peer.sent_commit < commit and peer.state is REPLICATE:
-            peer.sent_commit = commit
-            out.append((peer.node_id, Heartbeat(state.term, commit, 0)))
-
-
-def is_quiet(state: RaftState) -> bool:
-    """Whether nothing is due to any member."""
-    if state.is_heartbeat_due or state.is_announce_due or state.reads_waiting:
-        return False
-    last = state.log.last_index
-    told = state.commit_index if state.settings.announce_at_once else 0
-    return not any(
-        peer.state is not REPLICATE or peer.next_index <= last or peer.sent_commit < told
-        for peer in state.peers
-    )
-
-
-def replicate(state: RaftState, peer: Progress) -> None:
-    """Send one member what it lacks: until it has caught up or the window is full."""
-    if peer.state is PROBE:
-        if not peer.is_paused:
-            peer.is_paused = True
-            send_append(state, peer)
-        return
-    settings = state.settings
-    last = witness_bound(state) if peer.is_witness else state.log.last_index
-    while (
-        peer.state is REPLICATE
-        and peer.next_index <= last
-        and peer.has_capacity(settings.inflight_bytes_max, settings.inflight_messages_max)
-    ):
-        send_append(state, peer)
-
-
-def send_append(state: RaftState, peer: Progress, *, with_entries: bool = True) -> None:
-    """Send one Append that starts at the member's next index; a snapshot if it is compacted.
-
-    Members at the same index get the very same object within a turn, so that it need be built
-    (and, by a driver that notices, encoded) only once.
-    """
-    log = state.log
-    previous = peer.next_index - 1
-    previous_term = log.epoch_at(previous)
-    if previous_term is None:
-        assert previous < log.base_index, "next is never beyond the end of our log"
-        if previous < state.compacted_index:
-            snapshots.begin_sending(state, peer)
-        else:
-            log_paging.begin_sending(state, peer)
-        return
-    shared = state.shared_append
-    is_shared = with_entries and not peer.is_witness
-    if is_shared and shared is not None and shared[0].prev_index == previous:
-        append, size = shared
-    else:
-        entries: list[Entry] = []
-        size = 0
-        if with_entries and previous < log.last_index:
-            entries, size = log.slice(previous + 1, state.settings.append_bytes_max)
-            if peer.is_witness:
-                entries, size = withheld(entries, witness_bound(state)), 0
-        append = Append(state.term, previous, previous_term, state.commit_index, entries)
-        if is_shared:
-            state.shared_append = (append, size)
-    state.out.messages.append((peer.node_id, append))
-    if peer.state is REPLICATE:
-        peer.sent_commit = append.commit_index
-        if append.entries:
-            peer.sent(append.entries[-1].index, size)
-
-
-def withheld(entries: list[Entry], last_index: int) -> list[Entry]:
-    """The entries up to ``last_index`` as sent to a witness: batches lose their payload."""
-    return [
-        Entry(entry.index, entry.epoch, EntryKind.WITHHELD, b"")
-        if entry.kind == EntryKind.BATCH
-        else entry
-        for entry in entries
-        if entry.index <= last_index
-    ]
-
-
-def witness_bound(state: RaftState) -> int:
-    """The last index that may be sent to a witness: the leader's durable index.
-
-    A witness holding the only copy of an entry would refuse its vote to every possible leader, yet
-    could not supply the entry.
-    """
-    return state.durable_index
-
-
-def on_log_read(state: RaftState, event: LogRead) -> None:
-    """Send a lagging member the entries read from disk for it."""
-    append = log_paging.on_read(state, event)
-    if append is not None:
-        if state.progress[event.peer].is_witness:
-            append.entries[:] = withheld(append.entries, witness_bound(state))
-        state.out.messages.append((event.peer, append))
-
-
-def _repair_losses(state: RaftState) -> None:
-    """Once per heartbeat: ask again where a message or its answer may have been lost."""
-    for peer in state.peers:
-        if peer.state is PROBE:
-            if peer.is_paused:
-                # The member's disk may be stalled: probe without resending the entries.
-                send_append(state, peer, with_entries=False)
-        elif peer.state is SNAPSHOT:
-            snapshots.resend_if_silent(state, peer)
-        elif peer.state is DISK:
-            log_paging.resend_if_silent(state, peer)
-        elif peer.is_stalled():
-            # An empty Append prompts an acknowledgement or a rejection.
-            send_append(state, peer, with_entries=False)
-
-
-# ---- answers -----------------------------------------------------------------------------------
-
-
-def _answering(state: RaftState, sender: int) -> Progress | None:
-    """Mark the sender active and return its progress; None if we do not track it."""
-    peer = state.progress.get(sender)
-    if peer is None:
-        state.ignore("answer to a leader from a non-member or while not leading")
-        return None
-    state.actives[sender] = state.now_ms
-    return peer
+        sending.check_quorum(state)
 
 
 def on_append_reply(state: RaftState, sender: int, message: AppendReply) -> None:
     """A member has stored everything up to an index."""
-    peer = _answering(state, sender)
+    peer = sending.answering(state, sender)
     if peer is None:
         return
     match = message.match_index
@@ -310,24 +97,9 @@ def on_acknowledged(state: RaftState, peer: Progress, match: int) -> None:
         transfer.transfer_if_ready(state)
 
 
-def on_append_rejected(state: RaftState, sender: int, message: AppendRejected) -> None:
-    """The logs differ at an index: go back, by whole terms (end of §5.3)."""
-    peer = _answering(state, sender)
-    if peer is None:
-        return
-    rejected = message.rejected_index
-    is_outdated = rejected <= peer.match_index or rejected >= peer.next_index
-    if peer.state is PROBE:
-        is_outdated = is_outdated or rejected != peer.next_index - 1
-    if is_outdated or peer.state is SNAPSHOT:
-        state.ignore("outdated rejection")
-        return
-    peer.become_probe(next_after_rejection(state, message))
-
-
 def on_install_reply(state: RaftState, sender: int, message: InstallReply) -> None:
     """Handle a member's progress report on a snapshot transfer."""
-    peer = _answering(state, sender)
+    peer = sending.answering(state, sender)
     if peer is None:
         return
     if not message.is_done:
@@ -336,39 +108,6 @@ def on_install_reply(state: RaftState, sender: int, message: InstallReply) -> No
         on_acknowledged(state, peer, message.index)
     else:
         state.ignore("snapshot stored that we do not know")
-
-
-def next_after_rejection(state: RaftState, message: AppendRejected) -> int:
-    """Where to try next: after our last entry of the conflicting term, or before all of it."""
-    following = message.conflict_index
-    if message.conflict_term:
-        ours = state.log.last_index_of_epoch(message.conflict_term)
-        if ours is not None:
-            following = ours + 1
-    # Always at least one step back, whatever the answer says.
-    return max(1, min(following, message.rejected_index))
-
-
-def on_heartbeat_reply(state: RaftState, sender: int, message: HeartbeatReply) -> None:
-    """A member still follows us, at some time after that round was sent."""
-    if _answering(state, sender) is None:
-        return
-    if state.rounds[sender] < message.round <= state.round:
-        state.rounds[sender] = message.round
-        reads.release_confirmed(state)
-
-
-def on_lease_promise(state: RaftState, sender: int, message: LeasePromise) -> None:
-    """Handle a heartbeat reply that also promises not to vote for a while."""
-    on_heartbeat_reply(state, sender, HeartbeatReply(message.term, message.round))
-    if sender not in state.progress or message.round > state.round:
-        return
-    if message.length_ms < state.settings.election_timeout_ms:
-        state.ignore("promise shorter than a lease: its election timeout is not ours")
-        return
-    if state.promised.get(sender, 0) < message.round:
-        state.promised[sender] = message.round
-        reads.renew_lease(state)
 
 
 def on_durable(state: RaftState) -> None:
@@ -388,14 +127,3 @@ def advance_commit(state: RaftState) -> None:
     state.is_term_committed = True
     if state.change.is_open:
         membership.on_commit(state)
-
-
-# ---- connections -------------------------------------------------------------------------------
-
-
-def on_peer_opened(state: RaftState, member: int) -> None:
-    """Probe a reconnected member now: messages on the old connection may be lost."""
-    peer = state.progress.get(member)
-    if peer is not None:
-        peer.reconnected(state.log.last_index)
-        state.is_heartbeat_due = True  # assert leadership there before it campaigns

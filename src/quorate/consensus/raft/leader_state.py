@@ -1,7 +1,7 @@
-"""A leader's volatile state for membership changes and leadership transfers.
+"""A leader's volatile state for membership changes.
 
 A new leader resumes a change from the configuration in its log; only the requesters' tokens and the
-catch-up progress are lost. The rules are in ``membership.py`` and ``transfer.py``.
+catch-up progress are lost. The rules are in ``membership.py``.
 """
 
 from __future__ import annotations
@@ -55,24 +55,3 @@ class ChangeState:
         reason = "leadership was lost; the next leader may go on: look at the configuration"
         self.tokens = [(token, ChangeOutcome.UNKNOWN, reason) for token, _, _ in self.tokens]
         return self.answers(0)
-
-
-@dataclass(slots=True)
-class TransferState:
-    """State for transfers that the leader starts on its own.
-
-    Attributes:
-        is_resigning: this leader is removed, and leads only until a successor can take over.
-        is_resigned: it stops leading in this turn.
-        durable_mark: our durable index when it last moved, and when that was.
-        preferred: the higher-priority member, and since when it has been eligible.
-        declined: voters that did not take over from this leader while its disk was full.
-        not_before_ms: earliest time of the next automatic transfer after a failed one.
-    """
-
-    is_resigning: bool = False
-    is_resigned: bool = False
-    durable_mark: tuple[int, int] = (0, 0)
-    preferred: tuple[int, int] = (0, 0)
-    declined: set[int] = field(default_factory=set)
-    not_before_ms: int = 0

@@ -28,6 +28,8 @@ from __future__ import annotations
 from collections.abc import Hashable
 
 from quorate.consensus import change as steps
+from quorate.consensus.common import reads, sending, transfer
+from quorate.consensus.common.configurations import configuration_at
 from quorate.consensus.engine import (
     CatchUp,
     ChangeMembership,
@@ -38,8 +40,6 @@ from quorate.consensus.engine import (
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.membership import Configuration
 from quorate.consensus.progress import Progress
-from quorate.consensus.raft import reads, transfer
-from quorate.consensus.raft.configurations import configuration_at
 from quorate.consensus.raft.leader_state import Round
 from quorate.consensus.raft.messages import RemovalNotice
 from quorate.consensus.raft.state import RaftState, Role
@@ -149,7 +149,7 @@ def _track_removed(state: RaftState) -> None:
     for _, configuration in state.configurations:
         for node in configuration.members:
             if node not in members and node != state.node_id and node not in state.progress:
-                _add_progress(state, node, following)
+                sending.add_member(state, node, following)
                 state.progress[node].is_witness = node in configuration.witnesses
                 state.change.leaving[node] = 0
 
@@ -194,7 +194,7 @@ def follow_members(state: RaftState) -> None:
     for node in sorted(members - {state.node_id}):
         leaving.pop(node, None)
         if node not in state.progress:
-            _add_progress(state, node, following)
+            sending.add_member(state, node, following)
     for node in state.progress:
         if node not in members:
             leaving.setdefault(node, 0)
@@ -205,15 +205,6 @@ def follow_members(state: RaftState) -> None:
     if target and target not in state.configuration.voters and not state.is_transfer_sent:
         transfer.abort_transfer(state)
     reads.release_confirmed(state)  # fewer voters may be needed now
-
-
-def _add_progress(state: RaftState, node: int, following: int) -> None:
-    state.progress[node] = Progress(node, following)
-    state.matches[node] = 0
-    state.rounds[node] = 0
-    state.actives[node] = state.now_ms
-    state.peers.append(state.progress[node])
-    state.peers.sort(key=lambda peer: peer.node_id)
 
 
 def _drop_removed(state: RaftState) -> None:

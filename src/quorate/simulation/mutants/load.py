@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from quorate.consensus.common import sending
 from quorate.consensus.progress import PROBE
-from quorate.consensus.raft import leader
 from quorate.consensus.raft.state import RaftState
 from quorate.replication.outbox import Outbox
 from quorate.simulation.mutants.mutant import Group, Patches
@@ -27,4 +27,4 @@ def probes_with_entries_again_and_again(patches: Patches) -> None:
                 peer.is_paused = False
         original(state)
 
-    original = patches.put(leader, "_repair_losses", repair_losses)
+    original = patches.put(sending, "_repair_losses", repair_losses)

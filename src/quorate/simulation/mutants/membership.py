@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from quorate.consensus import change as steps
+from quorate.consensus.common import transfer
 from quorate.consensus.membership import Configuration
 from quorate.consensus.quorum import Quorum
-from quorate.consensus.raft import membership, transfer
+from quorate.consensus.raft import membership
 from quorate.consensus.raft.state import RaftState
 from quorate.simulation.mutants.mutant import Group, Patches
 

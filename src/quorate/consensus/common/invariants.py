@@ -1,4 +1,4 @@
-"""Raft invariant checks: per node, per step and across the cluster (Raft Fig. 3).
+"""Invariant checks: per node, per step and across the cluster (Raft Fig. 3).
 
 Every check is a named function; its docstring is the rule. A broken rule raises InvariantBroken
 with the rule's name, the node and both values. Tests and the simulator run them after every step;
@@ -16,12 +16,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, cast
+from typing import Any
 
+from quorate.consensus.common.state import EngineState, Role
 from quorate.consensus.engine import Engine, Event
 from quorate.consensus.entry import Entry, EntryKind
-from quorate.consensus.raft.engine import RaftEngine
-from quorate.consensus.raft.state import Role
 from quorate.errors import InvariantBroken
 
 
@@ -60,9 +59,9 @@ class StateView:
         return self.entries[offset] if 0 <= offset < len(self.entries) else None
 
 
-def snapshot_state(engine: RaftEngine) -> StateView:
+def snapshot_state(engine: Any) -> StateView:
     """Capture an engine's state for the checks."""
-    state = engine.state
+    state: EngineState = engine.state
     return StateView(
         node_id=state.node_id,
         term=state.term,
@@ -357,18 +356,17 @@ class ClusterHistory:
                 raise _broken("Log Matching", view, detail)
 
 
-class CheckedRaft:
-    """A Raft engine whose own invariants, with deltas, are checked around every step."""
+class CheckedEngine:
+    """An engine whose own invariants, with deltas, are checked around every step."""
 
     def __init__(self, engine: Engine) -> None:
         self.inner = engine
-        self._raft = cast("RaftEngine", engine)
 
     def step(self, event: Event) -> None:
         """Step the engine and check the transition."""
-        before = snapshot_state(self._raft)
+        before = snapshot_state(self.inner)
         self.inner.step(event)
-        check_step(before, event, snapshot_state(self._raft))
+        check_step(before, event, snapshot_state(self.inner))
 
     def __getattr__(self, name: str) -> Any:
         """Delegate to the wrapped engine."""

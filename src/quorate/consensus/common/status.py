@@ -1,0 +1,59 @@
+"""An engine's statistics, from the state that all engines share.
+
+They serve status pages, metrics and tests. Reading them changes nothing, and no decision depends on
+them.
+"""
+
+from __future__ import annotations
+
+from quorate.consensus.common.state import EngineState, Role
+from quorate.consensus.engine import EngineStatistics, MembershipStatistics, PeerStatistics
+
+
+def statistics(
+    state: EngineState, engine: str, membership: MembershipStatistics
+) -> EngineStatistics:
+    """The statistics of the engine with this name."""
+    active_since = state.now_ms - state.settings.election_timeout_ms
+    return EngineStatistics(
+        engine=engine,
+        role=_role_name(state),
+        epoch=state.term,
+        leader=state.leader,
+        commit_index=state.commit_index,
+        first_index=state.compacted_index + 1,
+        last_index=state.log.last_index,
+        durable_index=state.durable_index,
+        peers=tuple(
+            PeerStatistics(
+                node_id=peer.node_id,
+                match_index=peer.match_index,
+                is_active=state.actives[peer.node_id] > active_since,
+                state=peer.state.value,
+            )
+            for peer in state.peers
+        ),
+        ignored=dict(state.ignored),
+        role_changes=dict(state.role_changes),
+        commit_heard=_commit_heard(state),
+        lease_until_ms=state.lease.until_ms,
+        membership=membership,
+    )
+
+
+def _commit_heard(state: EngineState) -> int:
+    """The highest commit index known from the leader's messages or its snapshot."""
+    incoming = state.incoming.meta.index if state.incoming is not None else 0
+    return max(state.commit_index, state.leader_commit, incoming)
+
+
+def _role_name(state: EngineState) -> str:
+    if state.repair is not None:
+        return "repairing"
+    if state.role is Role.PRE_CANDIDATE:
+        return "candidate"
+    if state.role is Role.FOLLOWER:
+        role = state.configuration.role(state.node_id)
+        return role if role in ("learner", "witness") else "follower"
+    name: str = state.role.value
+    return name

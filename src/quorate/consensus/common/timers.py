@@ -1,0 +1,85 @@
+"""Election timers: when a node stops waiting for its leader, and how soon it tries again.
+
+A closed connection starts a campaign within milliseconds, and a lost round is retried with a short
+random backoff that doubles. Only leases depend on time for safety.
+"""
+
+from __future__ import annotations
+
+from quorate.consensus.common import log_paging
+from quorate.consensus.common.state import EngineState, Role
+from quorate.consensus.engine import NO_LEADER
+
+HINT_STAGGER_MS = 25
+"""Maximum delay from a hint to the pre-vote: longer than a round trip, short for a user."""
+
+FAST_RETRIES = 6
+"""Number of fast retries after a hint. After a timeout, ``election_retries`` applies instead."""
+
+
+def advance(state: EngineState, now_ms: int) -> bool:
+    """Take the time of a tick; False if it must be ignored."""
+    if now_ms < state.now_ms:
+        state.ignore("tick that goes back in time")
+        return False
+    gap_ms = now_ms - state.now_ms
+    state.now_ms = now_ms
+    log_paging.evict(state)
+    state.promise.tick(now_ms)
+    # After this process paused (stopped or busy), peers' messages are still unread, so this tick
+    # must not time them out. The next tick does, however late it comes.
+    is_stalled = gap_ms * 2 > state.settings.election_timeout_ms and not state.is_stalled
+    state.is_stalled = is_stalled
+    return True
+
+
+def on_timeout(state: EngineState, *, may_campaign: bool) -> bool:
+    """The election timer expired: return whether to campaign now, or else restart it."""
+    if not may_campaign:
+        state.reset_election_timer()
+        state.ignore("election timeout of a node that may not campaign")
+        return False
+    if state.promise.is_kept(state.now_ms):  # our own vote is promised like any other
+        _arm_after_promise(state)
+        return False
+    if state.fast_retries_left == 0:
+        state.campaign_cause = "election timeout"
+        if state.leader != NO_LEADER:  # the first timeout since the leader was last heard
+            state.fast_retries_left = state.settings.election_retries
+            state.fast_retry_ms = HINT_STAGGER_MS
+    return True
+
+
+def begin_fast_retries(state: EngineState, cause: str) -> None:
+    """Let the timer expire within milliseconds, and early for the next few rounds."""
+    state.fast_retries_left = FAST_RETRIES
+    state.fast_retry_ms = HINT_STAGGER_MS
+    state.campaign_cause = cause
+    soon = state.promise.until_ms(state.now_ms) + state.draw(HINT_STAGGER_MS)
+    state.election_deadline_ms = min(state.election_deadline_ms, soon)
+
+
+def arm_retry(state: EngineState) -> None:
+    """Set this round's deadline: short while fast retries remain, else an election timeout."""
+    if state.fast_retries_left == 0:
+        state.reset_election_timer()
+        return
+    state.fast_retries_left -= 1
+    delay = min(state.fast_retry_ms, state.settings.election_timeout_ms)
+    state.fast_retry_ms *= 2
+    state.election_deadline_ms = state.now_ms + delay + state.draw(delay)
+
+
+def _arm_after_promise(state: EngineState) -> None:
+    """Campaign soon after this node may vote again."""
+    over_ms = state.promise.until_ms(state.now_ms)
+    state.election_deadline_ms = over_ms + state.draw(HINT_STAGGER_MS)
+
+
+def has_live_leader(state: EngineState, candidate: int) -> bool:
+    """Whether this node should refuse ``candidate`` because a leader works (stickiness)."""
+    if state.role is Role.LEADER:
+        return True  # check-quorum makes a leader without a majority step down by itself
+    if state.leader in (NO_LEADER, candidate) or state.is_leader_gone:
+        return False
+    return state.now_ms - state.heard_leader_ms < state.settings.election_timeout_ms
