@@ -12,7 +12,7 @@ BIN  := $(VENV)/bin
 PIP  := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 PURE := not process and not conformance
 
-.PHONY: help up compiled test lint types unit process conformance applications acceptance bench bench-peers promtool clean
+.PHONY: help up compiled test lint types unit process conformance applications browser acceptance bench bench-peers promtool clean
 .DELETE_ON_ERROR:
 
 help:
@@ -25,6 +25,7 @@ help:
 	@echo "make process       tests that start real nodes"
 	@echo "make conformance   other people's clients against real nodes"
 	@echo "make applications  install Patroni, ClickHouse, Solr and clients for these tests"
+	@echo "make browser       install Debian's Chromium for the tests of the HTML pages"
 	@echo "make acceptance    write docs/acceptance.md again from the tests"
 	@echo "make promtool      fetch what checks the alert rules (Debian, Ubuntu; 19 MB)"
 	@echo "make bench         quorate beside ZooKeeper, etcd and Redis on this machine, in ten minutes"
@@ -94,6 +95,9 @@ $(BIN)/promtool: | $(VENV)/.run
 
 applications: | $(VENV)/.run
 	@tests/conformance/install_applications $(VENV)
+
+browser:
+	@deploy/install_packages chromium fonts-dejavu-core
 
 acceptance: $(VENV)/.test
 	$(BIN)/python tests/tidy/acceptance.py --write

@@ -233,6 +233,8 @@ class VirtualCluster:
             self.world.after(0, self.operator.on_elected)
 
     def _strike(self, fault: str, node: int, duration_us: int) -> None:
+        for observer in self.world.observers:
+            observer.on_fault(f"{fault} {node}")
         if fault == "stall-disk":
             self.stall_disk(node, duration_us)
             return
@@ -244,6 +246,8 @@ class VirtualCluster:
         self.world.after(duration_us, partial(self._undo_strike, fault, node))
 
     def _undo_strike(self, fault: str, node: int) -> None:
+        for observer in self.world.observers:
+            observer.on_fault(f"end of {fault} {node}")
         if fault in ("crash", "kill"):
             self.restart(node)
         elif fault == "pause":
@@ -574,6 +578,8 @@ class VirtualCluster:
 
     def end_faults(self) -> None:
         """Undo every reversible fault; from now on the cluster must recover."""
+        for observer in self.world.observers:
+            observer.on_faults_ended()
         self._ambushes.lift()
         self.operator.leave()
         self.heal()

@@ -259,10 +259,23 @@ class Host:
             is_ready = begin()
 
         if not self.attempt(go) or not is_ready:
+            for observer in self._world.observers:
+                observer.on_not_up(self, self._why_not_up())
             return False
         self.alive = True
+        for observer in self._world.observers:
+            observer.on_up(self)
         self._tick(self.life)
         return True
+
+    def _why_not_up(self) -> str:
+        if self.backfill.is_busy:
+            return "asks the others for what its damaged log lacks"
+        if self.is_starting:
+            return "asks the others which cluster it belongs to"
+        if self.retired is not None:
+            return f"refuses to start: {self.retired}"
+        return "does not come up: its disk fails again"
 
     def attempt(self, action: Callable[[], None]) -> bool:
         """Run one start-up step; return False if the start failed."""
@@ -351,6 +364,8 @@ class Host:
             engine = create_engine(name, **arguments)
             if self._wrap_engine is not None:
                 engine = self._wrap_engine(engine)
+            for observer in self._world.observers:
+                engine = observer.wrap_engine(self, engine, recovered)
             return self._checkers.engine.observe(self.node_id, engine, recovered, self.clock.now_ms)
 
         self._store = store
@@ -443,6 +458,8 @@ class Host:
         if self.disk.silent_damage:
             self.retired = "its disk undetectably lost an acknowledged write"
         if was_alive:
+            for observer in self._world.observers:
+                observer.on_down(self)
             self.on_down(self)
 
     @property
@@ -505,13 +522,18 @@ class Host:
 
     def pause(self) -> None:
         """Suspend the process (SIGSTOP, VM migration, a long garbage collection)."""
-        self.paused = self.alive
+        if self.alive and not self.paused:
+            self.paused = True
+            for observer in self._world.observers:
+                observer.on_pause(self)
 
     def resume(self) -> None:
         """Continue, and handle all queued events."""
         if not self.paused:
             return
         self.paused = False
+        for observer in self._world.observers:
+            observer.on_pause(self)
         self._catch_up()
         self._tick_once()
 

@@ -44,6 +44,12 @@ class NetworkCounts(NamedTuple):
     held: int
 
 
+class _Numbered(bytes):
+    """An observed payload, which keeps its number through delays, duplication and clogs."""
+
+    number: int
+
+
 class VirtualNetwork:
     """Carries payloads between numbered nodes.
 
@@ -67,6 +73,7 @@ class VirtualNetwork:
         self.sent = self.lost = 0
         self._cut_count = self._duplicated = self._delayed = self._corrupted = self._held = 0
         self._world = world
+        self._observers = world.observers
         self._draw = world.draw
         self._deliver = deliver
         self._bytes_per_ms = bytes_per_ms
@@ -84,6 +91,8 @@ class VirtualNetwork:
     def send(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
         """Send a message; it may never arrive."""
         self.sent += 1
+        if self._observers:
+            payload = self._announce(sender, receiver, channel, payload)
         link = self._links.get((sender, receiver))
         if link is None:
             link = self._make_link(sender, receiver)
@@ -100,10 +109,12 @@ class VirtualNetwork:
         """Slow path of ``send``: the message suffers a fault or the link is blocked."""
         if link.is_cut:
             self._cut_count += 1
+            self._report(link, payload, "cut")
             return
         luck = fate & _FATE_MASK
         if luck < link.loss:
             self.lost += 1
+            self._report(link, payload, "lost")
             return
         delay = link.low_us + ((fate >> FATE_BITS) * link.span_us >> FATE_BITS)
         if luck < link.corruption:
@@ -137,6 +148,9 @@ class VirtualNetwork:
         if link.is_blocked:
             self._stop(link, channel, payload)
             return
+        if self._observers:
+            self._report(link, payload, "arrived")
+            payload = bytes(payload)
         self._deliver(link.sender, link.receiver, channel, payload)
 
     def _stop(self, link: Link, channel: int, payload: bytes) -> None:
@@ -148,13 +162,16 @@ class VirtualNetwork:
         elif len(link.held) < HELD_MESSAGES_MAX:
             self._held += 1
             link.held.append((channel, payload))
+            return
         else:
             self.lost += 1
+        self._report(link, payload, "cut" if link.is_cut else "lost")
 
     def _arrive_damaged(self, link: Link, channel: int, payload: bytes) -> None:
         if link.is_cut or link.is_broken:
             self._stop(link, channel, payload)
             return
+        self._report(link, payload, "damaged")
         receive_damaged(channel, payload, self._draw)
         self.break_link(link.sender, link.receiver)
         self.on_broken(link.sender, link.receiver)
@@ -164,6 +181,8 @@ class VirtualNetwork:
         link = self._links.pop((sender, receiver), None)
         if link is not None:
             self.lost += len(link.held)
+            for _, payload in link.held:
+                self._report(link, payload, "lost")
             link.held.clear()
             link.block(broken=True)
             fresh = self._make_link(sender, receiver)
@@ -337,6 +356,18 @@ class VirtualNetwork:
 
     # ---- details -------------------------------------------------------------------------------
 
+    def _announce(self, sender: int, receiver: int, channel: int, payload: bytes) -> bytes:
+        for observer in self._observers:
+            observer.on_send(self.sent, sender, receiver, channel, payload)
+        numbered = _Numbered(payload)
+        numbered.number = self.sent
+        return numbered
+
+    def _report(self, link: Link, payload: bytes, fate: str) -> None:
+        if isinstance(payload, _Numbered):
+            for observer in self._observers:
+                observer.on_fate(payload.number, link.receiver, fate)
+
     def _link(self, sender: int, receiver: int) -> Link:
         return self._links.get((sender, receiver)) or self._make_link(sender, receiver)
 
@@ -350,6 +381,8 @@ class VirtualNetwork:
         """Recompute the state of every link; rare, and there are few links."""
         for link in self._links.values():
             self._tune(link)
+        for observer in self._observers:
+            observer.on_links()
 
     def _tune(self, link: Link) -> None:
         sender, receiver = link.sender, link.receiver

@@ -10,16 +10,21 @@ property holds, else a description of the violation, which the decorator raises 
 name. Mutant reports and ``quorate simulate properties`` use that name and the docstring's first
 paragraph.
 
+A violation also names nodes and entries as data, for the run page: the method's arguments
+``node_id``, ``node``, ``index`` and ``entry``, and whatever a returned ``Finding`` adds.
+
 Invariant: the catalogue is complete: a judge can only raise through a declared property.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from enum import Enum
 from functools import wraps
-from typing import Concatenate, NamedTuple, ParamSpec, TypeVar
+from inspect import signature
+from typing import Any, Concatenate, NamedTuple, ParamSpec, Self, TypeVar
 
+from quorate.consensus.entry import Entry
 from quorate.errors import InvariantBroken
 
 P = ParamSpec("P")
@@ -49,6 +54,18 @@ class Property(NamedTuple):
     source: str
 
 
+class Finding(str):
+    """The description of a violation, with the node ids and log indexes that it concerns."""
+
+    nodes: tuple[int, ...]
+    entries: tuple[int, ...]
+
+    def __new__(cls, text: str, nodes: Iterable[int] = (), entries: Iterable[int] = ()) -> Self:
+        finding = super().__new__(cls, text)
+        finding.nodes, finding.entries = tuple(sorted({*nodes})), tuple(sorted({*entries}))
+        return finding
+
+
 class Violation(InvariantBroken):
     """A property does not hold. The run's seed or scenario file shows it again.
 
@@ -61,6 +78,8 @@ class Violation(InvariantBroken):
         super().__init__(f"{broken.name}: {detail}")
         self.property = broken
         self.detail = detail
+        found = detail if isinstance(detail, Finding) else Finding(detail)
+        self.nodes, self.entries = found.nodes, found.entries
 
     def __reduce__(self) -> tuple[type[Violation], tuple[Property, str]]:
         """Support pickling."""
@@ -87,11 +106,25 @@ def _declare(kind: Kind, source: str) -> Callable[[Rule[J, P]], Check[J, P]]:
         def check(self: J, /, *args: P.args, **kwargs: P.kwargs) -> None:
             detail = rule(self, *args, **kwargs)
             if detail is not None:
-                raise Violation(declared, detail)
+                arguments = signature(rule).bind(self, *args, **kwargs).arguments
+                raise Violation(declared, _located(detail, arguments))
 
         return check
 
     return decorate
+
+
+def _located(detail: str, arguments: dict[str, Any]) -> Finding:
+    """Add the nodes and entries that a property was called with."""
+    found = detail if isinstance(detail, Finding) else Finding(detail)
+    entry = arguments.get("entry")
+    node = arguments.get("node_id", arguments.get("node"))
+    index = entry.index if isinstance(entry, Entry) else arguments.get("index")
+    return Finding(
+        detail,
+        (each for each in (*found.nodes, node) if isinstance(each, int)),
+        (each for each in (*found.entries, index) if isinstance(each, int)),
+    )
 
 
 def safety(source: str) -> Callable[[Rule[J, P]], Check[J, P]]:

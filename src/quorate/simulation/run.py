@@ -21,11 +21,12 @@ from typing import Any
 from quorate.consensus.engine import Engine
 from quorate.consensus.registry import check_steps
 from quorate.errors import BadInput
-from quorate.simulation.actions import Action, method_name
+from quorate.simulation.actions import Action, format_action, method_name
 from quorate.simulation.cluster import Costs, VirtualCluster
 from quorate.simulation.dialled_links import DialledLinks
 from quorate.simulation.host import Build, WrapEngine
 from quorate.simulation.judges.checkers import Checkers
+from quorate.simulation.observer import Observer
 from quorate.simulation.properties import Violation
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.workloads.catalogue import workload_named
@@ -136,6 +137,10 @@ class Run:
         self._step_queues: dict[int, deque[Step]] = {}
         self._acting: set[int] = set()
 
+    def observe(self, observer: Observer) -> None:
+        """Add an observer, before the nodes start."""
+        self.world.observers.append(observer)
+
     def run(self) -> Outcome:
         """Run to the end.
 
@@ -201,8 +206,14 @@ class Run:
 
     def _act(self, action: Action) -> None:
         if self.world.now_us <= self.scenario.duration_us:
-            method: Callable[..., None] = getattr(self.cluster, method_name(action.name))
-            method(*action.arguments)
+            self.inject(action)
+
+    def inject(self, action: Action) -> None:
+        """Carry out an action now."""
+        for observer in self.world.observers:
+            observer.on_fault(format_action(action))
+        method: Callable[..., None] = getattr(self.cluster, method_name(action.name))
+        method(*action.arguments)
 
     # ---- clients -------------------------------------------------------------------------------
 
@@ -217,7 +228,18 @@ class Run:
         if self.world.now_us >= self.scenario.duration_us:
             return
         self._acting.add(step.client)
-        self.workload.begin(step, partial(self._next_step, step.client))
+        self.request(step, partial(self._next_step, step.client))
+
+    def request(self, step: Step, done: Callable[[], None]) -> None:
+        """Begin a client's step now; ``done`` is called when it ends."""
+        for observer in self.world.observers:
+            observer.on_request(step)
+        self.workload.begin(step, partial(self._end, step, done) if self.world.observers else done)
+
+    def _end(self, step: Step, done: Callable[[], None]) -> None:
+        for observer in self.world.observers:
+            observer.on_done(step)
+        done()
 
     # ---- the end -------------------------------------------------------------------------------
 

@@ -86,6 +86,14 @@ class Request:
         self.refused: Outcome | None = None
         self.original: Request | None = None
 
+    def describe_reply(self) -> str:
+        """The error, the value that was read, or "ok"."""
+        if self.reply is None:
+            return "no reply"
+        if self.reply.error:
+            return ErrorCode(self.reply.error).name.lower().replace("_", " ")
+        return repr(self.reply.data()) if self.ask.verb == "get" else "ok"
+
     def __repr__(self) -> str:
         ask = self.ask
         words = [ask.verb, ask.path.decode(), *(part.verb for part in ask.parts)]

@@ -38,6 +38,8 @@ class Failure:
         at_us: when, in virtual time.
         events: how much had happened by then.
         trace: checksum over everything that happened: equal runs, equal traces.
+        nodes: that the violation concerns.
+        entries: the indexes that it concerns.
     """
 
     scenario: Scenario
@@ -46,6 +48,8 @@ class Failure:
     at_us: int
     events: int
     trace: str
+    nodes: tuple[int, ...] = ()
+    entries: tuple[int, ...] = ()
 
     @property
     def seed(self) -> int:
@@ -92,6 +96,8 @@ class Failure:
             "claim": self.broken.claim,
             "source": self.broken.source,
             "detail": self.detail,
+            "nodes": list(self.nodes),
+            "entries": list(self.entries),
             "at_us": self.at_us,
             "events": self.events,
             "trace": self.trace,
@@ -113,7 +119,8 @@ def failure_of(fields: dict[str, Any]) -> Failure:
     broken = Property(fields["property"], Kind(fields["kind"]), fields["claim"], fields["source"])
     scenario = parse_scenario(fields["scenario"], "failure")
     at_us, events, trace = fields["at_us"], fields["events"], fields["trace"]
-    return Failure(scenario, broken, fields["detail"], at_us, events, trace)
+    nodes, entries = tuple(fields["nodes"]), tuple(fields["entries"])
+    return Failure(scenario, broken, fields["detail"], at_us, events, trace, nodes, entries)
 
 
 Verdict: TypeAlias = Outcome | Failure
@@ -166,7 +173,9 @@ def attempt(
             raise
     except Violation as error:
         broken, detail, trace = error.property, error.detail, f"{world.trace:08x}"
-        return Failure(scenario, broken, detail, world.now_us, world.events, trace)
+        return Failure(
+            scenario, broken, detail, world.now_us, world.events, trace, error.nodes, error.entries
+        )
 
 
 def never_began(scenario: Scenario, error: Overdue) -> Failure:

@@ -22,6 +22,7 @@ from typing import TypeVar
 from zlib import crc32
 
 from quorate.errors import InvariantBroken
+from quorate.simulation.observer import Observer
 
 _T = TypeVar("_T")
 EVENTS_MAX = 2_000_000
@@ -78,6 +79,7 @@ class World:
         events: how many things have happened.
         events_max: a run with more of them is taken for one that never ends, and stopped.
         trace: checksum over everything that was marked so far: equal runs, equal traces.
+        observers: are told what happens; usually none.
     """
 
     def __init__(self, seed: int) -> None:
@@ -86,6 +88,7 @@ class World:
         self.events = 0
         self.events_max = EVENTS_MAX
         self.trace = 0
+        self.observers: list[Observer] = []
         self._queue: list[tuple[int, int, Callable[[], None]]] = []
         self._scheduled = 0
         rng = Rng(seed, "world")

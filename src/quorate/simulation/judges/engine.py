@@ -41,7 +41,7 @@ from quorate.simulation.judges.logs import (
     is_same,
 )
 from quorate.simulation.judges.membership import MembershipJudge
-from quorate.simulation.properties import safety
+from quorate.simulation.properties import Finding, safety
 
 _T = TypeVar("_T")
 FIG_3 = "Raft Fig. 3"
@@ -190,7 +190,10 @@ class EngineJudge:
         known = self.leaders.setdefault(news.epoch, news.leader)
         if known == news.leader:
             return None
-        return f"node {node_id} says {news}, but node {known} leads epoch {news.epoch}"
+        return Finding(
+            f"nodes {known} and {news.leader} both lead epoch {news.epoch} (seen on node {node_id})",
+            nodes=[known, news.leader],
+        )
 
     @safety(FIG_3)
     def leader_append_only(self, node_id: int, index: int, leads: bool) -> str | None:
@@ -223,7 +226,10 @@ class EngineJudge:
         log = self.logs[node_id]
         for index in range(log.base + 1, self.delivered_last + 1):
             if self._committed_in[index] < epoch and log.at(index) != self.delivered[index]:
-                return f"node {node_id} leads epoch {epoch} without delivered entry {index}"
+                return Finding(
+                    f"node {node_id} leads epoch {epoch} without delivered entry {index}",
+                    entries=[index],
+                )
         return None
 
     @safety(FIG_3)
@@ -233,9 +239,10 @@ class EngineJudge:
             if later <= epoch:
                 return None
             if self._began_with[later] < entry.index:
-                return (
+                return Finding(
                     f"node {node_id} delivers {entry.index} in epoch {epoch}; node "
-                    f"{self.leaders[later]} was elected in {later} without it"
+                    f"{self.leaders[later]} was elected in {later} without it",
+                    nodes=[self.leaders[later]],
                 )
         return None
 
@@ -248,9 +255,10 @@ class EngineJudge:
         for other, (engine, clock_ms) in self._clocks.items():
             statistics = engine.statistics()
             if statistics.epoch < epoch and statistics.lease_until_ms > clock_ms():
-                return (
+                return Finding(
                     f"node {node_id} leads epoch {epoch}; node {other} holds a lease of epoch "
-                    f"{statistics.epoch} until {statistics.lease_until_ms}, and it is {clock_ms()}"
+                    f"{statistics.epoch} until {statistics.lease_until_ms}, and it is {clock_ms()}",
+                    nodes=[other],
                 )
         return None
 

@@ -51,11 +51,7 @@ EXIT_US: Final = 100 * MS
 
 
 class LocksWorkload:
-    """Programs that use locks and elections.
-
-    Attributes:
-        tell: called with a client's name and a line for the trace.
-    """
+    """Programs that use locks and elections."""
 
     def plan(self, rng: Rng, scenario: Scenario) -> list[Step]:
         """Draw what the clients do."""
@@ -71,7 +67,6 @@ class LocksWorkload:
 
     def enter(self, stage: Stage) -> None:
         """Set up the judges. A client's process starts with its first step."""
-        self.tell: Callable[[str, str], None] = lambda _who, _what: None
         self._scenario, self._world, self._cluster, self._checkers = stage
         self._sockets = Sockets(stage.world, stage.cluster.hosts)
         self._locks = LockJudge(stage.world)
@@ -80,6 +75,10 @@ class LocksWorkload:
         self._processes: dict[int, ClientProcess] = {}
         self._active: dict[Attempt, LockStep] = {}
         self._counts: Counter[str] = Counter()
+
+    def _tell(self, who: str, what: str) -> None:
+        for observer in self._world.observers:
+            observer.on_event(who, what)
 
     def build(
         self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
@@ -174,7 +173,7 @@ class LocksWorkload:
         if process.died_us is not None or (verb == "reset" and process.is_paused):
             return
         self._counts["client_faults"] += 1
-        self.tell(process.name, f"fault: {verb}")
+        self._tell(process.name, f"fault: {verb}")
         route, until_us = process.route, now_us + self._limited(step.options.get("for", 0))
         if verb in ("kill", "crash"):
             self._end(client, until_us, hangs_up=verb == "kill")
@@ -270,14 +269,14 @@ class LocksWorkload:
         if contender.was_granted and not attempt.is_granted:
             attempt.is_granted = True
             self._counts["grants"] += 1
-            self.tell(process.name, f"holds {step.path} with fence {contender.fence}")
+            self._tell(process.name, f"holds {step.path} with fence {contender.fence}")
             self._locks.on_grant(attempt, are_dates_right=not self._scenario.actions)
             hold_us = self._limited(step.options.get("hold", SECOND))
             process.after(0, partial(self._work, attempt, step))
             process.after(hold_us, partial(self._leave, attempt))
         if contender.lost and not attempt.is_over:
             self._counts["lost"] += 1
-            self.tell(process.name, f"has lost {step.path}: {contender.lost}")
+            self._tell(process.name, f"has lost {step.path}: {contender.lost}")
             self._progress.only_faults_end_a_hold(attempt)
             if step.verb == "lead":  # like a cancelled task; a lock's thread runs on
                 process.after(0, partial(self._leave, attempt))
@@ -294,7 +293,7 @@ class LocksWorkload:
     def _leave(self, attempt: Attempt) -> None:
         if attempt.is_sure(self._world.now_ms):
             attempt.is_released = True
-            self.tell(attempt.process.name, f"releases {attempt.contender.parent}")
+            self._tell(attempt.process.name, f"releases {attempt.contender.parent}")
         attempt.process.core.leave(attempt.contender, self._world.now_ms)
 
     def _work(self, attempt: Attempt, step: LockStep) -> None:

@@ -26,7 +26,7 @@ from quorate.replication.replica import Replica
 from quorate.replication.state_machine import StateMachine
 from quorate.replication.turn import Turn
 from quorate.simulation.host import Host, MakeEngine
-from quorate.simulation.properties import liveness, safety
+from quorate.simulation.properties import Finding, liveness, safety
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.workloads.node_settings import engine_settings, replica_settings
 from quorate.simulation.workloads.workload import Stage
@@ -185,6 +185,8 @@ class ReplicaWorkload(ABC):
         if self._cluster.living():
             self.begin(step, done)
         else:
+            for observer in self._world.observers:
+                observer.on_answer(step.client, "not sent, all nodes are down")
             done()  # all nodes are down: skip the step
 
     def _ask(self, call: Call, core: Any) -> None:
@@ -192,6 +194,8 @@ class ReplicaWorkload(ABC):
             return
         command = self.encode(call.identity, call.words)
         if command is not None:
+            for observer in self._world.observers:
+                observer.on_command(call.words, command)
             self._waiting[call.node, call.life, core.submit(command)] = call
         elif self.is_local(call.words):
             self._answer_read(call, core)
@@ -235,6 +239,10 @@ class ReplicaWorkload(ABC):
         call.done()
 
     def _record(self, call: Call, result: Any, returned: int) -> None:
+        for observer in self._world.observers:
+            observer.on_answer(
+                call.client.number, None if returned == UNKNOWN_RETURN else repr(result)
+            )
         operation = self.operation(call, result, returned)
         if operation is not None:
             self.operations.append(
@@ -377,9 +385,10 @@ class ReplicaWorkload(ABC):
         """A linearizable read sees all that any client knew to be done when it was asked."""
         if position >= call.floor:
             return None
-        return (
+        return Finding(
             f"client {call.client.number} reads {' '.join(call.words)} at node {call.node} after "
-            f"{position} commands; {call.floor} were known"
+            f"{position} commands; {call.floor} were known",
+            nodes=[call.node],
         )
 
     @liveness("Paxos Made Live §5.1")

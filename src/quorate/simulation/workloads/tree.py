@@ -108,6 +108,8 @@ class TreeWorkload:
         """A client does something."""
         client, does = self.clients[step.client], parse_step(step.words)
         if not isinstance(does, ClientControl):
+            if self._world.observers:
+                done = partial(self._report, step.client, len(self.observer.requests), done)
             client.ask(does, done)
         elif does.verb == "sleep":
             client.sleep(does.number, done)
@@ -119,6 +121,15 @@ class TreeWorkload:
             else:
                 client.move(min(does.number, len(self._cluster.hosts)))
             done()
+
+    def _report(self, client: int, first: int, done: Callable[[], None]) -> None:
+        """Tell the run's observers the replies to a client's requests from number ``first`` on."""
+        sent = [each for each in self.observer.requests[first:] if each.client == client]
+        answer = "; ".join(each.describe_reply() for each in sent) or "not sent, no connection"
+        is_unknown = bool(sent) and all(each.reply is None for each in sent)
+        for observer in self._world.observers:
+            observer.on_answer(client, None if is_unknown else answer)
+        done()
 
     def on_turn(self, host: Host, turn: Any) -> None:
         """A node took a turn."""

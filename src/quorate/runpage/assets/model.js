@@ -1,0 +1,245 @@
+// The recorded run: reads its lines into node states, messages, requests and faults.
+// Times are microseconds. Several lines can have the same time, so states also carry a line number.
+
+/** Message ranks: when there are too many messages to draw, the lower ranks win. */
+const ELECTION = 0, REPAIR = 1, DATA = 2, ROUTINE = 3;
+const RANKS = { repair: REPAIR, data: DATA, routine: ROUTINE };
+const STATE_FIELDS = {
+  r: "role", t: "epoch", v: "vote", l: "leader", c: "commit", a: "applied", b: "base", m: "members",
+};
+const NOT_STARTED = {
+  at: 0, line: -1, role: "F", epoch: 0, vote: 0, leader: 0, commit: 0, applied: 0, base: 0,
+  members: {}, log: [], last: 0, due: 0, timeout: 0, isUp: false, isPaused: false,
+};
+
+/** How many of the sorted items have a key of at most `limit`. */
+function countUpTo(items, limit, keyOf = item => item.at) {
+  let low = 0, high = items.length;
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if (keyOf(items[middle]) <= limit) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/** A log is a list of ranges [epoch, last index]. */
+const epochAt = (log, index) => log[countUpTo(log, index - 1, range => range[1])]?.[0];
+
+function changedLog(log, [keep, ...added]) {
+  const ranges = log.filter(range => range[1] < keep);
+  if (keep) ranges.push([epochAt(log, keep) ?? 0, keep]);
+  for (let i = 0; i < added.length; i += 2) {
+    if (ranges.at(-1)?.[0] === added[i]) ranges.pop();
+    ranges.push([added[i], added[i + 1]]);
+  }
+  return ranges;
+}
+
+const votersOf = ({ voters = [], outgoing = [] }) =>
+  [...new Set([...voters, ...outgoing])].sort((a, b) => a - b);
+
+/** Items with `at` and `end`, sorted by `at`, for finding those that overlap a period. */
+class Intervals {
+  constructor(items) {
+    let end = 0;
+    this.items = items;
+    this.ends = items.map(item => (end = Math.max(end, item.end)));
+  }
+
+  between(from, to) {
+    const first = countUpTo(this.ends, from - 1, end => end);
+    return this.items.slice(first, countUpTo(this.items, to)).filter(item => item.end >= from);
+  }
+}
+
+class Run {
+  at = 0;
+  line = 0;
+  times = [];  // by line
+  states = new Map();  // by node
+  labels = new Map();  // by "index/epoch"
+  commits = new Map();  // by index: when any node first knew it to be committed
+  votes = new Map();  // by "purpose/candidate/epoch": the replies that arrived
+  requestsByNumber = new Map();
+  messages = [];
+  duplicates = [];
+  faults = [];
+  cuts = [];
+
+  constructor(text) {
+    const [head, ...lines] = JSON.parse(`[${text.trim().replaceAll("\n", ",")}]`);
+    this.head = head;
+    this.vocabulary = { ...REASONS, ...head.vocabulary };
+    this.ids = [...new Set(lines.filter(line => line[1] === "n").map(line => line[2]))];
+    this.ids.sort((a, b) => a - b);
+    for (const id of this.ids) this.states.set(id, [NOT_STARTED]);
+    this.narrator = new Narrator(this);
+    for (const line of lines) {
+      this.line = this.times.push(this.at += line[0]) - 1;
+      this.read(line[1], line.slice(2));
+    }
+    this.finish();
+  }
+
+  read(kind, fields) {
+    const narrator = this.narrator;
+    switch (kind) {
+      case "n": return this.readState(...fields);
+      case "m": return this.readMessage(...fields);
+      case "a": return this.readFate(fields[0], "arrived");
+      case "x": return this.readFate(...fields);
+      case "e": return this.labels.set(`${fields[0]}/${fields[1]}`, fields[2]);
+      case "up": return narrator.up(fields[0], this.update(fields[0], { isUp: true }));
+      case "down":
+        narrator.down(...fields);
+        return this.update(fields[0], { isUp: false, isPaused: false, role: "F", due: 0 });
+      case "halt": case "go":
+        return narrator.paused(fields[0], this.update(fields[0], { isPaused: kind === "halt" }));
+      case "cut": return this.readCut(...fields);
+      case "f":
+        this.faults.push({ at: this.at, end: this.at, words: fields[0] });
+        return narrator.say(MINOR, `Injected: ${fields[0]}.`);
+      case "calm":
+        this.faults.push({ at: this.at, end: this.at, words: "faults end" });
+        return narrator.say(MAJOR, "All faults end.", "calm");
+      case "q": return this.readRequest(...fields);
+      case "w": return this.readReply(...fields);
+      case "i": return narrator.say(MINOR, fields[0], "", { nodes: [fields[1]] });
+      case "say": return narrator.note(...fields);
+      case "!": return narrator.violated(...fields);
+      case "end": return narrator.say(MAJOR, "The run ends.", "", { reason: fields[0] });
+    }
+  }
+
+  /** A node's state after a line. */
+  state(id, line) {
+    const states = this.states.get(id) ?? [NOT_STARTED];
+    if (line === undefined) return states.at(-1);
+    return states[countUpTo(states, line, state => state.line) - 1];
+  }
+
+  update(id, change) {
+    const state = Object.assign({ ...this.state(id) }, change);
+    state.at = this.at;
+    state.line = this.line;
+    this.states.get(id)?.push(state);
+    return state;
+  }
+
+  readState(id, change) {
+    const old = this.state(id), state = this.update(id);
+    for (const key in change) if (key in STATE_FIELDS) state[STATE_FIELDS[key]] = change[key];
+    if ("d" in change) {
+      state.timeout = change.d * 1000;
+      state.due = change.d && this.at + state.timeout;
+    }
+    if (change.log) {
+      state.log = changedLog(old.log, change.log);
+      state.last = state.log.at(-1)?.[1] ?? 0;
+    }
+    const committed = Math.min(state.commit, state.last);
+    for (let index = Math.max(old.commit, state.base) + 1; index <= committed; index++) {
+      if (this.commits.has(index)) continue;
+      const epoch = epochAt(state.log, index);
+      this.commits.set(index, { epoch, inEpoch: state.epoch, line: this.line });
+    }
+    if (state.isUp) this.narrator.changed(id, old, state, change.log?.[0]);
+  }
+
+  readMessage(from, to, kind, epoch, ...values) {
+    const [purpose, text] = this.head.kinds[kind];
+    const message = {
+      at: this.at, end: this.at, from, to, epoch, values, purpose, text,
+      rank: RANKS[purpose] ?? ELECTION, fate: "", breaksRule: false, walls: null,
+    };
+    this.messages.push(message);
+    if (message.rank <= REPAIR) this.narrator.sent(message);
+  }
+
+  readFate(ago, fate) {
+    let message = this.messages[this.messages.length - 1 - ago];
+    if (!message) return;  // dropped from a long run
+    if (message.fate) this.duplicates.push(message = { ...message, isDuplicate: true });
+    message.end = this.at;
+    message.fate = fate;
+    message.walls = fate === "cut" ? this.cuts.at(-1)?.walls : null;
+    if (fate === "arrived" && message.purpose.endsWith("vote")) {
+      const vote = { line: this.line, voter: message.from, isGranted: !!message.values[0] };
+      this.votesFor(message.purpose, message.to, message.epoch).push(vote);
+    }
+  }
+
+  votesFor(purpose, candidate, epoch) {
+    const key = `${purpose}/${candidate}/${epoch}`;
+    if (!this.votes.has(key)) this.votes.set(key, []);
+    return this.votes.get(key);
+  }
+
+  readCut(links) {
+    if (this.cuts.at(-1)?.at === this.at) this.cuts.pop();  // one fault, made in several steps
+    if (this.cuts.length) this.cuts.at(-1).end = this.at;
+    this.cuts.push({ at: this.at, line: this.line, end: Infinity, ...describeCut(links, this.ids) });
+  }
+
+  readRequest(number, client, words) {
+    this.requestsByNumber.set(number, { at: this.at, end: Infinity, client, words, answer: null });
+    this.narrator.say(MINOR, `Client ${client} requests “${words}”.`);
+  }
+
+  readReply(number, answer) {
+    const request = this.requestsByNumber.get(number);
+    this.narrator.replied(Object.assign(request, { end: this.at, answer }));
+  }
+
+  finish() {
+    this.end = Math.max(this.at, 1);
+    this.requests = [...this.requestsByNumber.values()];
+    for (const each of [...this.requests, ...this.cuts]) each.end = Math.min(each.end, this.end);
+    for (const message of this.messages) if (!message.fate) message.end = this.end;
+    const drawable = this.messages.concat(this.duplicates)
+      .filter(message => this.states.has(message.from) && this.states.has(message.to))
+      .sort((a, b) => a.at - b.at);
+    const arrived = drawable.filter(message => message.fate === "arrived").slice(0, 2000);
+    const delays = Float64Array.from(arrived, message => message.end - message.at).sort();
+    this.typicalDelay = delays[delays.length >> 1] || 1000;
+    this.index = {
+      messages: [ELECTION, REPAIR, DATA, ROUTINE]
+        .map(rank => new Intervals(drawable.filter(message => message.rank === rank))),
+      periods: this.ids.map(id => new Intervals(this.periodsOf(id))),
+      requests: new Intervals(this.requests),
+      faults: new Intervals(this.faults),
+      cuts: new Intervals(this.cuts.filter(cut => cut.words)),
+    };
+    Object.assign(this, this.narrator.finish());
+  }
+
+  /** The periods in which a node keeps its role and epoch. */
+  periodsOf(id) {
+    const periods = [];
+    let last;
+    for (const state of this.states.get(id)) {
+      if (last?.role === state.role && last.epoch === state.epoch
+        && last.isUp === state.isUp && last.isPaused === state.isPaused) continue;
+      if (last) last.end = state.at;
+      periods.push(last = { ...state, end: this.end });
+    }
+    return periods.filter(period => period.end > period.at || period === last);
+  }
+}
+
+/** Cut links in words, and the lanes above which no link crosses. */
+function describeCut(links, ids) {
+  links = links.filter(link => link.every(id => ids.includes(id)));
+  const keys = new Set(links.map(String)), isCut = (a, b) => keys.has(`${a},${b}`);
+  const isApart = (a, b) => isCut(a, b) && isCut(b, a);
+  const walls = [...ids.keys()].slice(1)
+    .filter(lane => ids.slice(0, lane).every(a => ids.slice(lane).every(b => isApart(a, b))));
+  const groups = [...new Set(ids.map(a => ids.filter(b => !isApart(a, b)).join(" ")))];
+  const isPartition = groups.length > 1 && groups.join(" ").split(" ").length === ids.length
+    && links.every(link => isApart(...link));
+  if (isPartition) return { words: groups.join(" | "), walls };
+  const words = links.filter(([a, b]) => a < b || !isCut(b, a))
+    .map(([a, b]) => `${a}${isCut(b, a) ? "↔" : "→"}${b}`);
+  return { words: words.join(", "), walls };
+}

@@ -1,0 +1,205 @@
+// The text around the diagram: header, caption, nodes, logs and the list of steps.
+// Recorded text enters the page only as text nodes.
+
+const CELL_WIDTH = 54, STEPS_LISTED = 60;
+const ROLE_NAMES = { L: "leader", C: "candidate", P: "pre-candidate" };
+const ENTRY_STATUS = {
+  stored: "not committed",
+  committed: "committed, not yet applied on this node",
+  applied: "committed and applied on this node",
+};
+
+const $ = id => document.getElementById(id);
+
+function element(tag, className, ...children) {
+  const made = Object.assign(document.createElement(tag), { className });
+  made.append(...children);
+  return made;
+}
+
+function roleName(id, { line, isUp, isPaused, role, members }) {
+  if (!isUp) return line < 0 ? "not started" : "down";
+  if (isPaused) return "paused";
+  if (role in ROLE_NAMES) return ROLE_NAMES[role];
+  if (members.learners?.includes(id)) return "learner";
+  if (members.witnesses?.includes(id)) return "witness";
+  return votersOf(members).includes(id) ? "follower" : "not a member";
+}
+
+class Panels {
+  shown = new Map();
+
+  constructor(view, theme) {
+    Object.assign(this, { view, theme, run: view.run });
+  }
+
+  /** Rebuild an element's children only if their data has changed; returns whether it has. */
+  fill(id, data, build) {
+    const key = JSON.stringify(data);
+    if (this.shown.get(id) === key) return false;
+    this.shown.set(id, key);
+    $(id).replaceChildren(...data.map(build));
+    return true;
+  }
+
+  coloured(target, epoch) {
+    const fill = this.theme.epoch(epoch);
+    target.style.setProperty("--fill", fill);
+    target.style.setProperty("--on-fill", this.theme.inkOn(fill));
+    return target;
+  }
+
+  showHeader() {
+    const { head, ids, end, messages, violation, isStory } = this.run;
+    const counted = (count, noun) => `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
+    $("title").textContent = head.title || "Run";
+    document.title = `${$("title").textContent} · quorate`;
+    $("facts").textContent = $("facts").title = [
+      head.about, head.engine, counted(ids.length, "node"), `${(end / 1e6).toFixed(1)} s`,
+      counted(messages.length, "message"),
+    ].filter(Boolean).join(" · ");
+    $("verdict").hidden = !violation && !head.judged;
+    $("verdict").className = violation ? "pill bad" : "pill";
+    $("verdict").textContent = violation ? `✕ ${violation.name}` : "✓ no violation";
+    $("caption").classList.toggle("tall", isStory || !!violation);
+    $("overview").ariaValueMax = end / 1e6;
+    const details = { seen: violation?.seen, again: head.again, scenario: head.scenario };
+    $("more").hidden = !Object.values(details).some(Boolean);
+    for (const [id, text] of Object.entries(details)) {
+      $(id).textContent = text;
+      $(id).parentElement.hidden = !text;
+    }
+    this.columns = Math.floor(($("logs").clientWidth - 14) / CELL_WIDTH);
+  }
+
+  show() {
+    const { run, view } = this, states = run.ids.map(id => run.state(id, view.line));
+    const { nodes = [], entries = [] } = view.step ?? {};
+    if (this.position !== view.position) this.showStep();
+    this.showNodes(states, nodes);
+    this.showLogs(states, nodes, entries);
+    this.showTransport();
+  }
+
+  showStep() {
+    const { steps, isStory } = this.run, { position, step } = this.view;
+    this.position = position;
+    $("count").textContent = isStory && step ? `step ${position + 1} of ${steps.length}` : "";
+    $("headline").textContent = step?.headline;
+    $("reason").textContent = step?.reason;
+    $("headline").className = $("stage").className = step?.isBad ? "bad" : "";
+    $("cause").hidden = !step?.cause;
+    if (step?.cause) $("cause").textContent = `At ${seconds(step.cause.at)}: ${step.cause.headline}`;
+    const page = STEPS_LISTED / 3, first = Math.max(0, Math.floor(position / page) - 1) * page;
+    const numbers = steps.slice(first, first + STEPS_LISTED).map((_, i) => first + i);
+    this.fill("steps", numbers, number => {
+      const { at, headline, level, isBad } = steps[number];
+      const row = element("li", isBad ? "bad" : level === MAJOR ? "major" : "",
+        element("time", "", seconds(at)), element("span", "", isBad ? "✕ " : "", headline));
+      row.dataset.step = number;
+      return row;
+    });
+    const list = $("steps"), current = list.children[position - first];
+    list.querySelector(".now")?.classList.remove("now");
+    current?.classList.add("now");
+    list.scrollTop = current ? current.offsetTop - list.clientHeight / 2 : 0;
+  }
+
+  showNodes(states, named) {
+    const { run, view } = this;
+    const rows = run.ids.map((id, lane) => {
+      const state = states[lane], { isUp, role, epoch, vote } = state;
+      const classes = { node: true, down: !isUp, leader: role === "L", named: named.includes(id),
+        focus: id === view.focus };
+      const voted = vote && role === "F" ? ` · vote: ${vote}` : "";
+      return {
+        id, epoch, role: roleName(id, state), votes: this.votesOf(id, state),
+        detail: isUp ? `${run.vocabulary.epoch} ${epoch}${voted}` : "",
+        className: Object.keys(classes).filter(name => classes[name]).join(" "),
+      };
+    });
+    this.fill("nodes", rows, ({ id, epoch, role, votes, detail, className }) => {
+      const row = element("div", className,
+        element("div", "timer", element("b", "", id)),
+        element("div", "", element("div", "role", role), element("div", "epoch", detail),
+          element("div", "votes", ...votes.map(([voter, vote]) => element("span", vote, voter)))));
+      row.dataset.node = id;
+      return this.coloured(row, epoch);
+    });
+    states.forEach(({ due, timeout }, lane) => {
+      const share = due && clamp((due - view.now) / timeout, 0, 1);
+      $("nodes").children[lane].firstChild.style.setProperty("--left", `${Math.round(share * 100)}%`);
+    });
+  }
+
+  /** Each voter's reply to a candidate so far: "yes", "no" or "". */
+  votesOf(id, { role, epoch, members }) {
+    if (role !== "C") return [];
+    const replies = new Map([[id, "yes"]]);
+    for (const { line, voter, isGranted } of this.run.votesFor("vote", id, epoch)) {
+      if (line <= this.view.line) replies.set(voter, isGranted ? "yes" : "no");
+    }
+    return votersOf(members).map(voter => [voter, replies.get(voter) ?? ""]);
+  }
+
+  showLogs(states, nodes, entries) {
+    const { run, view, columns } = this;
+    const newest = Math.max(1, ...states.map(state => state.last - columns + 1));
+    const usual = clamp(Math.min(...entries) - (columns >> 1), 1, newest);
+    const first = clamp(usual + view.logShift, 1, newest);
+    view.logShift = first - usual;
+    const indexes = Array.from({ length: columns }, (_, i) => first + i);
+    this.fill("indexes", indexes, index => element("span", "", index));
+    const rows = states.map((state, lane) => ({
+      isUp: state.isUp,
+      endsAt: state.last < first && state.last,
+      cells: indexes.map(index => ({
+        ...this.entryOf(state, index),
+        isNamed: entries.includes(index) && (index <= state.last || nodes.includes(run.ids[lane])),
+      })),
+    }));
+    this.fill("cells", rows, ({ isUp, endsAt, cells }) => element("div", isUp ? "log" : "log down",
+      ...endsAt ? [`‹ ends at entry ${endsAt}`] : cells.map(cell => this.buildCell(cell))));
+  }
+
+  /** An entry counts as committed once any node knows it, since a restart resets a commit index. */
+  entryOf(state, index) {
+    if (index > state.last) return { index, status: "absent" };
+    if (index <= state.base) return { index, status: "snapshot" };
+    const epoch = epochAt(state.log, index), commit = this.run.commits.get(index);
+    const isCommitted = commit?.epoch === epoch && commit.line <= this.view.line;
+    const status = index <= state.applied ? "applied" : isCommitted ? "committed" : "stored";
+    return { index, epoch, status };
+  }
+
+  buildCell({ index, epoch, status, isNamed }) {
+    const cell = element("div", `cell ${status}${isNamed ? " named" : ""}`);
+    if (status === "absent") {
+      cell.append(isNamed ? "missing" : "");
+    } else if (status === "snapshot") {
+      cell.append("snapshot");
+    } else {
+      const label = (this.run.labels.get(`${index}/${epoch}`) ?? "withheld") || "no-op";
+      const word = this.run.vocabulary.epoch;
+      const short = label.startsWith("voters") && this.run.ids.at(-1) < 10 && label.length > 14
+        ? label.replaceAll(",", "") : label.replace(/; .*/s, " …");
+      const [verb, ...rest] = short.split(" ");
+      cell.append(element("b", "", verb), element("span", "", rest.join(" ")),
+        element("span", "", `${word[0]}${epoch}`));
+      cell.title = `Entry ${index} of ${word} ${epoch}: ${label}\n${ENTRY_STATUS[status]}`;
+    }
+    return this.coloured(cell, epoch);
+  }
+
+  showTransport() {
+    const { run, view } = this, percent = at => `${at / run.end * 100}%`;
+    const from = view.timeAt(0), to = view.timeAt(view.width);
+    Object.assign($("window").style, { left: percent(from), width: percent(to - from) });
+    $("cursor").style.left = percent(view.now);
+    $("clock").textContent = $("overview").ariaValueText = seconds(view.now);
+    $("overview").ariaValueNow = view.now / 1e6;
+    $("play-icon").setAttribute("d", view.isPlaying ? "M3 2h4v12H3zM9 2h4v12H9z" : "M4 2v12l10-6z");
+    $("speed").textContent = `${view.speed}×`;
+    $("scale").value = view.scale;
+  }
+}

@@ -1,0 +1,60 @@
+"""Describes the client service's batches in a few words, for the log cells of the run page.
+
+Invariant: a label holds operations and paths, never values, passwords or identities.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from itertools import islice
+
+from quorate.errors import RemoteProtocolError
+from quorate.protocol.zookeeper import OpCode
+from quorate.service import batch
+
+OPERATIONS_MAX = 8
+_FRAME_HEAD = struct.Struct(">Iii")  # length, xid, operation
+_LENGTH = struct.Struct(">I")
+_RUNS: dict[type, str] = {
+    batch.Open: "open session",
+    batch.Attach: "resume session",
+    batch.AddIdentities: "auth",
+    batch.Expire: "expire session",
+    batch.Reap: "reap",
+}
+_WITH_PATH: dict[int, str] = {
+    OpCode.CREATE: "create",
+    OpCode.CREATE2: "create",
+    OpCode.CREATE_CONTAINER: "create",
+    OpCode.CREATE_TTL: "create",
+    OpCode.DELETE: "delete",
+    OpCode.SET_DATA: "set",
+    OpCode.SET_ACL: "setAcl",
+}
+_NAMES = {int(code): code.name.lower().replace("_", " ") for code in OpCode}
+
+
+def describe_batch(payload: bytes) -> str:
+    """The first operations of a batch, or its size if it is not the client service's."""
+    try:
+        return "; ".join(islice(_operations(payload), OPERATIONS_MAX))
+    except (RemoteProtocolError, struct.error):
+        return f"{len(payload)} B"
+
+
+def _operations(payload: bytes) -> Iterator[str]:
+    for run in batch.read_runs(payload):
+        if not isinstance(run, batch.Frames):
+            yield _RUNS.get(type(run), type(run).__name__.lower())
+            continue
+        frames, at = run.frames, 0
+        while at < len(frames):
+            length, _, code = _FRAME_HEAD.unpack_from(frames, at)
+            body = frames[at + _FRAME_HEAD.size : at + _LENGTH.size + length]
+            if code in _WITH_PATH:
+                path = body[_LENGTH.size :][: _LENGTH.unpack_from(body)[0]]
+                yield f"{_WITH_PATH[code]} {path.decode(errors='replace')}"
+            else:
+                yield _NAMES.get(code, "write")
+            at += _LENGTH.size + length

@@ -1,0 +1,47 @@
+"""Joins recorded runs and the files in ``assets/`` into one self-contained HTML page.
+
+Invariants:
+    * the page loads nothing: its content security policy allows only its own script and styles
+    * recorded text is data, and never becomes markup
+"""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from hashlib import sha256
+from importlib.resources import files
+from pathlib import Path
+from string import Template
+
+from quorate.runpage.writer import RunWriter
+
+STYLES = ("theme.css", "page.css")
+SCRIPTS = ("model.js", "narrator.js", "view.js", "lanes.js", "panels.js", "controls.js")
+
+
+def asset(name: str) -> str:
+    """The text of a file in ``assets/``."""
+    return (files("quorate.runpage") / "assets" / name).read_text(encoding="utf-8")
+
+
+def render(run: RunWriter, *others: RunWriter) -> str:
+    """The page; several runs become tabs."""
+    script = "\n".join(['"use strict";', *map(asset, SCRIPTS)])
+    # "<" occurs only inside JSON strings, where its escape means the same and cannot end a tag.
+    texts = [each.text().replace("<", "\\u003c") for each in (run, *others)]
+    return Template(asset("page.html")).substitute(
+        style="\n".join(map(asset, STYLES)),
+        runs="\n".join(f'<script type="application/jsonl">\n{text}</script>' for text in texts),
+        script=script,
+        script_hash=b64encode(sha256(script.encode()).digest()).decode(),
+    )
+
+
+def write_page(path: Path, run: RunWriter, *others: RunWriter) -> None:
+    """Write the page, and create its directory if necessary.
+
+    Raises:
+        OSError: the file cannot be written.
+    """
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(render(run, *others), encoding="utf-8")
