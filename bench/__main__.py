@@ -23,6 +23,7 @@ COMMANDS = {
     "page": "1 s       regenerate docs/performance.md from bench/results",
     "against": "2 min     this checkout against another: is a change faster?",
     "read-modes": "2 min     what linearizable reads cost",
+    "recording": "80 s      what --record costs, and whether its replay has the node's digest",
     "client-cpu": "1 min     CPU of a read in the client's process, ours and kazoo's",
     "server-cpu": "10 s      CPU of a write on three nodes, and in which functions",
     "election-downtime": "5 min     elections beside the Raft paper's, in virtual time",

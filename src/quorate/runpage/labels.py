@@ -15,6 +15,7 @@ from quorate.service import batch
 
 OPERATIONS_MAX = 8
 _FRAME_HEAD = struct.Struct(">Iii")  # length, xid, operation
+_ONCE_HEAD = struct.Struct(">16xi")  # the operation that it wraps
 _LENGTH = struct.Struct(">I")
 _RUNS: dict[type, str] = {
     batch.Open: "open session",
@@ -35,15 +36,15 @@ _WITH_PATH: dict[int, str] = {
 _NAMES = {int(code): code.name.lower().replace("_", " ") for code in OpCode}
 
 
-def describe_batch(payload: bytes) -> str:
+def describe_batch(payload: bytes, *, shows_paths: bool = True) -> str:
     """The first operations of a batch, or its size if it is not the client service's."""
     try:
-        return "; ".join(islice(_operations(payload), OPERATIONS_MAX))
+        return "; ".join(islice(_operations(payload, shows_paths), OPERATIONS_MAX))
     except (RemoteProtocolError, struct.error):
         return f"{len(payload)} B"
 
 
-def _operations(payload: bytes) -> Iterator[str]:
+def _operations(payload: bytes, shows_paths: bool) -> Iterator[str]:
     for run in batch.read_runs(payload):
         if not isinstance(run, batch.Frames):
             yield _RUNS.get(type(run), type(run).__name__.lower())
@@ -52,9 +53,11 @@ def _operations(payload: bytes) -> Iterator[str]:
         while at < len(frames):
             length, _, code = _FRAME_HEAD.unpack_from(frames, at)
             body = frames[at + _FRAME_HEAD.size : at + _LENGTH.size + length]
-            if code in _WITH_PATH:
+            if code == OpCode.ONCE:
+                code, body = _ONCE_HEAD.unpack_from(body)[0], body[_ONCE_HEAD.size :]
+            if code in _WITH_PATH and shows_paths:
                 path = body[_LENGTH.size :][: _LENGTH.unpack_from(body)[0]]
                 yield f"{_WITH_PATH[code]} {path.decode(errors='replace')}"
             else:
-                yield _NAMES.get(code, "write")
+                yield _WITH_PATH.get(code) or _NAMES.get(code, "write")
             at += _LENGTH.size + length

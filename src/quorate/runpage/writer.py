@@ -128,8 +128,8 @@ class RunWriter:
         self.started(node, engine, recovered)
         return watched(engine, partial(self.stepped, node), partial(self.took, node))
 
-    def started(self, node: int, engine: Engine, recovered: Recovered) -> None:
-        """A node starts with what its disk held."""
+    def started(self, node: int, engine: Engine, recovered: Recovered, applied: int = 0) -> None:
+        """A node starts with what its disk held; one that ran before has ``applied`` entries."""
         name = engine.statistics().engine
         self._inspector, self._decode = inspector(name), engine.decode
         self.head.update(engine=name, vocabulary=self._inspector.vocabulary())
@@ -138,7 +138,9 @@ class RunWriter:
         base = snapshot.index if snapshot is not None else 0
         log = [0, snapshot.epoch, base] if snapshot is not None else [0]
         log += self._ranges(entry for entry in recovered.entries if entry.index > base)
-        self._update(node, {"a": base, "b": base, "m": _members(engine.configuration())}, log)
+        self._update(
+            node, {"a": applied or base, "b": base, "m": _members(engine.configuration())}, log
+        )
         self._write("up", node)
 
     def stepped(self, node: int) -> None:

@@ -7,8 +7,12 @@ cannot run. It is built on first use, to keep start-up fast.
 from __future__ import annotations
 
 import json
+from base64 import b64encode
 from collections.abc import Callable
-from functools import partial
+from functools import cache, partial
+from hashlib import sha256
+from pathlib import Path
+from string import Template
 
 from quorate.node.admin.locks import list_locks
 from quorate.node.admin.measures import Measures
@@ -22,6 +26,7 @@ def add_live_pages(pages: AdminPages, tree: Tree, *, shows_notes: bool) -> None:
     def locks() -> str:
         return json.dumps(list_locks(tree, shows_notes=shows_notes)) + "\n"
 
+    pages.more["/"] = partial(_get, "text/html; charset=utf-8", _page)
     pages.more["/locks"] = partial(_get, "application/json", locks)
 
 
@@ -36,3 +41,17 @@ def _get(kind: str, body: Callable[[], str], method: str, _target: str) -> tuple
     if method not in ("GET", "HEAD"):
         return 405, "text/plain", b"only GET\n"
     return 200, kind, body().encode()
+
+
+@cache
+def _page() -> str:
+    from quorate.runpage.page import asset  # noqa: PLC0415 - see the module
+
+    page, script = (
+        Path(__file__).with_suffix(suffix).read_text(encoding="utf-8")
+        for suffix in (".html", ".js")
+    )
+    script_hash = b64encode(sha256(script.encode()).digest()).decode()
+    return Template(page).substitute(
+        theme=asset("theme.css"), script=script, script_hash=script_hash
+    )

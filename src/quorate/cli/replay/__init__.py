@@ -1,0 +1,1 @@
+"""``quorate replay``: recorded nodes, run again offline."""

@@ -1,0 +1,249 @@
+// Polls /status, /cluster and /locks, and draws them. It sends only GET requests, and inserts all
+// text as text nodes.
+"use strict";
+
+const POLL_MS = 1000;
+const TIMEOUT_MS = 2000;
+const SAMPLES_MAX = 11;
+const ABSENCES_MAX = 200;
+const SHOWN_MS_MAX = 600_000;
+const STAGES = {
+  read: "other input",
+  gather: "the previous log write",
+  peers: "a majority's disks",
+  apply: "its batch to be applied",
+  reply: "replies to be sent",
+};
+
+const options = new URLSearchParams(location.hash.slice(1));
+const samples = new Map(); // by node: its latest statuses
+const absences = []; // { node, from, to }; `to` is null while the node is unreachable
+let newest = null; // the last status of the node that serves this page
+
+const byId = (id) => document.getElementById(id);
+const count = (n, one, many = `${one}s`) => `${n.toLocaleString("en")} ${n === 1 ? one : many}`;
+const clock = (ms) => new Date(ms).toLocaleTimeString("en-GB");
+
+function duration(ms) {
+  const units = [[86_400_000, "days"], [3_600_000, "h"], [60_000, "min"], [1000, "s"]];
+  const [size, unit] = units.find(([size]) => ms >= 2 * size) ?? [1, "ms"];
+  return `${Math.max(0, Math.round(ms / size))} ${unit}`;
+}
+
+function make(tag, properties, ...children) {
+  const element = Object.assign(document.createElement(tag), properties);
+  element.append(...children);
+  return element;
+}
+
+// Unchanged content stays, and with it the reader's selection.
+function fill(id, ...children) {
+  const old = byId(id);
+  const fresh = old.cloneNode();
+  fresh.append(...children);
+  if (!fresh.isEqualNode(old)) old.replaceChildren(...fresh.childNodes);
+}
+
+function fillTable(id, headings, rows) {
+  const row = (tag, cells) => make("tr", {}, ...cells.map((cell) => make(tag, {}, ...[cell].flat())));
+  fill(id, ...(rows.length ? [row("th", headings)] : []), ...rows.map((cells) => row("td", cells)));
+}
+
+function showVerdict(level, verdict, details) {
+  byId("summary").className = `wide ${level}`;
+  fill("verdict", verdict);
+  fill("details", details);
+  document.title = `${verdict} · quorate`;
+}
+
+function remember(status) {
+  const known = (samples.get(status.node_id) ?? []).filter(
+    (old) => old.incarnation === status.incarnation && old.date_ms > status.date_ms - 30_000,
+  );
+  samples.set(status.node_id, [...known, status].slice(-SAMPLES_MAX));
+}
+
+function showSummary(own, leader) {
+  fill("facts", `cluster ${own.cluster_id.slice(0, 8)} · ${own.engine} · version ${own.version} · seen from node ${own.node_id} at ${clock(own.date_ms)}`);
+  const first = samples.get(own.node_id)[0];
+  const seconds = (own.date_ms - first.date_ms) / 1000;
+  const view = leader ?? own;
+  const details = [
+    own.why_not_serving,
+    view.change_under_way && `membership change: ${view.change_under_way}`,
+    count(view.sessions, "session"),
+    count(view.znodes, "znode"),
+    seconds > 0 && `${count(Math.round((own.zxid - first.zxid) / seconds), "write")} per second`,
+  ].filter(Boolean).join(" · ");
+  if (leader) {
+    const left = leader.failures_tolerated;
+    const tolerance = left ? `can lose ${count(left, "more node")}` : "cannot lose another node";
+    const level = !left && leader.failures_tolerated_when_whole ? "risk" : "";
+    showVerdict(level, `Node ${leader.node_id} leads. The cluster ${tolerance}.`, details);
+  } else if (own.leader) {
+    showVerdict("failed", `Waiting for the leader, node ${own.leader}.`, details);
+  } else {
+    showVerdict("failed", `Node ${own.node_id} knows no leader. Its writes wait.`, details);
+  }
+}
+
+// The members as the leader sees them, or as this node does if there is no leader.
+function membersOf(own, leader) {
+  const view = leader ?? own;
+  const ids = new Set([own.node_id, ...view.voters, ...view.outgoing, ...view.learners]);
+  return [...ids].sort((a, b) => a - b).map((id) => {
+    const peer = leader?.members.find((member) => member.node_id === id);
+    const status = [leader, own].find((each) => each?.node_id === id);
+    const isUp = id === view.node_id || (view.linked.includes(id) && (peer?.active ?? true));
+    let role = status?.role.replace("_", "-") ?? (leader && isUp ? "follower" : "voter");
+    if (view.learners.includes(id)) role = "learner";
+    if (view.witnesses.includes(id)) role = "witness";
+    return { id, peer, status, isUp, role, address: view.cluster[id] ?? "" };
+  });
+}
+
+function showNodes(members) {
+  const trouble = (words) => make("span", { className: "trouble" }, `✕ ${words}`);
+  fillTable("nodes", ["node", "role", "state", "last entry", "lag", "peer address"],
+    members.map(({ id, peer, status, isUp, role, address }) => [
+      id,
+      make(role === "leader" ? "b" : "span", {}, role),
+      !isUp ? trouble("unreachable") : status?.disk_full ? trouble("disk full") : "✓ up",
+      (peer?.match_index || status?.last_index)?.toLocaleString("en") ?? "unknown",
+      peer?.match_index ? count(peer.lag_entries, "entry", "entries") : "",
+      address,
+    ]));
+}
+
+function noteAbsences(members, now) {
+  for (const { id, isUp } of members) {
+    const open = absences.find((absence) => absence.node === id && absence.to === null);
+    if (open && isUp) open.to = now;
+    if (!open && !isUp) absences.push({ node: id, from: now, to: null });
+  }
+  absences.splice(0, absences.length - ABSENCES_MAX);
+}
+
+function showLanes(own, members) {
+  const now = own.date_ms;
+  const periods = own.leaders.map((change, at) => (
+    { ...change, from: change.since_ms, to: own.leaders[at + 1]?.since_ms ?? now }));
+  const span = Math.min(SHOWN_MS_MAX, Math.max(20_000, now - (periods[0]?.from ?? now)));
+  const place = (ms) => Math.min(100, (100 * (now - ms)) / span);
+  const isShown = ({ to }) => (to ?? now) > now - span;
+  const bar = ({ from, to }, words, className, colour) => make("div", {
+    className,
+    title: `${words}: from ${clock(from)} for ${duration((to ?? now) - from)}`,
+    style: `right: ${place(to ?? now)}%; width: ${place(from) - place(to ?? now)}%; border-color: var(--${colour})`,
+  }, words);
+  const shown = periods.filter(isShown);
+  const ids = new Set([...members.map(({ id }) => id), ...shown.map(({ leader }) => leader), 0]);
+  const lanes = [...ids].flatMap((id) => [
+    make("span", {}, id ? `node ${id}` : "no leader"),
+    make("div", { className: "lane" },
+      ...shown.filter(({ leader }) => leader === id).map((period) => (id
+        ? bar(period, `epoch ${period.epoch}`, "", `epoch-${(period.epoch - 1) % 6}`)
+        : bar(period, "\u00a0no leader", "", "bad"))),
+      ...absences.filter((absence) => absence.node === id && isShown(absence))
+        .map((absence) => bar(absence, "\u00a0unreachable", "absent", "bad"))),
+  ]);
+  const marks = [1, 0.75, 0.5, 0.25, 0].map((part) => make("small", {}, clock(now - part * span)));
+  fill("lanes", ...lanes, make("span", {}), make("div", { className: "axis" }, ...marks));
+  fill("changes", periods.slice(-5).map(({ leader, from, to }) => (
+    `${leader ? `node ${leader}` : "no leader"} for ${duration(to - from)}`)).join(" → "));
+}
+
+function showStages(statuses) {
+  const growth = (stage, field) => statuses.reduce((sum, status) => (
+    sum + status.write_stages[stage][field] - samples.get(status.node_id)[0].write_stages[stage][field]), 0);
+  const means = (growth("apply", "count") ? Object.keys(STAGES) : []).map((stage) => (
+    { stage, ms: (1000 * growth(stage, "seconds")) / Math.max(1, growth(stage, "count")) }));
+  const slowest = [...means].sort((a, b) => b.ms - a.ms)[0];
+  const nodes = statuses.map((status) => `node ${status.node_id}`).join(" and ");
+  fill("slowest", slowest ? `Slowest stage of writes: ${slowest.stage}` : "Stages of writes");
+  fillTable("stages", ["stage", "waits for", "mean", ""], means.map(({ stage, ms }) => [
+    make(stage === slowest.stage ? "b" : "span", {}, stage),
+    STAGES[stage],
+    `${ms.toFixed(2)} ms`,
+    make("div", { className: "meter", style: `width: ${(100 * ms) / slowest.ms}%` }),
+  ]));
+  fill("stages-note", `${slowest ? "Recent" : "No recent"} writes by clients of ${nodes}.`);
+}
+
+function showLocks(found) {
+  const contenders = (listed, total) => [
+    ...listed.map((each) => make("div", {},
+      make("bdi", {}, each.note || `session ${each.session}`), each.shared ? " (shared)" : "",
+      make("small", { title: `session ${each.session}` },
+        `${each.address} via node ${each.node} · fence ${each.fence} · asked at ${clock(each.queued_ms)}`))),
+    total > listed.length ? `and ${total - listed.length} more` : "",
+  ];
+  fillTable("locks", ["path", "holds or leads", "waits, in order"], (found?.locks ?? []).map((lock) => [
+    [make("b", {}, lock.path), make("small", {}, lock.permits > 1 ? `${lock.permits} permits` : "")],
+    [...contenders(lock.holders, lock.holder_count),
+      lock.delay_ms ? `withheld for ${duration(lock.delay_ms)} after its holder died` : ""],
+    contenders(lock.waiters, lock.waiter_count),
+  ]));
+  let note = "";
+  if (!found) note = "The node did not answer /locks.";
+  else if (found.truncated) note = "There are too many znodes to list every lock.";
+  else if (!found.locks.length) note = "No lock is held. Try: quorate lock /demo -- sleep 60";
+  fill("locks-note", note);
+}
+
+function request(url, mode) {
+  const signal = AbortSignal.timeout(TIMEOUT_MS);
+  return fetch(url, { mode, signal, cache: "no-store" }).catch(() => null);
+}
+
+async function get(path) {
+  const response = await request(path, "same-origin");
+  return response?.ok ? response.json().catch(() => null) : null;
+}
+
+// `quorate up` lists its nodes in the link. Ports only, so that a link cannot lead to another host.
+async function moveToAnotherNode() {
+  for (const port of (options.get("ports") ?? "").split(",").slice(0, 9)) {
+    const other = Object.assign(new URL(location), { port });
+    if (port && other.port !== location.port && await request(new URL("live", other), "no-cors")) {
+      location.replace(other);
+      return;
+    }
+  }
+}
+
+async function refresh() {
+  const own = await get("status");
+  document.body.classList.toggle("stale", !own?.leaders);
+  if (!own?.leaders) { // absent while a node waits to start
+    showVerdict("failed", `${newest ? `Node ${newest.node_id}` : "This node"} does not answer.`,
+      "This page comes from that node and keeps trying. Every other node serves it too, on its admin address.");
+    await moveToAnotherNode();
+    return;
+  }
+  newest = own;
+  const follows = own.leader && own.leader !== own.node_id;
+  const [answer, locks] = await Promise.all([follows ? get("cluster") : own, get("locks")]);
+  const leader = Number.isInteger(answer?.failures_tolerated) ? answer : null;
+  // A leader of an earlier release reports no stages.
+  const statuses = leader?.write_stages && leader.node_id !== own.node_id ? [own, leader] : [own];
+  const members = membersOf(own, leader);
+  statuses.forEach(remember);
+  noteAbsences(members, own.date_ms);
+  showSummary(own, leader);
+  showNodes(members);
+  showLanes(own, members);
+  showStages(statuses);
+  showLocks(locks);
+}
+
+async function poll() {
+  try {
+    if (!document.hidden || !newest) await refresh();
+  } finally {
+    setTimeout(poll, POLL_MS);
+  }
+}
+
+if (options.has("theme")) document.documentElement.dataset.theme = options.get("theme");
+poll();
