@@ -6,13 +6,21 @@ interface; a new engine is one line here.
 
 from __future__ import annotations
 
-from typing import cast
+from importlib import import_module
+from typing import Final, cast
 
+from quorate.consensus.common import codec
 from quorate.consensus.engine import Draw, Engine
 from quorate.consensus.entry import Recovered
 from quorate.consensus.membership import Configuration
 from quorate.consensus.settings import EngineSettings
-from quorate.errors import SettingsError
+from quorate.errors import CorruptData, SettingsError, WrongDirectory
+
+ENGINES: Final = {"raft": "RaftEngine", "paxos": "PaxosEngine", "zab": "ZabEngine"}
+"""Each engine's package, and the class in its ``engine.py``."""
+
+DEFAULT_ENGINE: Final = "raft"
+"""The others are for study, and have fixed membership."""
 
 
 def create_engine(
@@ -31,39 +39,56 @@ def create_engine(
 
     Raises:
         SettingsError: no engine has this name.
+        CorruptData: the recovered state is inconsistent.
+        WrongDirectory: another engine wrote the recovered state.
     """
-    if name == "raft":
-        from quorate.consensus.raft.engine import RaftEngine  # noqa: PLC0415 - registry
-
-        return RaftEngine(
-            node_id=node_id,
-            configuration=configuration,
-            recovered=recovered,
-            settings=settings,
-            draw=draw,
-            now_ms=now_ms,
+    if name not in ENGINES:
+        raise SettingsError(f"unknown engine {name!r}; known engines: {', '.join(ENGINES)}")
+    writer = engine_of(recovered.hard_state)
+    if writer is None and recovered.hard_state is not None:
+        raise CorruptData("hard state", 0, "no known engine wrote it; rebuild this node")
+    if writer not in (None, name):
+        raise WrongDirectory(
+            f"this data directory was written by the {writer} engine, not by {name}: start with "
+            f"--engine {writer}, or use another directory (docs/engines.md)"
         )
-    raise SettingsError(f"unknown engine {name!r}; known engines: raft")
+    # By name, so that only the engine in use is loaded.
+    engine_class = getattr(import_module(f"quorate.consensus.{name}.engine"), ENGINES[name])
+    engine: Engine = engine_class(
+        node_id=node_id,
+        configuration=configuration,
+        recovered=recovered,
+        settings=settings,
+        draw=draw,
+        now_ms=now_ms,
+    )
+    return engine
 
 
-def check_steps(name: str, engine: Engine) -> Engine:
-    """Wrap an engine in its own invariants, checked around every step: slow, for tests.
+def engine_of(hard_state: bytes | None) -> str | None:
+    """The engine that wrote this hard state; None if no known one did."""
+    head, suffix = codec.split_hard_state(hard_state or b"")
+    if codec.decode_hard_state(head) is None:
+        return None
+    if not suffix:
+        return DEFAULT_ENGINE
+    name = suffix.partition(b"\0")[0].decode("ascii", "replace")
+    return name if name in ENGINES else None
 
-    Raises:
-        SettingsError: no engine has this name.
-    """
-    if name == "raft":
-        from quorate.consensus.common.invariants import CheckedEngine  # noqa: PLC0415 - registry
 
-        return cast("Engine", CheckedEngine(engine))
-    raise SettingsError(f"unknown engine {name!r}; known engines: raft")
+def check_steps(engine: Engine) -> Engine:
+    """Wrap an engine in its invariants, checked around every step: slow, for tests."""
+    from quorate.consensus.common.invariants import CheckedEngine  # noqa: PLC0415 - tests only
+
+    return cast("Engine", CheckedEngine(engine))
 
 
 def describe_hard_state(data: bytes | None) -> str:
     """Describe an engine's hard state, for tools that inspect a data directory."""
     if data is None:
         return "no vote yet"
-    from quorate.consensus.common import codec  # noqa: PLC0415 - registry
-
+    name, promised = engine_of(data), codec.decode_hard_state(codec.split_hard_state(data)[0])
+    if promised is not None and name in ENGINES and name != DEFAULT_ENGINE:
+        return f"{name} engine, promised epoch {promised[0]}"
     words = codec.describe_hard_state(data)
     return words or f"a state of {len(data)} bytes that no known engine wrote"

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
+from quorate.consensus.registry import DEFAULT_ENGINE
 from quorate.simulation.actions import LISTS, Action
 from quorate.simulation.draft import MS, SECOND, Draft
 from quorate.simulation.scenario import Scenario
@@ -30,6 +31,10 @@ def draw_identity(rng: Rng, scenario: Scenario, *, is_alone: bool) -> tuple[Scen
     election_us = scenario.settings.election_timeout_ms * MS
     draft = Draft(rng, scenario.nodes, scenario.duration_us, election_us)
     founders = min(scenario.nodes, rng.pick((9, 9, 1, 2, 3)))
+    allowed = _KINDS
+    if scenario.engine != DEFAULT_ENGINE:  # fixed membership: no node joins or is replaced
+        founders = scenario.nodes
+        allowed = tuple(kind for kind in _KINDS if kind is not _reinstall)
     machines = scenario.nodes + scenario.spares
     for node in range(founders + 1, scenario.nodes + 1):
         draft.add(rng.between(0, 4 * SECOND), "add-member", node)
@@ -42,7 +47,7 @@ def draw_identity(rng: Rng, scenario: Scenario, *, is_alone: bool) -> tuple[Scen
     if is_alone and rng.chance(CLONES_SHARE):
         _clone(draft)
         return scenario, draft.actions
-    kinds = rng.some(_KINDS, 1 + rng.draw(len(_KINDS)))
+    kinds = rng.some(allowed, 1 + rng.draw(len(allowed)))
     gap_us = rng.pick((SECOND, 4 * SECOND, 12 * SECOND))
     at_us = rng.pick((rng.between(0, 100 * MS), rng.between(0, 4 * SECOND)))
     while at_us < draft.duration_us:

@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 
+from quorate.consensus.registry import DEFAULT_ENGINE
 from quorate.errors import SettingsError
 from quorate.simulation.actions import NODE_FAULTS, ROT_KINDS, Action
 from quorate.simulation.clock_plan import add_wrong_clocks
@@ -56,6 +57,7 @@ class ScenarioOptions:
             ``ambush:rivals``, which every run then has; None: all kinds.
         leases: whether reads are answered by leases; None: some runs.
         once: whether clients ask for writes exactly once; None: some runs.
+        engine: the consensus engine; only the default one gets changes of membership.
     """
 
     workload: str = ""
@@ -65,6 +67,7 @@ class ScenarioOptions:
     faults: tuple[str, ...] | None = None
     leases: bool | None = None
     once: bool | None = None
+    engine: str = DEFAULT_ENGINE
 
 
 # ---- kinds of fault: each adds one occurrence to the draft ---------------------------------------
@@ -399,12 +402,13 @@ def draw_scenario(
         clients=wishes.clients,
         duration_us=wishes.duration_us,
         settings=settings,
+        engine=wishes.engine,
     )
     allowed = list(KINDS) if wishes.faults is None else list(wishes.faults)
     scenario, actions = _draw_actions(
         rng, scenario, [kind for kind in allowed if kind != MEMBERSHIP]
     )
-    if MEMBERSHIP in allowed:
+    if MEMBERSHIP in allowed and wishes.engine == DEFAULT_ENGINE:
         scenario, actions = _with_membership(scenario, actions, is_all=allowed == [MEMBERSHIP])
     if IDENTITY in allowed:
         rng = Rng(seed, IDENTITY)

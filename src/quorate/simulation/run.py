@@ -116,7 +116,7 @@ class Run:
             self.world,
             self.checkers,
             nodes=scenario.nodes,
-            build=self.workload.build,
+            build=_with_engine(scenario.engine, self.workload.build),
             cluster_id=CLUSTER_ID,
             hints=bool(scenario.settings.hints),
             spares=scenario.spares,
@@ -160,7 +160,7 @@ class Run:
         """A core builder for outsiders, backed by a separate copy of the workload."""
         twin = copy(self.workload)
         twin.enter(Stage(self.scenario, self.world, self.cluster, checkers))
-        return twin.build
+        return _with_engine(self.scenario.engine, twin.build)
 
     def _run(self) -> None:
         scenario, world = self.scenario, self.world
@@ -264,11 +264,18 @@ class Run:
         )
 
 
+def _with_engine(name: str, build: Build) -> Build:
+    """Make a workload's nodes run this engine instead of the default."""
+    return lambda host, store, recovered, make_engine: build(
+        host, store, recovered, lambda _default, **arguments: make_engine(name, **arguments)
+    )
+
+
 def _wrapping(wrap_engine: WrapEngine | None) -> WrapEngine:
     """Add the engine's own invariant checks outside any other wrapper."""
 
     def wrap(engine: Engine) -> Engine:
-        return check_steps("raft", engine if wrap_engine is None else wrap_engine(engine))
+        return check_steps(engine if wrap_engine is None else wrap_engine(engine))
 
     return wrap
 

@@ -29,6 +29,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, fields, replace
 from typing import Any, NamedTuple
 
+from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.errors import BadInput
 from quorate.simulation.actions import FOUNDED, Action, format_action, nodes_of, parse_action
 from quorate.simulation.units import format_duration, parse_duration_us, parse_whole
@@ -102,6 +103,7 @@ class Scenario:
         settings: of the nodes.
         actions: what happens to the cluster, by time.
         steps: what clients do, by time.
+        engine: the consensus engine of all nodes.
     """
 
     seed: int
@@ -114,11 +116,13 @@ class Scenario:
     settings: RunSettings = field(default_factory=RunSettings)
     actions: tuple[Action, ...] = ()
     steps: tuple[Step, ...] = ()
+    engine: str = DEFAULT_ENGINE
 
     def summary(self) -> str:
         """The scenario in a few words, for the line that a run begins and ends with."""
+        engine = "" if self.engine == DEFAULT_ENGINE else f"{self.engine}/"
         return (
-            f"{self.workload}/{self.nodes} nodes/{self.clients} clients/"
+            f"{engine}{self.workload}/{self.nodes} nodes/{self.clients} clients/"
             f"{format_duration(self.duration_us)}/{len(self.actions)} actions/"
             f"{len(self.steps)} steps"
         )
@@ -128,6 +132,7 @@ _SETTINGS = fields(RunSettings)
 _HEAD: dict[str, tuple[str, Callable[[str], Any], Callable[[Any], str]]] = {
     "seed": ("seed", parse_whole, str),
     "workload": ("workload", str, str),
+    "engine": ("engine", str, str),
     "nodes": ("nodes", parse_whole, str),
     "spares": ("spares", parse_whole, str),
     "clients": ("clients", parse_whole, str),
@@ -140,7 +145,7 @@ def format_scenario(scenario: Scenario, comment: str = "") -> str:
     """Write a scenario file; ``comment`` goes on top."""
     lines = [FORMAT, *(f"# {line}" for line in comment.splitlines())]
     for word, (name, _, write) in _HEAD.items():
-        if word != "spares" or scenario.spares:
+        if (word, getattr(scenario, name)) not in (("spares", 0), ("engine", DEFAULT_ENGINE)):
             lines.append(f"{word} {write(getattr(scenario, name))}")
     lines += [f"set {each.name} {getattr(scenario.settings, each.name)}" for each in _SETTINGS]
     lines.append("")
@@ -215,6 +220,9 @@ def _parse_line(
 
 
 def _check(scenario: Scenario, source: str) -> None:
+    if scenario.engine not in ENGINES:
+        known = ", ".join(ENGINES)
+        raise BadInput(source, 0, f"unknown engine {scenario.engine!r}; known: {known}")
     if not 1 <= scenario.nodes <= NODES_MAX:
         raise BadInput(source, 0, f"nodes must be 1 to {NODES_MAX}, not {scenario.nodes}")
     if not 0 <= scenario.spares <= NODES_MAX:

@@ -9,16 +9,17 @@ from typing import Any
 
 import click
 
+from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.errors import SettingsError, UsageError
 from quorate.simulation.farm import Job
-from quorate.simulation.plan import ScenarioOptions, parse_kinds
+from quorate.simulation.plan import MEMBERSHIP, ScenarioOptions, parse_kinds
 from quorate.simulation.scenario import CLIENTS_MAX, NODES_MAX, Scenario, parse_scenario
 from quorate.simulation.trial import WorkloadOf
 from quorate.simulation.units import format_duration, parse_duration_us
 from quorate.simulation.workloads.catalogue import workload_names
 
 Command = Callable[..., None]
-_RUN_OPTION_NAMES = ("nodes", "clients", "duration", "faults", "workload", "machine")
+_RUN_OPTION_NAMES = ("nodes", "clients", "duration", "faults", "workload", "engine", "machine")
 
 
 class Duration(click.ParamType[int]):
@@ -74,6 +75,11 @@ _run_options = [
         type=click.Choice(list(workload_names())),
         help="State machine and client requests to run [default: chosen by the seed].",
     ),
+    click.option(
+        "--engine",
+        type=click.Choice(list(ENGINES)),
+        help="Consensus engine; paxos and zab run without membership changes [default: raft].",
+    ),
     machine,
 ]
 
@@ -98,12 +104,17 @@ def job_of(options: dict[str, Any]) -> Job:
     where = options["machine"] or ""
     if where and options["workload"]:
         raise UsageError("--machine is a workload of its own: leave --workload out")
+    engine = options["engine"] or DEFAULT_ENGINE
+    named = [kind.strip() for kind in options["faults"].split(",")]
+    if engine != DEFAULT_ENGINE and MEMBERSHIP in named:
+        raise UsageError(f"--faults: the {engine} engine has fixed membership; leave that kind out")
     wishes = ScenarioOptions(
         workload=where or options["workload"] or "",
         nodes=options["nodes"] or 0,
         clients=options["clients"],
         duration_us=options["duration"],
         faults=faults,
+        engine=engine,
     )
     return Job(wishes, where)
 

@@ -20,6 +20,7 @@ from inspect import getattr_static
 from types import TracebackType
 from typing import Any, NamedTuple, Self
 
+from quorate.consensus.registry import DEFAULT_ENGINE
 from quorate.simulation.plan import DRAWN_APART, KINDS, ScenarioOptions
 
 _ABSENT = object()
@@ -84,6 +85,7 @@ class Mutant(NamedTuple):
         clients: how many act at the same time.
         leases: whether its runs answer reads by leases; None: some do.
         once: whether clients in its runs ask for writes exactly once; None: some do.
+        engine: the consensus engine of the runs.
     """
 
     name: str
@@ -95,6 +97,7 @@ class Mutant(NamedTuple):
     clients: int = 4
     leases: bool | None = None
     once: bool | None = None
+    engine: str = DEFAULT_ENGINE
 
     def wishes(self, duration_us: int) -> ScenarioOptions:
         """The scenario constraints for its runs."""
@@ -106,6 +109,7 @@ class Mutant(NamedTuple):
             clients=self.clients,
             leases=self.leases,
             once=self.once,
+            engine=self.engine,
         )
 
     @contextmanager
@@ -125,6 +129,7 @@ class Group:
         faults: what their runs draw from, unless a mutant says otherwise.
         leases: whether these answer reads by leases; None: some do.
         once: whether their clients ask for writes exactly once; None: some do.
+        engine: the consensus engine of the runs.
         mutants: what was registered.
     """
 
@@ -136,12 +141,14 @@ class Group:
         *,
         leases: bool | None = None,
         once: bool | None = None,
+        engine: str = DEFAULT_ENGINE,
     ) -> None:
         self.title = title
         self.workload = workload
         self.faults = faults
         self.leases = leases
         self.once = once
+        self.engine = engine
         self.mutants: list[Mutant] = []
 
     def mutant(
@@ -165,6 +172,7 @@ class Group:
                     clients=clients,
                     leases=self.leases,
                     once=self.once,
+                    engine=self.engine,
                 )
             )
             return patch
