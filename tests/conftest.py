@@ -8,6 +8,7 @@ them; nodes that tests start run what ``make compiled`` made, if it is there. An
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
 
 import pytest
 
@@ -23,3 +24,15 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="write what trace stories give now into their files, instead of comparing",
     )
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
+    """Write the page of a simulated run that fails a test, while the test's patches still apply."""
+    try:
+        return (yield)
+    except Exception as error:
+        from seeded_runs import add_page
+
+        add_page(error, item.config.rootpath / "build" / "failures", item.name)
+        raise

@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
+import re
+import traceback
+from pathlib import Path
+
+from quorate.runpage.page import write_page
 from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Violation
+from quorate.simulation.recording import record
 from quorate.simulation.run import Outcome, Run
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.simulation.trial import Failure
+from quorate.simulation.workloads.catalogue import workload_named, workload_names
 
 
 def run_seed(seed: int, wishes: ScenarioOptions) -> Outcome:
@@ -15,3 +22,16 @@ def run_seed(seed: int, wishes: ScenarioOptions) -> Outcome:
         return Run(scenario).run()
     except Violation as error:
         raise AssertionError(f"seed {seed}, {scenario.summary()}: {error}") from error
+
+
+def add_page(error: BaseException, folder: Path, test: str) -> None:
+    """If a run's violation caused the error, write the run's page and name it in the error."""
+    cause = error.__cause__ if isinstance(error.__cause__, Violation) else error
+    owners = [frame.f_locals.get("self") for frame, _ in traceback.walk_tb(cause.__traceback__)]
+    run = next((each for each in owners if isinstance(each, Run)), None)
+    if run and isinstance(cause, Violation) and run.scenario.workload in workload_names():
+        verdict, recorded = record(run.scenario, title=test)
+        if isinstance(verdict, Failure):  # else the test did more than its scenario says
+            path = folder / (re.sub(r"\W+", "-", test)[:120] + ".html")
+            write_page(path, recorded)
+            error.add_note(f"page: {path}")

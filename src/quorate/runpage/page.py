@@ -37,6 +37,12 @@ def render(run: RunWriter, *others: RunWriter) -> str:
     )
 
 
+def is_page(path: Path) -> bool:
+    """Whether ``write_page`` wrote this file."""
+    with path.open("rb") as file:
+        return b'<meta name="generator" content="quorate">' in file.read(200)
+
+
 def write_page(path: Path, run: RunWriter, *others: RunWriter) -> None:
     """Write the page, and create its directory if necessary.
 

@@ -21,6 +21,9 @@ from quorate.simulation.scenario import Scenario, Step, format_scenario
 from quorate.simulation.trial import Failure, Verdict, WorkloadOf, attempt
 from quorate.simulation.workloads.catalogue import workload_named
 
+ENDLESS = "runs come to an end"
+"""A run that violates this property must not be repeated without a time limit."""
+
 
 def record(
     scenario: Scenario,
@@ -41,6 +44,22 @@ def record(
     verdict = attempt(scenario, workload_of=workload_of, wrap_engine=wrap_engine, watch=attach)
     recorders[0].finish(verdict)
     return verdict, recorders[0].writer
+
+
+def record_failure(
+    failure: Failure, *, workload_of: WorkloadOf = workload_named, **head: Any
+) -> RunWriter | None:
+    """Run a failing scenario again and record it; None if it failed by not ending."""
+    if failure.broken.name == ENDLESS:
+        return None
+    verdict, writer = record(failure.scenario, workload_of=workload_of, **head)
+    if isinstance(verdict, Failure):
+        return writer
+    # Code that depends on its process can fail in one run and pass in the next.
+    seen = f"(in an earlier run of this scenario, not in the one shown) {failure.detail}"
+    writer.events.pop()
+    writer.violated(failure.broken.name, failure.broken.claim, seen)
+    return writer
 
 
 class Recorder(Observer):

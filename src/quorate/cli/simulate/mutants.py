@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 from typing import Any
 
 import click
 
 from quorate.cli.simulate import options as given
+from quorate.cli.simulate import pages
 from quorate.cli.simulate.progress import Line
 from quorate.cli.simulate.report import show_table
 from quorate.errors import SettingsError, UsageError
@@ -15,6 +17,9 @@ from quorate.simulation.mutants.campaign import Campaign, CampaignBudget, Campai
 from quorate.simulation.mutants.catalogue import mutant_named, mutants
 from quorate.simulation.mutants.hunt import UNMUTATED, Caught, Found
 from quorate.simulation.mutants.mutant import Mutant
+from quorate.simulation.plan import draw_scenario
+from quorate.simulation.recording import ENDLESS, record
+from quorate.simulation.workloads.catalogue import workload_named
 from quorate.sources import reexec_with_sources
 
 
@@ -38,9 +43,16 @@ from quorate.sources import reexec_with_sources
 )
 @click.option("--only", default="", metavar="NAME,...", help="Only these mutants.")
 @click.option("--jobs", type=click.IntRange(1), help="Processes [default: one for each core].")
+@pages.html
 @given.as_json
 def command(
-    seeds: int, first_seed: int, duration: int, only: str, jobs: int | None, as_json: bool
+    seeds: int,
+    first_seed: int,
+    duration: int,
+    only: str,
+    jobs: int | None,
+    html: Path | None,
+    as_json: bool,
 ) -> None:
     """Remove each safety rule from the code in turn, and check that the simulator detects it.
 
@@ -49,6 +61,8 @@ def command(
     """
     reexec_with_sources()  # compiled modules cannot be patched
     chosen = _chosen(only)
+    if html is not None and len(chosen) > 1:
+        raise UsageError("--html shows the run that catches one mutant: name it with --only")
     effort = CampaignBudget(duration, seeds, first_seed, jobs or 0)
     with Line(quiet=as_json) as line:
 
@@ -61,7 +75,19 @@ def command(
         click.echo(json.dumps(_as_dict(chosen, standing), indent=2))
     else:
         _show(chosen, standing)
+    if html is not None:
+        _write_page(html, chosen[0], standing.found[chosen[0].name], duration)
     raise SystemExit(0 if standing.is_good else 1)
+
+
+def _write_page(path: Path, mutant: Mutant, found: Found, duration_us: int) -> None:
+    if not isinstance(found, Caught) or found.property == ENDLESS:
+        click.echo(f"{path} was not written: no run ended with a violation", err=True)
+        return
+    scenario = draw_scenario(found.seed, mutant.wishes(duration_us), workload_named)
+    with mutant.applied():
+        _, run = record(scenario, title=f"Mutant {mutant.name}", about=f"seed {found.seed}")
+    pages.Outputs(path).write(run)
 
 
 def _chosen(only: str) -> list[Mutant]:

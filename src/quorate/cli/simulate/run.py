@@ -12,6 +12,7 @@ from typing import Any
 import click
 
 from quorate.cli.simulate import options as given
+from quorate.cli.simulate import pages
 from quorate.cli.simulate.progress import Bar
 from quorate.cli.simulate.report import (
     Identity,
@@ -21,8 +22,13 @@ from quorate.cli.simulate.report import (
     show_totals,
     write_scenario,
 )
+from quorate.errors import UsageError
 from quorate.simulation.farm import Farm, Job, cores
+from quorate.simulation.recording import record
 from quorate.simulation.trial import Failure, Verdict, attempt
+
+PAGES_MAX = 10
+"""Maximum number of violations that get a page; each page costs another run."""
 
 
 class _Runs:
@@ -56,12 +62,17 @@ class _Runs:
         """The reproduction line for all seeds."""
         return self.identity.line(*self.facts, f"digest {digest}" if digest else "")
 
-    def alone(self) -> Iterator[Verdict]:
+    def alone(self, outputs: pages.Outputs) -> Iterator[Verdict]:
         """Run the single seed in this process."""
         workload_of = self.job.workload_of()
         scenario = self.job.scenario(self.first_seed, workload_of)
         self.facts = [f"seed {scenario.seed}", scenario.summary()]
-        yield attempt(scenario, workload_of=workload_of)
+        if any(outputs):
+            verdict, run = record(scenario, workload_of=workload_of, again=self.identity.command)
+            outputs.write(run)
+            yield verdict
+        else:
+            yield attempt(scenario, workload_of=workload_of)
 
     def many(self, jobs: int, *, keep_going: bool) -> Iterator[Verdict]:
         """Run all seeds in worker processes."""
@@ -72,14 +83,17 @@ class _Runs:
                     farm.stop()
                 yield verdict
 
-    def broken(self, failure: Failure, out: Path) -> str:
+    def broken(self, failure: Failure, out: Path, *, with_page: bool) -> str:
         """Save the scenario of a violation; return its report."""
         path = out / f"quorate-{failure.seed}.scenario"
         again = self._identity(failure.seed, 1)
         file = shlex.quote(write_scenario(path, failure, again))
         if self.job.machine:
             file += f" --machine {shlex.quote(self.job.machine)}"
-        return format_violation(failure, again.command, file)
+        lines = [format_violation(failure, again.command, file)]
+        if with_page:
+            lines.append(pages.page_beside(path, failure, self.job.workload_of(), again.command))
+        return "\n".join(lines)
 
     def as_dict(self) -> dict[str, Any]:
         """The ``--json`` output."""
@@ -108,8 +122,10 @@ class _Runs:
     "--out",
     type=click.Path(file_okay=False, path_type=Path),
     default=".",
-    help="Where the scenarios of violations are written [default: here].",
+    help="Where the scenarios and pages of violations are written [default: here].",
 )
+@pages.html
+@pages.shiviz
 @given.as_json
 def command(
     first_seed: int,
@@ -117,6 +133,8 @@ def command(
     jobs: int | None,
     keep_going: bool,
     out: Path,
+    html: Path | None,
+    shiviz: Path | None,
     as_json: bool,
     **options: Any,
 ) -> None:
@@ -125,9 +143,14 @@ def command(
     The first and the last line are a command that reproduces the runs, followed by a comment with
     version, commit, scenario and digest. Equal digests mean equal runs, bit for bit.
     """
+    outputs = pages.Outputs(html, shiviz)
+    if any(outputs) and seeds > 1:
+        raise UsageError("--html and --shiviz show one run: use --first-seed N without --seeds")
     given.add_cwd_to_path()
     runs = _Runs(given.job_of(options), first_seed, seeds, given.arguments_of(options))
-    verdicts = runs.alone() if seeds == 1 else runs.many(jobs or cores(), keep_going=keep_going)
+    verdicts = (
+        runs.alone(outputs) if seeds == 1 else runs.many(jobs or cores(), keep_going=keep_going)
+    )
     if seeds > 1 and not as_json:
         click.echo(runs.line())
     notes: list[str] = []
@@ -137,7 +160,8 @@ def command(
                 runs.tally.add(verdict)
                 bar.show(runs.tally)
                 if isinstance(verdict, Failure):
-                    notes.append(runs.broken(verdict, out))
+                    with_page = html is None and len(notes) < PAGES_MAX
+                    notes.append(runs.broken(verdict, out, with_page=with_page))
     except KeyboardInterrupt:
         click.echo(f"interrupted after {len(runs.tally.digests)} of {seeds} seeds", err=True)
         _report(runs, notes, as_json=as_json)

@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from quorate.cli.simulate import options as given
+from quorate.cli.simulate import pages
 from quorate.cli.simulate.progress import Line
 from quorate.cli.simulate.report import (
     Identity,
@@ -20,6 +21,7 @@ from quorate.cli.simulate.report import (
 )
 from quorate.errors import UsageError
 from quorate.simulation import shrink as shrinking
+from quorate.simulation.recording import record
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import Scenario, format_scenario
 from quorate.simulation.timeline import Timeline, TraceLine
@@ -35,12 +37,22 @@ def _machine_arguments(machine: str | None) -> list[str]:
 @click.command("replay", short_help="Run a scenario file again.")
 @click.argument("file", type=_FILE)
 @click.option("--trace", is_flag=True, help="Print a timeline of events.")
+@pages.html
+@pages.shiviz
 @given.machine
 @given.as_json
-def replay(file: Path, trace: bool, machine: str | None, as_json: bool) -> None:
+def replay(
+    file: Path,
+    trace: bool,
+    html: Path | None,
+    shiviz: Path | None,
+    machine: str | None,
+    as_json: bool,
+) -> None:
     """Run the scenario in FILE; exit with 0 only if no property is violated.
 
     The first and the last line say what ran, and its digest: equal digests mean equal runs.
+    After a violation, a web page beside FILE shows the run.
     """
     scenario = given.read_scenario(file, machine)
     identity = Identity(["replay", str(file), *_machine_arguments(machine)])
@@ -48,11 +60,20 @@ def replay(file: Path, trace: bool, machine: str | None, as_json: bool) -> None:
     happenings: list[TraceLine] = []
 
     def watch(run: Run) -> None:
-        Timeline(run, happenings.append)
+        if trace:
+            Timeline(run, happenings.append)
 
-    verdict = attempt(
-        scenario, workload_of=given.workload_of(machine), watch=watch if trace else None
-    )
+    outputs, workload_of = pages.Outputs(html, shiviz), given.workload_of(machine)
+    if any(outputs):
+        verdict, recorded = record(
+            scenario, workload_of=workload_of, watch=watch, title=file.name, again=identity.command
+        )
+        outputs.write(recorded)
+    else:
+        verdict = attempt(scenario, workload_of=workload_of, watch=watch)
+    page = ""
+    if isinstance(verdict, Failure) and html is None:
+        page = pages.page_beside(file, verdict, workload_of, identity.command)
     if as_json:
         found = {**identity.as_dict(), "digest": verdict.digest, **_as_dict(verdict)}
         if trace:
@@ -66,6 +87,8 @@ def replay(file: Path, trace: bool, machine: str | None, as_json: bool) -> None:
         if happenings:
             click.echo()
         _show(verdict)
+        if page:
+            click.echo(page)
         click.echo(f"\n{line}")
     raise SystemExit(1 if isinstance(verdict, Failure) else 0)
 
@@ -135,6 +158,7 @@ def shrink(
         small = shrinking.shrink(scenario, fails, runs_max=runs, progress=show)
     identity = Identity(["replay", str(small_file), *_machine_arguments(machine)])
     path = write_scenario(small_file, small.failure, identity)
+    page = pages.page_beside(small_file, small.failure, workload_of, identity.command)
     if as_json:
         found = {
             **identity.as_dict(),
@@ -151,7 +175,7 @@ def shrink(
     click.echo(f"after:  {counts(small.scenario)} ({small.runs} runs)\n")
     click.echo(f"{format_scenario(small.scenario)}")
     click.echo(failure.describe())
-    click.echo(f"  replay   {identity.command}")
+    click.echo(f"  replay   {identity.command}\n{page}")
 
 
 def _scenario(file: Path | None, seed: int | None, options: dict[str, Any]) -> Scenario:

@@ -1,6 +1,8 @@
 """Raft's state and messages in the words of its paper, for tools that show a run.
 
 Nothing in the engine depends on this module.
+
+Invariant: inspecting an engine does not change it.
 """
 
 from __future__ import annotations

@@ -191,7 +191,8 @@ class EngineJudge:
         if known == news.leader:
             return None
         return Finding(
-            f"nodes {known} and {news.leader} both lead epoch {news.epoch} (seen on node {node_id})",
+            f"node {node_id} takes node {news.leader} for the leader of epoch {news.epoch}, "
+            f"which node {known} has won",
             nodes=[known, news.leader],
         )
 
