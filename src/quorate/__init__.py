@@ -23,6 +23,7 @@ if TYPE_CHECKING:
         AuthFailed,
         BadVersion,
         Barrier,
+        CallFailed,
         Changes,
         Client,
         ClientClosed,
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
         EventKind,
         ExpiredBefore,
         ExpiredMeanwhile,
+        Handle,
         Hold,
         HoldLost,
         HoldLostBefore,
@@ -54,7 +56,6 @@ if TYPE_CHECKING:
         Permission,
         QuorateError,
         QuotaExceeded,
-        Refused,
         Result,
         Sasl,
         Session,
@@ -76,6 +77,19 @@ if TYPE_CHECKING:
     from quorate.client.sync import Client as SyncClient
     from quorate.client.sync import Hold as SyncHold
     from quorate.client.sync import connect as connect_sync
+    from quorate.objects import (
+        InvalidClass,
+        NotYet,
+        Refused,
+        Shared,
+        command,
+        monotonic_ms,
+        now,
+        query,
+        random,
+        upgrades,
+        version,
+    )
 
 __version__ = "0.1.0"
 
@@ -88,6 +102,7 @@ __all__ = [
     "AuthFailed",
     "BadVersion",
     "Barrier",
+    "CallFailed",
     "Changes",
     "Client",
     "ClientClosed",
@@ -102,11 +117,13 @@ __all__ = [
     "EventKind",
     "ExpiredBefore",
     "ExpiredMeanwhile",
+    "Handle",
     "Hold",
     "HoldLost",
     "HoldLostBefore",
     "HoldLostMeanwhile",
     "InvalidAcl",
+    "InvalidClass",
     "Lock",
     "Members",
     "Membership",
@@ -114,6 +131,7 @@ __all__ = [
     "NoNode",
     "NodeExists",
     "NotEmpty",
+    "NotYet",
     "OutcomeUnknown",
     "Overloaded",
     "Permission",
@@ -124,6 +142,7 @@ __all__ = [
     "Sasl",
     "Session",
     "SessionExpired",
+    "Shared",
     "Stat",
     "State",
     "States",
@@ -139,8 +158,15 @@ __all__ = [
     "Watch",
     "Znode",
     "__version__",
+    "command",
     "connect",
     "connect_sync",
+    "monotonic_ms",
+    "now",
+    "query",
+    "random",
+    "upgrades",
+    "version",
 ]
 
 _BLOCKING = {"connect_sync": "connect", "SyncClient": "Client", "SyncHold": "Hold"}
@@ -148,14 +174,17 @@ _BLOCKING = {"connect_sync": "connect", "SyncClient": "Client", "SyncHold": "Hol
 
 def __getattr__(name: str) -> Any:
     """Import the client on first use."""
-    from importlib import import_module  # noqa: PLC0415 - nodes never get here
+    from importlib import import_module  # noqa: PLC0415 - most nodes never get here
 
     if name == "client":
         return import_module("quorate.client")
     if name in _BLOCKING:
         found = getattr(import_module("quorate.client.sync"), _BLOCKING[name])
     elif name in __all__:
-        found = getattr(import_module("quorate.client"), name)
+        objects = import_module("quorate.objects")  # nodes import users' classes, but no client
+        found = getattr(
+            objects if name in objects.__all__ else import_module("quorate.client"), name
+        )
     else:
         raise AttributeError(f"module 'quorate' has no attribute {name!r}")
     globals()[name] = found

@@ -5,8 +5,13 @@ The branch answers the question that callers of a distributed system ask first: 
     QuorateError
     ├── UsageError                 invalid use; nothing happened; fix the call or setting
     │   ├── SettingsError          a flag, variable or file has an invalid value
+    │   │   ├── InvalidClass       a class cannot be replicated; names field or line
+    │   │   └── ClassMissing       this node lacks code that its cluster runs
     │   └── BadInput               an input file is invalid; names file and line
     ├── DidNotHappen               the operation did not happen; trying again is safe
+    │   ├── Refused                the final answer of the service, or of a replicated class
+    │   │   └── CallFailed         a call does not fit its class, or exceeds a limit
+    │   ├── NotYet                 raised by a command, to make its caller wait
     │   ├── NotLeader              this node is not the leader; names the leader, if known
     │   ├── NoQuorum               too few members can be reached
     │   └── Overloaded             a bound was reached; try again later
@@ -52,6 +57,14 @@ class SettingsError(UsageError):
     """A flag, environment variable or settings file is wrong; the message says which and why."""
 
 
+class InvalidClass(SettingsError):
+    """A class cannot be replicated; the message names each field or line, and the remedy."""
+
+
+class ClassMissing(SettingsError):
+    """The cluster runs a version of a replicated class that this node does not have."""
+
+
 class BadInput(UsageError):
     """An input file is invalid; nothing was done.
 
@@ -70,6 +83,49 @@ class BadInput(UsageError):
 
 class DidNotHappen(QuorateError):
     """The operation did not happen and never will; trying again is safe."""
+
+
+class Refused(DidNotHappen):
+    """The service refused the operation. Nothing was changed, and a retry gives the same result.
+
+    Replicated classes derive their own refusals from it. Those keep all arguments in ``args``.
+
+    Args:
+        reason: the error message.
+        path: the znode that caused the error; "" if none.
+        part: which part of a transaction was refused, from 0; None outside of one.
+    """
+
+    path: str = ""
+    part: int | None = None
+
+    def __init__(self, reason: Any = ..., path: Any = ..., part: Any = ..., *more: Any) -> None:
+        given = [each for each in (reason, path, part, *more) if each is not ...]
+        is_own = type(self).__module__ in (__name__, "quorate.client.errors")
+        super().__init__(*(given[:1] if is_own else given))
+        if isinstance(path, str):
+            self.path = path
+        if isinstance(part, int):
+            self.part = part
+
+
+class CallFailed(Refused):
+    """A call of a replicated object does not fit the cluster's class, or exceeds a limit."""
+
+
+class NotYet(DidNotHappen):
+    """Raised by a command to make its caller wait. It is tried again after every change.
+
+    Args:
+        retry_ms: also try again after this long.
+    """
+
+    retry_ms: int | None = None
+
+    def __init__(self, *args: object, retry_ms: float | None = None) -> None:
+        super().__init__(*args)
+        if retry_ms is not None:
+            self.retry_ms = max(1, -int(-retry_ms // 1))
 
 
 class NotLeader(DidNotHappen):

@@ -22,6 +22,8 @@ HEAD = "# Written by tests/tidy/sync_twin.py from client/{name}: change that one
 RULES = (
     (r"    def __await__.*\n.*\n\n", ""),
     (r"\bAwaitable\[(\w+)\]", r"\1"),
+    (r"-> Handle\[T\]", "-> T"),  # a blocking handle has the signatures of the plain class
+    (r"-> S: ", "-> Handle[S]: "),  # and not the awaitable ones of a Shared
     (r"\basync def\b", "def"),
     (r"\basync with\b", "with"),
     (r"\basync for\b", "for"),

@@ -100,6 +100,7 @@ class LocalCluster:
         self, directory: Path, nodes: int, base_port: int, certificates: Path | None = None
     ) -> None:
         self.certificates = certificates
+        self.flags: list[str] = []  # for every node
         self.nodes = [
             LocalNode(
                 number,
@@ -152,7 +153,7 @@ class LocalCluster:
                 node.directory.mkdir(parents=True, exist_ok=True)
                 with node.log.open("ab") as log:
                     node.process = subprocess.Popen(  # noqa: S603 - our own program
-                        _serve_command(node, members, self.certificates),
+                        [*_serve_command(node, members, self.certificates), *self.flags],
                         stdin=reading,
                         stdout=log,
                         stderr=log,

@@ -16,6 +16,7 @@ import click
 
 from quorate.cli.ask import status_page
 from quorate.cli.local_cluster import LocalCluster, LocalNode
+from quorate.node.settings.object_settings import parse_classes
 
 _POLL_SECONDS_STARTING = 0.05
 _POLL_SECONDS = 0.25
@@ -142,7 +143,16 @@ class Watcher:
     help="TLS on all ports, with certificates made for it in DIR/certs (needs the package "
     "cryptography).",
 )
-def command(nodes: int, directory: Path, base_port: int, with_tls: bool) -> None:
+@click.option(
+    "--objects",
+    envvar="QUORATE_OBJECTS",
+    multiple=True,
+    metavar="MODULE:CLASS,...",
+    help="Python classes to replicate, such as shop.py:Stock or shop:Stock.",
+)
+def command(
+    nodes: int, directory: Path, base_port: int, with_tls: bool, objects: tuple[str, ...]
+) -> None:
     """Run a local cluster, one process per node, until Ctrl-C.
 
     Each node's data and log are kept in DIR/node-N; the next "up" continues from there. Nodes are
@@ -151,8 +161,11 @@ def command(nodes: int, directory: Path, base_port: int, with_tls: bool) -> None
     Closing the terminal ends the cluster, as Ctrl-C does, unless it was started with nohup. A node
     that is sent SIGHUP reloads its files.
     """
+    classes = ",".join(objects)
+    parse_classes(classes)  # one clear error instead of three dead nodes
     certificates = _make_certificates(directory / "certs", nodes) if with_tls else None
     cluster = LocalCluster(directory, nodes, base_port, certificates)
+    cluster.flags += ["--objects", classes] if classes else []
     cluster.check_ports()
     stopping = threading.Event()
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):

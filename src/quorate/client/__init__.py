@@ -17,6 +17,7 @@ from quorate.client.client import Client, connect
 from quorate.client.errors import (
     AuthFailed,
     BadVersion,
+    CallFailed,
     ClientClosed,
     ConnectionLost,
     DidNotHappen,
@@ -51,6 +52,7 @@ from quorate.client.recipes.follow import Changes
 from quorate.client.recipes.hold import Hold
 from quorate.client.recipes.lock import Lock
 from quorate.client.recipes.members import Members, Membership
+from quorate.client.recipes.objects import Handle
 from quorate.client.transaction import Result, Transaction
 from quorate.client.values import (
     CREATOR_ACL,
@@ -80,6 +82,7 @@ __all__ = [
     "AuthFailed",
     "BadVersion",
     "Barrier",
+    "CallFailed",
     "Changes",
     "Client",
     "ClientClosed",
@@ -94,6 +97,7 @@ __all__ = [
     "EventKind",
     "ExpiredBefore",
     "ExpiredMeanwhile",
+    "Handle",
     "Hold",
     "HoldLost",
     "HoldLostBefore",

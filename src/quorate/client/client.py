@@ -6,7 +6,7 @@ import ssl
 from collections.abc import Awaitable, Callable, Generator, Iterable, Sequence
 from functools import partial
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Literal, Self, TypeVar, overload
 
 from quorate.client.address import (
     encode_path,
@@ -31,6 +31,7 @@ from quorate.client.recipes.follow import Changes, get_or_none, last_change
 from quorate.client.recipes.hold import Hold
 from quorate.client.recipes.lock import Lock
 from quorate.client.recipes.members import Members
+from quorate.client.recipes.objects import Handle, ObjectLink
 from quorate.client.recipes.update import update
 from quorate.client.transaction import Transaction
 from quorate.client.values import (
@@ -46,8 +47,10 @@ from quorate.client.values import (
 )
 from quorate.client.watch import States, Watch
 from quorate.errors import QuorateError, UsageError
+from quorate.objects import Shared
 
 T = TypeVar("T")
+S = TypeVar("S", bound=Shared)
 
 
 def connect(
@@ -586,6 +589,51 @@ class Client:
     def counter(self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL) -> Counter:
         """A shared integer that starts at 0: ``await client.counter("/orders").add(1)``."""
         return Counter(self, path, acl)
+
+    # ---- replicated objects (docs/objects.md) --------------------------------------------------
+
+    @overload
+    def object(
+        self,
+        path: str,
+        cls: type[S],
+        *,
+        reads: Literal["linearizable", "local"] = "linearizable",
+        acl: Sequence[AclEntry] = OPEN_ACL,
+        timeout_ms: float | None = None,
+    ) -> S: ...
+    @overload
+    def object(
+        self,
+        path: str,
+        cls: type[T],
+        *,
+        reads: Literal["linearizable", "local"] = "linearizable",
+        acl: Sequence[AclEntry] = OPEN_ACL,
+        timeout_ms: float | None = None,
+    ) -> Handle[T]: ...
+    def object(
+        self,
+        path: str,
+        cls: type[Any],
+        *,
+        reads: Literal["linearizable", "local"] = "linearizable",
+        acl: Sequence[AclEntry] = OPEN_ACL,
+        timeout_ms: float | None = None,
+    ) -> Any:
+        """A handle with the methods of a class that the nodes replicate.
+
+        Args:
+            path: of the object; its first command creates it, with missing parents.
+            cls: the class, or for typed asyncio calls its subclass with ``quorate.Shared``.
+            reads: ``"local"`` answers queries without asking the leader, so they may be stale.
+            acl: of the znodes that the first command creates.
+            timeout_ms: for each call; by default a parked call waits for ever.
+        """
+        link = ObjectLink(
+            self, self._engine, path, self._root, reads=reads, acl=acl, timeout_ms=timeout_ms
+        )
+        return Handle(link, cls)
 
     # ---- access control ------------------------------------------------------------------------
 

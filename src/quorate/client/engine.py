@@ -23,6 +23,7 @@ from itertools import islice
 from typing import Any, Final, TypeVar, cast
 
 from quorate.client.clock import now_ms
+from quorate.client.core.calls import ParkedCall
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
@@ -30,10 +31,11 @@ from quorate.client.core.participant import Participant, Stage
 from quorate.client.core.requests import Request, add_watch
 from quorate.client.core.session import CLOSE_TIMEOUT_MS, SessionCore
 from quorate.client.core.watching import Inbox, WatchInbox
-from quorate.client.errors import ClientClosed, TimedOutBefore, Unreachable
+from quorate.client.errors import ClientClosed, TimedOutBefore, TimedOutMeanwhile, Unreachable
 from quorate.client.log import SessionLog
 from quorate.client.values import State
 from quorate.errors import QuorateError, UsageError
+from quorate.objects.wire import RESULT
 from quorate.protocol.extensions import SocketAddress
 
 T = TypeVar("T")
@@ -235,6 +237,34 @@ class Engine:
                 await self.until(participant, partial(_is_out, participant), due_ms)
             if participant.error is not None:
                 raise participant.error
+
+    def detach(self, participant: Participant) -> None:
+        """Start a participant without waiting."""
+        if not self._running_loop().is_closed() and not self.is_forked:
+            self.core.enter(participant, now_ms())
+            self._turn_soon()
+
+    async def finish(self, call: ParkedCall, due_ms: int | None) -> None:
+        """Wait until a parked call has its answer; withdraw it at ``due_ms`` or when cancelled.
+
+        A call that happened first keeps its result, and the cancellation strikes at the next await.
+        """
+        self.detach(call)
+        try:
+            if not await self.until(call, partial(_is_decided, call), due_ms):
+                await self._withdraw(call)
+        except asyncio.CancelledError:
+            await self._withdraw(call)
+            if call.answer[:1] != RESULT:
+                raise
+            self._running_loop().call_soon(_cancel_again, asyncio.current_task())
+        if not call.answer:
+            reason = "no node confirmed its withdrawal after timeout_ms; it may still happen"
+            raise call.error or TimedOutMeanwhile(f"call {call.parent}: {reason}")
+
+    async def _withdraw(self, call: ParkedCall) -> None:
+        self.abandon(call)
+        await self.until(call, partial(_is_decided, call), now_ms() + CLOSE_TIMEOUT_MS)
 
     def abandon(self, participant: Participant) -> None:
         """Release a participant without waiting."""
@@ -576,6 +606,12 @@ def _after_fork() -> None:
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_after_fork)
+
+
+def _cancel_again(task: asyncio.Task[Any] | None) -> None:
+    """Deliver a postponed cancellation, unless ``asyncio.timeout`` has taken it back."""
+    if task is not None and task.cancelling() and task.cancel():
+        task.uncancel()  # it is counted already
 
 
 def _is_out(participant: Participant) -> bool:

@@ -14,6 +14,7 @@ The branches are those of ``quorate.errors``; catch the branch, or the single er
     │   │   ├── NoAuth                 its access control list denies the operation
     │   │   ├── EphemeralParent        ephemeral znodes have no children
     │   │   ├── QuotaExceeded          a quota would be exceeded
+    │   │   ├── CallFailed             a call does not fit its replicated class, or exceeds a limit
     │   │   └── Unsupported            this service does not support the request
     │   ├── AuthFailed                 the service did not accept your credentials
     │   ├── Unreachable                no node answered in time; no write was sent
@@ -35,12 +36,21 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.errors import DidNotHappen, OutcomeUnknown, Overloaded, QuorateError, UsageError
+from quorate.errors import (
+    CallFailed,
+    DidNotHappen,
+    OutcomeUnknown,
+    Overloaded,
+    QuorateError,
+    Refused,
+    UsageError,
+)
 from quorate.protocol.zookeeper import ErrorCode
 
 __all__ = [
     "AuthFailed",
     "BadVersion",
+    "CallFailed",
     "ClientClosed",
     "ConnectionLost",
     "DidNotHappen",
@@ -72,21 +82,6 @@ __all__ = [
 
 class InvalidAcl(UsageError):
     """An access control list that the service cannot use; nothing happened."""
-
-
-class Refused(DidNotHappen):
-    """The service refused the operation. Nothing was changed, and a retry gives the same result.
-
-    Args:
-        reason: the error message.
-        path: the znode that caused the error; "" if none.
-        part: which part of a transaction was refused, from 0; None outside of one.
-    """
-
-    def __init__(self, reason: str, path: str = "", part: int | None = None) -> None:
-        super().__init__(reason)
-        self.path = path
-        self.part = part
 
 
 class NoNode(Refused):

@@ -201,5 +201,8 @@ def _server_settings(settings: NodeSettings) -> ServerSettings:
             exists_needs_read=settings.exists_needs_read == "on",
             superusers=tuple(_identity(text) for text in settings.superusers),
             required_schemes=settings.required_schemes,
+            objects=settings.objects,
+            retired_classes=settings.retired_classes,
+            skipped_calls=settings.skipped_calls,
         ),
     )

@@ -304,6 +304,40 @@ CLOCK_PRETENDED = Event(
     "for tests only",
 )
 
+# ---- replicated objects --------------------------------------------------------------------------
+
+CLASS_SWITCHED = Event(
+    "class_switched",
+    INFO,
+    "the cluster runs {name} version {version} now",
+    "a replicated class was activated or upgraded; version 0 means retired",
+    key="name",
+)
+CLASS_WAITS = Event(
+    "class_waits",
+    WARNING,
+    "{name}: {reason}",
+    "a replicated class cannot be activated or upgraded yet; normal during a rolling restart",
+    key="name",
+)
+CALL_FAILED = Event(
+    "call_failed",
+    WARNING,
+    "{method} on {path} failed and changed nothing: {error}",
+    "a bug in a replicated class, with its traceback",
+    key="method",
+)
+CALL_LATE = Event(
+    "call_late",
+    ERROR,
+    "{method} on {path} has blocked this node for {seconds} s, now at {place}; if it hangs, "
+    "{remedy}",
+    "a method of a replicated class is slow or does not return",
+)
+CALL_SKIPPED = Event(
+    "call_skipped", WARNING, "skipped call {id}: {method} on {path}", "`--skip-calls` took effect"
+)
+
 # ---- clocks and the feature level ----------------------------------------------------------------
 
 CLOCK_WRONG = Event(

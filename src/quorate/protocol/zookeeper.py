@@ -53,6 +53,8 @@ class OpCode(IntEnum):
     WHO_AM_I = 107
     CLOSE_SESSION = -11
     ONCE = 0x71750001  # quorate extension ("qu", 1): wraps a write, see docs/exactly-once.md
+    CALL = 0x71750002  # quorate extension: a command of a replicated object, see docs/objects.md
+    ASK = 0x71750003  # quorate extension: a query of one
     NEGOTIATE = 0x71750004  # quorate extension: hang-up timeout and limits, see extensions.py
 
 
@@ -68,6 +70,7 @@ WRITES: Final = frozenset(
         OpCode.MULTI,
         OpCode.CLOSE_SESSION,
         OpCode.ONCE,
+        OpCode.CALL,
     }
 )
 """Requests that go through the log."""
@@ -83,6 +86,7 @@ READS: Final = frozenset(
         OpCode.GET_EPHEMERALS,
         OpCode.GET_ALL_CHILDREN_NUMBER,
         OpCode.WHO_AM_I,
+        OpCode.ASK,
     }
 )
 """Requests that one replica answers from its own tree."""

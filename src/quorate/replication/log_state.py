@@ -35,6 +35,9 @@ LEVEL_MAX: Final = 1
 LEVEL_WITH_DATES: Final = 1
 """From this level on, the date is separate from the monotonic entry time."""
 
+LEVEL_WITH_OBJECTS: Final = 1
+"""From this level on, the leader may activate replicated classes."""
+
 FREEZE_MS_MAX: Final = 60_000
 RELEASE_BYTES_MAX: Final = 20
 

@@ -32,7 +32,7 @@ def creates_long_path(frame: bytes, path_bytes_max: int) -> bool:
         if opcode == OpCode.ONCE:
             _serial, _first, opcode = _ONCE_HEAD.unpack_from(frame, body_at)
             body_at += _ONCE_HEAD.size
-        if opcode in CREATES:
+        if opcode in CREATES or opcode == OpCode.CALL:
             (size,) = INT.unpack_from(frame, body_at)
             return bool(size > path_bytes_max)
         if opcode != OpCode.MULTI:

@@ -7,6 +7,7 @@ Limits on connections and their unread output are in ``node/client_listener.py``
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Any
 
 from quorate.errors import SettingsError
 from quorate.protocol.four_letter import ALLOWED_WORDS
@@ -54,6 +55,9 @@ class ServiceSettings:
         exists_needs_read: ``exists`` needs READ permission, as in ZooKeeper since 3.8.4.
         superusers: further identities that bypass every ACL.
         required_schemes: clients must prove an identity of one of them before anything else.
+        objects: the replicated classes, from ``objects.classes.register``.
+        retired_classes: names of those that the cluster should stop using.
+        skipped_calls: ids of commands that never return.
     """
 
     session_timeout_min_ms: int = 4_000
@@ -85,6 +89,9 @@ class ServiceSettings:
     exists_needs_read: bool = True
     superusers: tuple[tuple[str, str], ...] = ()
     required_schemes: tuple[str, ...] = ()
+    objects: tuple[Any, ...] = ()
+    retired_classes: tuple[str, ...] = ()
+    skipped_calls: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         if not 0 < self.session_timeout_min_ms <= self.session_timeout_max_ms:

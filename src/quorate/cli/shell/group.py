@@ -1,6 +1,6 @@
 """``quorate shell``: runs one command, a script from a pipe, or an interactive prompt.
 
-    commands        COMMANDS here, each a ``click`` command in reading.py or writing.py
+    commands        COMMANDS here, each a ``click`` command in reading.py, writing.py, objects.py
     shared state    shell.py: the client, the current path, the output format
     the prompt      prompt.py, completion.py
 
@@ -22,7 +22,7 @@ from quorate.cli.client_options import (
     client_tls,
     servers_option,
 )
-from quorate.cli.shell import reading, writing
+from quorate.cli.shell import objects, reading, writing
 from quorate.cli.shell.access import may_hold_password
 from quorate.cli.shell.shell import EXIT_COMMANDS, Shell
 from quorate.cli.tls_options import tls_options
@@ -37,7 +37,7 @@ COMMANDS: dict[str, click.Command] = {
     command.name or "": command
     for command in (
         *(reading.ls, reading.tree, reading.get, reading.stat, reading.watch, reading.acl),
-        *(writing.create, writing.set_, writing.rm, writing.chacl),
+        *(writing.create, writing.set_, writing.rm, writing.chacl, objects.call),
         *(reading.cd, reading.sync, reading.whoami, writing.auth),
     )
 }

@@ -7,6 +7,7 @@ from contextlib import suppress
 import click
 
 from quorate.cli.shell.access import format_entry
+from quorate.cli.shell.objects import object_in
 from quorate.cli.shell.shell import Shell, describe
 from quorate.client import EventKind, NoAuth, NoNode, Stat
 
@@ -110,10 +111,10 @@ def _draw_subtree(
 @click.argument("path")
 @click.pass_obj
 def get(shell: Shell, with_stat: bool, path: str) -> None:
-    """Print a znode's data; raw bytes in a pipe."""
+    """Print a znode's data, raw in a pipe; an object as JSON."""
     place = shell.path(path)
     data, stat = shell.client.get(place)
-    shell.print_data(place, data, stat, with_stat=with_stat)
+    shell.print_data(place, data, stat, object_in(shell, place, data), with_stat=with_stat)
 
 
 @click.command("stat")

@@ -61,12 +61,16 @@ class Shell:
         elif words:
             click.echo(words)
 
-    def print_data(self, path: str, data: bytes, stat: Stat, *, with_stat: bool) -> None:
-        """Print a znode's data, and its Stat if requested."""
+    def print_data(
+        self, path: str, data: bytes, stat: Stat, shown: dict[str, Any], *, with_stat: bool
+    ) -> None:
+        """Print a znode's data or the object ``shown``, and its Stat if requested."""
         if self.as_json:
-            self.say("", path=path, **_as_json(data), stat=stat._asdict())
+            self.say("", path=path, **_as_json(data), **shown, stat=stat._asdict())
             return
-        if self.is_exact:
+        if shown:
+            click.echo(json.dumps(shown["state"], indent=2))
+        elif self.is_exact:
             sys.stdout.flush()
             sys.stdout.buffer.write(data)
             sys.stdout.buffer.flush()

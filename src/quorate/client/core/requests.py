@@ -343,7 +343,7 @@ def create_part(
     elif ttl_ms is not None:
         opcode, flags = OpCode.CREATE_TTL, _TTL + sequential
     return wire.create(
-        wire_path, _checked_data(data), flags, _encode_acl(acl), opcode=opcode, ttl_ms=ttl_ms
+        wire_path, _checked_data(data), flags, encode_acl(acl), opcode=opcode, ttl_ms=ttl_ms
     )
 
 
@@ -373,7 +373,7 @@ def set_acl(
     wire_path: bytes, path: str, acl: Sequence[AclEntry], version: int | None
 ) -> Request[Stat]:
     """Replace the access control list. No probe can determine the outcome afterwards."""
-    part = wire.set_acl(wire_path, _encode_acl(acl), expected_version(version))
+    part = wire.set_acl(wire_path, encode_acl(acl), expected_version(version))
     return Request("set_acl", path, part, _stat, Kind.WRITE)
 
 
@@ -392,7 +392,8 @@ def _checked_data(data: bytes) -> bytes:
     raise UsageError(f"data is bytes, not {type(data).__name__}; text needs an encode()")
 
 
-def _encode_acl(acl: Sequence[AclEntry]) -> bytes:
+def encode_acl(acl: Sequence[AclEntry]) -> bytes:
+    """An access control list as it is sent."""
     try:
         entries = [(int(permissions), scheme, id_) for permissions, scheme, id_ in acl]
     except (TypeError, ValueError):

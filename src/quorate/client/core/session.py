@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import struct
 from functools import partial
-from itertools import chain
+from itertools import chain, count
 from typing import Any, Final
 
 from quorate.client.core.effects import Effects, Phase, SessionSettings
@@ -70,6 +70,7 @@ class SessionCore:
         traffic: the requests.
         lease: until when the session is certain to live.
         participants: the locks and other recipes in progress.
+        call_tokens: names the calls of replicated objects.
         is_lingering: an abandoned connection must stay open (``Effects.linger``).
     """
 
@@ -85,6 +86,7 @@ class SessionCore:
         self.lease = self.traffic.lease
         self.participants = Participants(self)
         self.is_lingering = False
+        self.call_tokens = count(1)
         self._hangup_timeout_ms = settings.hangup_timeout_ms
         self._ends: tuple[SocketAddress, SocketAddress] = _NO_ENDS
         self._password = OWN_CLIENT
@@ -145,6 +147,11 @@ class SessionCore:
             request = remove_watch(inbox.wire_path, "")
             request.then = ignore
             self.submit(request, self.now_ms)
+
+    @property
+    def is_foreign(self) -> bool:
+        """Whether the service is known to lack quorate's extensions."""
+        return self._password != OWN_CLIENT and not is_own_session(self._password)
 
     @property
     def is_closing(self) -> bool:

@@ -236,7 +236,11 @@ class Traffic:
 
     def _learn_from(self, request: Request[Any], error: int) -> None:
         """Record the reply to a numbered write, or that the service does not support them."""
-        if error == ErrorCode.UNIMPLEMENTED and self.numbering.known is None:
+        if (
+            error == ErrorCode.UNIMPLEMENTED
+            and self.numbering.known is None
+            and request.opcode != OpCode.CALL
+        ):
             self._sent.appendleft(request)
             self.numbering.stop(chain(self._sent, self._queue), nothing_happened=True)
             raise Reconnect("it does not support numbered writes", retry_same_node=True)

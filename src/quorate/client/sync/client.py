@@ -7,7 +7,7 @@ import ssl
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Any, Literal, Self, TypeVar, overload
 
 from quorate.client.address import (
     encode_path,
@@ -32,6 +32,7 @@ from quorate.client.sync.recipes.follow import Changes, get_or_none, last_change
 from quorate.client.sync.recipes.hold import Hold
 from quorate.client.sync.recipes.lock import Lock
 from quorate.client.sync.recipes.members import Members
+from quorate.client.sync.recipes.objects import Handle, ObjectLink
 from quorate.client.sync.recipes.update import update
 from quorate.client.sync.transaction import Transaction
 from quorate.client.sync.watch import States, Watch
@@ -47,8 +48,10 @@ from quorate.client.values import (
     Znode,
 )
 from quorate.errors import QuorateError, UsageError
+from quorate.objects import Shared
 
 T = TypeVar("T")
+S = TypeVar("S", bound=Shared)
 
 
 def connect(
@@ -578,6 +581,51 @@ class Client:
     def counter(self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL) -> Counter:
         """A shared integer that starts at 0: ``client.counter("/orders").add(1)``."""
         return Counter(self, path, acl)
+
+    # ---- replicated objects (docs/objects.md) --------------------------------------------------
+
+    @overload
+    def object(
+        self,
+        path: str,
+        cls: type[S],
+        *,
+        reads: Literal["linearizable", "local"] = "linearizable",
+        acl: Sequence[AclEntry] = OPEN_ACL,
+        timeout_ms: float | None = None,
+    ) -> Handle[S]: ...
+    @overload
+    def object(
+        self,
+        path: str,
+        cls: type[T],
+        *,
+        reads: Literal["linearizable", "local"] = "linearizable",
+        acl: Sequence[AclEntry] = OPEN_ACL,
+        timeout_ms: float | None = None,
+    ) -> T: ...
+    def object(
+        self,
+        path: str,
+        cls: type[Any],
+        *,
+        reads: Literal["linearizable", "local"] = "linearizable",
+        acl: Sequence[AclEntry] = OPEN_ACL,
+        timeout_ms: float | None = None,
+    ) -> Any:
+        """A handle with the methods of a class that the nodes replicate.
+
+        Args:
+            path: of the object; its first command creates it, with missing parents.
+            cls: the class, or for typed asyncio calls its subclass with ``quorate.Shared``.
+            reads: ``"local"`` answers queries without asking the leader, so they may be stale.
+            acl: of the znodes that the first command creates.
+            timeout_ms: for each call; by default a parked call waits for ever.
+        """
+        link = ObjectLink(
+            self, self._engine, path, self._root, reads=reads, acl=acl, timeout_ms=timeout_ms
+        )
+        return Handle(link, cls)
 
     # ---- access control ------------------------------------------------------------------------
 

@@ -22,6 +22,7 @@ from functools import partial
 from itertools import count
 from typing import Any, TypeVar
 
+from quorate.client.core.calls import ParkedCall
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.participant import Participant
@@ -33,7 +34,7 @@ from quorate.client.engine import Engine as AsyncEngine
 from quorate.client.errors import ClientClosed
 from quorate.client.sync.loop_thread import LoopThread, Outcome, loop_thread
 from quorate.client.values import State
-from quorate.errors import QuorateError, UsageError
+from quorate.errors import OutcomeUnknown, QuorateError, UsageError
 
 T = TypeVar("T")
 
@@ -120,6 +121,15 @@ class Engine:
         if not self.is_forked:
             with suppress(ClientClosed):
                 self._run(partial(self._engine.leave, participant))
+
+    def detach(self, participant: Participant) -> None:
+        self._post(self._engine.detach, participant)
+
+    def finish(self, call: ParkedCall, due_ms: int | None) -> None:
+        try:
+            self._run(partial(self._engine.finish, call, due_ms))
+        except ClientClosed:
+            raise OutcomeUnknown(f"call {call.parent}: the client was closed meanwhile") from None
 
     def abandon(self, participant: Participant) -> None:
         self._post(self._engine.abandon, participant)

@@ -28,6 +28,7 @@ from quorate.node.settings.client_limits import (
     words_text,
 )
 from quorate.node.settings.ensemble_settings import AS_LISTEN, ENSEMBLE_SETTINGS, NOT_ADVERTISED
+from quorate.node.settings.object_settings import OBJECT_SETTINGS
 from quorate.node.settings.setting import OneOf, Setting
 from quorate.node.settings.units import (
     Address,
@@ -315,6 +316,7 @@ SETTINGS: tuple[Setting, ...] = (
         "text|json",
         "Plain text, or one JSON object per line.",
     ),
+    *OBJECT_SETTINGS,
     *ACCESS_SETTINGS,
     *TLS_SETTINGS,
 )
@@ -369,6 +371,9 @@ class NodeSettings:
     is_client_address_given: bool
     reconfig: str
     read_only: str
+    objects: tuple[Any, ...]  # from objects.classes.register
+    retired_classes: tuple[str, ...]
+    skipped_calls: tuple[str, ...]
     tls: TlsSettings
 
     @property

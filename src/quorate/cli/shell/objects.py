@@ -1,0 +1,107 @@
+"""Replicated objects in the shell, which has no classes: values are written and shown as JSON."""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+from collections import deque
+from typing import Any
+
+import click
+
+from quorate.cli.shell.shell import Shell
+from quorate.client import CallFailed, Refused, Unsupported, UsageError
+from quorate.client.sync.recipes.objects import ObjectLink
+from quorate.objects import codec
+from quorate.objects.declare import unversioned
+from quorate.objects.wire import DESCRIBE, RAISED, RESULT
+
+
+def _link(shell: Shell, path: str, **options: Any) -> ObjectLink:
+    client = shell.client
+    return ObjectLink(client, client._engine, path, client._root, **options)  # noqa: SLF001
+
+
+def _class_at(shell: Shell, path: str) -> str:
+    answer = _link(shell, path, reads="local").query(b"", DESCRIBE)
+    return answer[1:].decode() if answer[:1] == RESULT else ""
+
+
+def object_in(shell: Shell, path: str, data: bytes) -> dict[str, Any]:
+    """Class and state, ready for JSON, if this data is that of an object; else nothing."""
+    if not (b"\x80" <= data < b"\x90" or data[:1] in (b"\xde", b"\xdf")):  # a msgpack map
+        return {}
+    try:
+        name = _class_at(shell, path)
+        return {"class": name, "state": _for_json(codec.decode(data))} if name else {}
+    except (Unsupported, *codec.UNFIT):
+        return {}
+
+
+def _for_json(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {str(_for_json(key)): _for_json(each) for key, each in value.items()}
+    if isinstance(value, (list, tuple, deque, set, frozenset)):
+        return list(map(_for_json, value))
+    if isinstance(value, bytes):
+        return base64.b64encode(value).decode()
+    return value if type(value) in codec.SCALARS else str(value)
+
+
+def _value(word: str) -> Any:
+    if word.startswith("b:"):
+        return word[2:].encode(errors="surrogateescape")
+    try:
+        return json.loads(word)
+    except ValueError:
+        return word
+
+
+def _arguments(words: tuple[str, ...]) -> bytes:
+    named = [word.split("=", 1) for word in words if re.match(r"[^\W\d]\w*=", word)]
+    if 0 < len(named) < len(words):
+        raise UsageError("give all arguments by position, or all as NAME=VALUE")
+    try:
+        return codec.encode({k: _value(v) for k, v in named} or list(map(_value, words)))
+    except codec.UNFIT as error:
+        raise UsageError(f"the arguments cannot be encoded: {error}") from None
+
+
+@click.command("call", context_settings={"ignore_unknown_options": True})
+@click.option("--timeout-ms", type=click.IntRange(min=1), help="Stop waiting after this long.")
+@click.argument("path")
+@click.argument("method", metavar="[CLASS.]METHOD")
+@click.argument("words", nargs=-1, metavar="[[NAME=]VALUE]...")
+@click.pass_obj
+def call(
+    shell: Shell, timeout_ms: int | None, path: str, method: str, words: tuple[str, ...]
+) -> None:
+    """Call a method of a replicated object.
+
+    A value is JSON, b:TEXT for bytes, or else text. The first call of an object needs its class:
+
+    \b
+    call /stock Stock.put apple 5
+    call /stock take item=apple count=2
+    """  # noqa: D301 - click's mark for text that it must not rewrap
+    place = shell.path(path)
+    if not re.fullmatch(r"(\w{1,200}\.)?\w+", method):
+        raise UsageError(f"{method!r} is not like Stock.take or take")
+    name, _, method = method.rpartition(".")
+    asked = method.encode() + b" " + _arguments(words)
+    name = unversioned(name) or _class_at(shell, place)
+    if not name:
+        raise UsageError(f"there is no object at {place}; to create one, write CLASS.{method}")
+    link = _link(shell, place, timeout_ms=timeout_ms)
+    answer = link.query(name.encode(), DESCRIBE)
+    if answer[:1] == RESULT:
+        send = link.query if method.encode() in answer[1:].split() else link.command
+        answer = send(name.encode(), asked)
+    if answer[:1] == RAISED:
+        error, args, _ = codec.decode(answer[1:])
+        raise Refused(f"{name}.{method} raised {error}({', '.join(map(repr, args or ()))})")
+    if answer[:1] != RESULT:
+        raise CallFailed(f"{name}.{method}: {answer[1:].decode(errors='replace')}")
+    result = _for_json(codec.decode(answer[1:]))
+    shell.say("" if result is None else json.dumps(result), path=place, result=result)

@@ -1,0 +1,131 @@
+"""Requests to replicated objects, and the wait for a parked call.
+
+Values stay encoded here; ``objects/wire.py`` describes the bytes. A parked call is a participant,
+so a caller that is interrupted cannot leave it behind.
+
+Invariants:
+    * WITHDRAWN means that the call has not happened and never will
+    * the service forgets an answer only after this client has received it
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.client.core import requests
+from quorate.client.core.participant import RETRY_MS, TRANSIENT, Participant, Stage, Steps, ask
+from quorate.client.core.requests import Kind, Request
+from quorate.client.errors import NoNode
+from quorate.errors import OutcomeUnknown, QuorateError
+from quorate.objects.wire import FORGET, INACTIVE, PARKED, REQUEST_HEAD, WITHDRAW, WITHDRAWN
+from quorate.protocol.jute import encode_buffer
+from quorate.protocol.zookeeper import ErrorCode, OpCode
+from quorate.protocol.zookeeper_client import Part
+
+ANSWERS_FULL: Final = b"-"
+"""In place of an answer: the session's earlier answers were larger than expected. Send it again."""
+
+
+class _Command(Request[bytes]):
+    __slots__ = ()
+
+    def read(self, code: int, frame: bytes) -> tuple[bytes | None, QuorateError | None]:
+        if code == ErrorCode.UNIMPLEMENTED:  # no class is active at all
+            return INACTIVE, None
+        if code == ErrorCode.RESULTS_FULL:
+            return ANSWERS_FULL, None
+        return super().read(code, frame)
+
+
+def _answer(frame: bytes, at: int) -> bytes:
+    return frame[at:]
+
+
+def _body(wire_path: bytes, name: bytes, asked: bytes, token: int, acl: bytes) -> bytes:
+    head = REQUEST_HEAD.pack(token, len(name), len(acl))
+    return b"".join((encode_buffer(wire_path), head, name, acl, asked))
+
+
+def command(
+    wire_path: bytes, path: str, name: bytes, asked: bytes, token: int, acl: bytes = b""
+) -> Request[bytes]:
+    """Call a command. ``token`` is unique in the session; ``acl`` is for a new object."""
+    part = Part(OpCode.CALL, _body(wire_path, name, asked, token, acl))
+    return _Command("call", path, part, _answer, Kind.WRITE)
+
+
+def query(wire_path: bytes, path: str, name: bytes, asked: bytes) -> Request[bytes]:
+    """Call a query on the client's node."""
+    return Request("query", path, Part(OpCode.ASK, _body(wire_path, name, asked, 0, b"")), _answer)
+
+
+class ParkedCall(Participant):
+    """Waits for the answer to a parked call; withdraws the call if its caller leaves.
+
+    Args:
+        path: of the object.
+        token: of the call.
+        parked: its PARKED answer; empty to withdraw a call whose answer never came.
+
+    Attributes:
+        answer: the final answer or WITHDRAWN, once ``was_granted``.
+    """
+
+    def __init__(self, path: str, token: int, parked: bytes, *, root: str = "") -> None:
+        super().__init__(path, "", root=root)
+        self.answer = b""
+        self.wants_out = not parked
+        self._token = token
+        self._name = parked[1:].decode()
+
+    def run(self) -> Steps[None]:
+        """Get the answer, then let the service forget it."""
+        while self.stage is not Stage.OUT:
+            try:
+                yield from self._take_part()
+                self._set_stage(Stage.OUT)
+            except TRANSIENT:
+                yield self.core.now_ms + RETRY_MS
+            except QuorateError as error:
+                if self.wants_out or self.answer or isinstance(error, NoNode):
+                    self._give_up("its session has ended, or its znode was deleted")
+                else:  # such as a new ACL
+                    self.wants_out = True
+        self._unwatch(keep=())
+
+    def _take_part(self) -> Steps[None]:
+        while not self.answer and not self.wants_out:
+            read = requests.get(*self._at(self._name))
+            (child,) = yield from self._read([read], watch=[self._name])
+            if child is None:
+                raise NoNode(self._name)
+            if child.data[:1] == PARKED:
+                yield None
+            else:
+                self._finish(child.data)
+        if not self.answer:
+            self._finish((yield from self._send(WITHDRAW)))
+        if self.answer != WITHDRAWN:
+            yield from self._send(FORGET)
+
+    def _send(self, asked: bytes) -> Steps[bytes]:
+        while True:
+            answer = yield from ask(command(*self._at(), b"", asked, self._token))
+            if answer != ANSWERS_FULL:
+                return answer
+
+    def _finish(self, answer: bytes) -> None:
+        self.answer = answer
+        self._unwatch(keep=())
+        self._set_stage(Stage.HOLDING)
+
+    def end(self, error: QuorateError) -> None:
+        """Stop because the client is closed."""
+        self._give_up(str(error))
+
+    def _give_up(self, reason: str) -> None:
+        if not self.answer:
+            self.error = OutcomeUnknown(
+                f"call {self.parent}: it was waiting, and may or may not have happened; {reason}"
+            )
+        self._set_stage(Stage.OUT)

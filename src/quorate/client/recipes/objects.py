@@ -1,0 +1,174 @@
+"""Handles of replicated objects (docs/objects.md)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import wraps
+from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, TypeVar, cast
+
+from quorate.client.address import encode_path
+from quorate.client.clock import due, left, now_ms
+from quorate.client.core import calls, requests
+from quorate.client.engine import Engine
+from quorate.client.errors import NoNode, TimedOutBefore, Unsupported
+from quorate.client.values import OPEN_ACL, AclEntry
+from quorate.errors import CallFailed, DidNotHappen, QuorateError, UsageError
+from quorate.objects.wire import DESCRIBE, FAILED, INACTIVE, PARKED, RESULT, WITHDRAWN
+
+if TYPE_CHECKING:
+    from quorate.client.client import Client
+    from quorate.objects.interface import Method
+
+P = ParamSpec("P")
+R = TypeVar("R")
+T = TypeVar("T")
+
+ACTIVATION_MS: Final = 10_000
+"""How long a call waits for a class that its node has, but the cluster does not run yet."""
+
+_POLL_MS: Final = 25
+
+
+class ObjectLink:
+    """Sends encoded calls to one object and returns their final answers."""
+
+    def __init__(
+        self,
+        client: Client,
+        engine: Engine,
+        path: str,
+        root: str,
+        *,
+        reads: str = "linearizable",
+        acl: Sequence[AclEntry] = OPEN_ACL,
+        timeout_ms: float | None = None,
+    ) -> None:
+        if reads not in ("linearizable", "local"):
+            raise UsageError(f'reads is "linearizable" or "local", not {reads!r}')
+        due(timeout_ms)  # refuses a wrong value now
+        self.path = path
+        self._client, self._engine, self._root = client, engine, root
+        self._wire_path = encode_path(path, root)
+        self._is_local, self._timeout_ms = reads == "local", timeout_ms
+        self._acl = acl
+        self._wire_acl = b"" if acl is OPEN_ACL else requests.encode_acl(acl)
+        self._answer_bytes = 0  # a decaying maximum, for flow control
+
+    async def command(self, name: bytes, asked: bytes) -> bytes:
+        """Run a command, waiting while it is parked."""
+        self._check_service()
+        engine, due_ms = self._engine, due(self._timeout_ms)
+        while True:
+            token = next(engine.core.call_tokens)
+            request = calls.command(self._wire_path, self.path, name, asked, token, self._wire_acl)
+            request.due_ms = due_ms
+            request.answer_bytes += self._answer_bytes
+            try:
+                answer = await engine.call(request)
+            except NoNode:
+                parent = self.path.rpartition("/")[0] or "/"
+                if self.path == "/":
+                    raise
+                await self._client.ensure(parent, acl=self._acl, timeout_ms=left(due_ms))
+                continue
+            except (DidNotHappen, UsageError):
+                raise
+            except BaseException:  # it may be parked, and would happen without a caller
+                engine.detach(calls.ParkedCall(self.path, token, b"", root=self._root))
+                raise
+            self._answer_bytes = max(len(answer), self._answer_bytes * 63 // 64)
+            tag = answer[:1]
+            if tag == PARKED:
+                parked = calls.ParkedCall(self.path, token, answer, root=self._root)
+                await engine.finish(parked, due_ms)
+                if parked.answer != WITHDRAWN:
+                    return parked.answer
+                if left(due_ms) == 0:
+                    raise TimedOutBefore(f"call {self.path}: still waiting after timeout_ms")
+            elif tag == INACTIVE:
+                await self._await_class(name, due_ms)
+            elif tag != calls.ANSWERS_FULL:
+                return answer
+
+    async def query(self, name: bytes, asked: bytes) -> bytes:
+        """Run a query."""
+        self._check_service()
+        due_ms = due(self._timeout_ms)
+        while (answer := await self._ask(name, asked, due_ms))[:1] == INACTIVE:
+            await self._await_class(name, due_ms)
+        return answer
+
+    async def _ask(self, name: bytes, asked: bytes, due_ms: int | None) -> bytes:
+        request = calls.query(self._wire_path, self.path, name, asked)
+        request.due_ms = due_ms
+        if self._is_local:
+            return await self._engine.call(request)
+        both: list[requests.Request[Any]] = [requests.sync(self._wire_path, self.path), request]
+        both[0].due_ms = due_ms
+        answers = await self._engine.call_all(both)
+        for answer in answers:
+            if isinstance(answer, QuorateError):
+                raise answer
+        return cast("bytes", answers[1])
+
+    async def _await_class(self, name: bytes, due_ms: int | None) -> None:
+        until_ms = now_ms() + ACTIVATION_MS
+        while (answer := await self._ask(name, DESCRIBE, due_ms))[:1] != RESULT:
+            reason = answer[1:].decode(errors="replace")
+            if answer[:1] == FAILED:
+                raise CallFailed(f"{name.decode()}: {reason}")
+            if now_ms() >= until_ms:
+                raise CallFailed(f"{name.decode()} is not active: {reason or 'it is retired'}")
+            await self._engine.sleep(_POLL_MS)
+
+    def _check_service(self) -> None:
+        if self._engine.core.is_foreign:  # ZooKeeper would close the connection
+            raise Unsupported(
+                f"call {self.path}: this service has no replicated objects", self.path
+            )
+
+
+class Handle(Generic[T]):
+    """The commands and queries of a replicated object. Made by ``Client.object``."""
+
+    def __init__(self, link: ObjectLink, cls: type[T]) -> None:
+        from quorate.objects.interface import interface_of  # noqa: PLC0415 - loads msgspec
+
+        self.__link, self.__interface = link, interface_of(cls)
+        for name, method in self.__interface.methods.items():
+            setattr(self, name, _stub(link, self.__interface.name.encode(), method))
+
+    def __repr__(self) -> str:
+        return f"<{self.__interface.name} at {self.__link.path}>"
+
+    async def call(
+        self, method: Callable[Concatenate[T, P], R], /, *args: P.args, **kwargs: P.kwargs
+    ) -> R:
+        """Call a method with its types intact: ``await handle.call(Stock.take, "apple")``."""
+        for name in self.__interface.methods:
+            if any(vars(base).get(name) is method for base in self.__interface.cls.__mro__):
+                return cast("R", await getattr(self, name)(*args, **kwargs))
+        raise UsageError(f"{method!r} is not a command or query of {self.__interface.name}")
+
+    if not TYPE_CHECKING:  # type checkers would accept every name
+
+        def __getattr__(self, name):
+            raise AttributeError(
+                f"{name} is not a command or query; the fields of a replicated object are on the "
+                "nodes, so read them with a query"
+            )
+
+        def __setattr__(self, name, value):
+            if not callable(value) and not name.startswith("_"):
+                raise AttributeError(f"only a command can change {name} of a replicated object")
+            super().__setattr__(name, value)
+
+
+def _stub(link: ObjectLink, name: bytes, method: Method) -> Callable[..., Any]:
+    send = link.query if method.is_query else link.command
+
+    @wraps(method.function.__get__(link))  # bound, so that the signature has no ``self``
+    async def stub(*args: Any, **kwargs: Any) -> Any:
+        return method.read(await send(name, method.encode(args, kwargs)))
+
+    return stub

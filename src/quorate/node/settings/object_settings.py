@@ -1,0 +1,58 @@
+"""Settings for replicated classes (docs/objects.md)."""
+
+from __future__ import annotations
+
+import re
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from quorate.errors import SettingsError
+from quorate.node.settings.setting import Setting
+
+if TYPE_CHECKING:
+    from quorate.objects.classes import ObjectClass
+
+
+def parse_classes(text: str) -> tuple[ObjectClass, ...]:
+    """Import and check the classes in a list."""
+    if text.strip() in ("", "none"):
+        return ()
+    from quorate.objects.loading import load_classes  # noqa: PLC0415 - loads msgspec
+
+    return load_classes(text)
+
+
+def _parse_list(pattern: str, what: str, text: str) -> tuple[str, ...]:
+    items = tuple(item for item in map(str.strip, text.split(",")) if item not in ("", "none"))
+    for item in items:
+        if not re.fullmatch(pattern, item):
+            raise SettingsError(f"{item!r} is not {what}")
+    return items
+
+
+OBJECT_SETTINGS: Final[tuple[Setting, ...]] = (
+    Setting(
+        "objects",
+        "objects",
+        parse_classes,
+        "none",
+        "MODULE:CLASS,...",
+        "Python classes to replicate, such as shop.py:Stock or shop:Stock; the same on every node.",
+    ),
+    Setting(
+        "retire_objects",
+        "retired_classes",
+        partial(_parse_list, r"\w+", "the name of a class"),
+        "none",
+        "CLASS,...",
+        "Classes of --objects that the cluster should stop using once their objects are deleted.",
+    ),
+    Setting(
+        "skip_calls",
+        "skipped_calls",
+        partial(_parse_list, "[0-9a-f]{12}", "the id of a call; copy it from the log of a node"),
+        "none",
+        "ID,...",
+        "Commands that never return, as the log names them; the same on every node.",
+    ),
+)

@@ -1,0 +1,23 @@
+"""Replicated Python classes (docs/objects.md): what their authors import.
+
+The package knows no tree, log or client. Importing it does not load msgspec; that happens when a
+node registers a class or a client makes a handle.
+"""
+
+from quorate.errors import InvalidClass, NotYet, Refused
+from quorate.objects.context import monotonic_ms, now, random
+from quorate.objects.declare import Shared, command, query, upgrades, version
+
+__all__ = [
+    "InvalidClass",
+    "NotYet",
+    "Refused",
+    "Shared",
+    "command",
+    "monotonic_ms",
+    "now",
+    "query",
+    "random",
+    "upgrades",
+    "version",
+]

@@ -1,0 +1,133 @@
+"""Values as msgpack, with the same bytes on every node.
+
+Dicts keep their order, which programs can observe; sets are sorted. Annotations restore the types
+of *typed* values. *Untyped* values carry tuples, sets and deques as msgpack extensions, and may not
+contain anything else that would come back as another type.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import deque
+from collections.abc import Iterator
+from datetime import datetime
+from typing import Any, Final, get_args, get_origin, get_type_hints, is_typeddict
+
+import msgspec
+from msgspec import inspect as info
+from msgspec import msgpack
+
+encode: Final = msgpack.encode
+
+UNFIT: Final = (msgspec.MsgspecError, TypeError, ValueError, OverflowError, RecursionError)
+"""What encoding or decoding raises for a value that does not fit."""
+
+SCALARS: Final = frozenset({type(None), bool, int, float, str, bytes})
+_EXTENSIONS: Final = (tuple, set, frozenset, deque)  # the position is the code
+
+
+def ordered(value: Any) -> Any:
+    """A typed value with its sets sorted."""
+    if type(value) in SCALARS:
+        return value
+    if isinstance(value, dict):
+        return {_ordered_key(key): ordered(each) for key, each in value.items()}
+    if isinstance(value, (list, tuple)):
+        return tuple(map(ordered, value))
+    if isinstance(value, (set, frozenset)):
+        return tuple(sorted(map(ordered, value), key=encode))
+    if dataclasses.is_dataclass(value):
+        return {each.name: ordered(getattr(value, each.name)) for each in dataclasses.fields(value)}
+    if isinstance(value, msgspec.Struct):
+        raise TypeError("a msgspec.Struct cannot be replicated; use a dataclass")
+    return value
+
+
+def _ordered_key(key: Any) -> Any:
+    if isinstance(key, frozenset):
+        return tuple(sorted(map(_ordered_key, key), key=encode))
+    return tuple(map(_ordered_key, key)) if isinstance(key, tuple) else key
+
+
+def tagged(value: Any) -> Any:
+    """An untyped value, ready to be encoded.
+
+    Raises:
+        TypeError: a part of it would lose its type.
+    """
+    kind = type(value)
+    if kind in SCALARS or (kind is datetime and value.tzinfo):
+        return value
+    if kind is dict:
+        return {_plain_key(key): tagged(each) for key, each in value.items()}
+    if kind is list:
+        return list(map(tagged, value))
+    if kind not in _EXTENSIONS:
+        raise TypeError(f"a {kind.__name__} cannot be encoded without an annotation")
+    items = list(map(tagged, value))
+    if kind in (set, frozenset):
+        items.sort(key=encode)
+    arguments = [items, value.maxlen] if kind is deque else [items]
+    return msgpack.Ext(_EXTENSIONS.index(kind), encode(arguments))
+
+
+def _plain_key(key: Any) -> Any:
+    if type(key) is tuple:
+        return tuple(map(_plain_key, key))
+    if type(key) not in SCALARS:
+        raise TypeError(f"a {type(key).__name__} cannot be a key without an annotation")
+    return key
+
+
+def _untag(code: int, data: memoryview) -> Any:
+    if not 0 <= code < len(_EXTENSIONS):
+        raise ValueError(f"unknown msgpack extension {code}")
+    return _EXTENSIONS[code](*decode(data))
+
+
+def decoder(hint: Any = Any) -> msgpack.Decoder[Any]:
+    """Decodes and validates values of this type."""
+    return msgpack.Decoder(hint, ext_hook=_untag)
+
+
+decode: Final = decoder().decode
+
+
+def leaves(hint: Any, where: str, above: tuple[Any, ...] = ()) -> Iterator[tuple[str, Any]]:
+    """An annotation and all that it contains, innermost first, each with the way to it."""
+    if hint in above:
+        return
+    origin = get_origin(hint) or hint
+    if dataclasses.is_dataclass(origin) or is_typeddict(origin) or hasattr(origin, "_fields"):
+        for name, inner in field_hints(origin).items():
+            yield from leaves(inner, f"{where}.{name}", (*above, hint))
+    for inner in get_args(hint):
+        if isinstance(inner, type) or get_origin(inner):
+            is_container = hasattr(origin, "__len__")
+            yield from leaves(inner, where + "[]" * is_container, (*above, hint))
+    yield where, hint
+
+
+def field_hints(cls: Any) -> dict[str, Any]:
+    """The annotations of a record type, without class variables."""
+    hints = get_type_hints(cls)
+    if dataclasses.is_dataclass(cls):
+        return {each.name: hints[each.name] for each in dataclasses.fields(cls)}
+    return hints
+
+
+def why_unfit(hint: Any, where: str, *, may_be_any: bool) -> str:
+    """Which part of an annotation cannot be encoded, and why; empty if all can."""
+    for way, leaf in leaves(hint, where):
+        shown = leaf.__name__ if isinstance(leaf, type) else str(leaf)
+        try:
+            found = info.type_info(leaf)
+            decoder(leaf)
+        except TypeError as error:
+            return f"{way}: {shown} cannot be encoded: {error}"
+        if isinstance(found, (info.CustomType, info.StructType)):
+            return f"{way}: {shown} cannot be encoded; use dataclasses, lists, dicts and sets"
+        is_bare = isinstance(found, (info.CollectionType, info.DictType)) and not get_args(leaf)
+        if (leaf is Any or is_bare) and not may_be_any:
+            return f"{way}: {shown} does not say what to decode; write a type like list[str]"
+    return ""

@@ -1,0 +1,124 @@
+"""Time and randomness for replicated classes: from the log entry, and so equal on every node.
+
+Outside a call the functions use this machine's clocks and entropy, so that a class also works as a
+plain object. The call is kept per thread, because readers replay calls on their own copies.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections.abc import MutableSequence, Sequence
+from hashlib import shake_128
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from quorate.objects.wire import CALL_HEAD
+
+if TYPE_CHECKING:
+    from uuid import UUID
+
+T = TypeVar("T")
+
+
+class Random:
+    """Some methods of ``random.Random``, with the same results in every version of Python.
+
+    The numbers are predictable; do not use them as secrets.
+    """
+
+    def __init__(self, seed: bytes) -> None:
+        self._seed = seed
+        self._draws = 0
+
+    def randbytes(self, count: int) -> bytes:
+        """This many random bytes."""
+        self._draws += 1
+        return shake_128(self._seed + self._draws.to_bytes(8)).digest(count)
+
+    def randrange(self, start: int, stop: int | None = None) -> int:
+        """A number of ``range(start, stop)``, or of ``range(start)``."""
+        if stop is None:
+            start, stop = 0, start
+        if stop <= start:
+            raise ValueError(f"empty range({start}, {stop})")
+        size = (stop - start).bit_length() // 8 + 9  # the extra bytes make the bias negligible
+        return start + int.from_bytes(self.randbytes(size)) % (stop - start)
+
+    def randint(self, low: int, high: int) -> int:
+        """A number from ``low`` to ``high``, both included."""
+        return self.randrange(low, high + 1)
+
+    def random(self) -> float:
+        """A number from 0 up to, but not including, 1."""
+        return self.randrange(1 << 53) / (1 << 53)
+
+    def choice(self, items: Sequence[T]) -> T:
+        """One of the items."""
+        return items[self.randrange(len(items))]
+
+    def shuffle(self, items: MutableSequence[Any]) -> None:
+        """Reorder the items in place."""
+        for last in range(len(items) - 1, 0, -1):
+            other = self.randrange(last + 1)
+            items[last], items[other] = items[other], items[last]
+
+    def sample(self, items: Sequence[T], count: int) -> list[T]:
+        """This many items from different positions."""
+        if not 0 <= count <= len(items):
+            raise ValueError(f"cannot take {count} of {len(items)} items")
+        left = list(items[:])  # the slice refuses sets, whose order differs between nodes
+        return [left.pop(self.randrange(len(left))) for _ in range(count)]
+
+    def uuid(self) -> UUID:
+        """In place of ``uuid.uuid4()``."""
+        from uuid import UUID  # noqa: PLC0415 - slow to import, and few classes need it
+
+        return UUID(bytes=self.randbytes(16), version=4)
+
+
+class Context(threading.local):
+    """The call that this thread runs: ``with HERE.of(call)``."""
+
+    call = b""
+    generator: Random | None = None
+    has_read_time = False
+
+    def of(self, call: bytes) -> Context:
+        """Begin a call."""
+        self.call, self.generator, self.has_read_time = call, None, False
+        return self
+
+    def __enter__(self) -> None:
+        pass  # ``of`` has done it
+
+    def __exit__(self, *_: object) -> None:
+        self.call = b""
+
+
+HERE: Final = Context()
+
+
+def now() -> float:
+    """In place of ``time.time()``: the date of the log entry, in seconds since 1970."""
+    if not HERE.call:
+        return time.time()
+    HERE.has_read_time = True
+    return float(CALL_HEAD.unpack_from(HERE.call)[1] / 1000)
+
+
+def monotonic_ms() -> int:
+    """The time of the log, for leases and other durations. Setting a clock does not move it."""
+    if not HERE.call:
+        return time.monotonic_ns() // 1_000_000
+    HERE.has_read_time = True
+    return int(CALL_HEAD.unpack_from(HERE.call)[0])
+
+
+def random() -> Random:
+    """The random number generator of this call: ``quorate.random().choice(items)``."""
+    if not HERE.call:
+        return Random(os.urandom(16))
+    if HERE.generator is None:
+        HERE.generator = Random(HERE.call[: CALL_HEAD.size])
+    return HERE.generator

@@ -1,0 +1,95 @@
+"""The decorators of replicated classes. At run time they only mark what they decorate."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Coroutine
+from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, cast, overload
+
+from quorate.errors import InvalidClass
+
+P = ParamSpec("P")
+R = TypeVar("R")
+R_co = TypeVar("R_co", covariant=True)
+S = TypeVar("S")
+S_contra = TypeVar("S_contra", contravariant=True)
+
+IS_QUERY: Final = "__quorate_is_query__"
+PREVIOUS: Final = "__quorate_previous__"
+VERSION: Final = "__quorate_version__"
+VERSION_MAX: Final = 2**31 - 1
+
+_VERSION_SUFFIX: Final = re.compile(r"(?<=.)(_[vV]|V)\d+$")
+
+
+class Shared:
+    """Types an asyncio handle: the methods of ``class SharedStock(Stock, Shared)`` are awaited."""
+
+    __slots__ = ()
+
+
+class Declared(Protocol[S_contra, P, R_co]):
+    """A command or query as type checkers see it: awaitable on a ``Shared``, otherwise plain."""
+
+    @overload
+    def __get__(self, it: None, owner: Any, /) -> Callable[Concatenate[S_contra, P], R_co]: ...
+    @overload
+    def __get__(self, it: Shared, owner: Any, /) -> Callable[P, Coroutine[Any, Any, R_co]]: ...
+    @overload
+    def __get__(self, it: S_contra, owner: Any, /) -> Callable[P, R_co]: ...
+
+
+def command(method: Callable[Concatenate[S, P], R]) -> Declared[S, P, R]:
+    """Declare a method that changes the object. Every node runs it, in log order."""
+    return cast("Declared[S, P, R]", _mark(method, is_query=False))
+
+
+def query(method: Callable[Concatenate[S, P], R]) -> Declared[S, P, R]:
+    """Declare a method that only reads. The caller's node runs it, without a log entry."""
+    return cast("Declared[S, P, R]", _mark(method, is_query=True))
+
+
+def _mark(method: object, *, is_query: bool) -> object:
+    if not hasattr(method, "__code__"):
+        raise InvalidClass(f"a command or query is a plain method, not a {type(method).__name__}")
+    setattr(method, IS_QUERY, is_query)
+    return method
+
+
+def upgrades(previous: type) -> Callable[[type[S]], type[S]]:
+    """Declare a class as the next version of ``previous``.
+
+    Its class method ``upgrade(cls, old)`` converts each object. Without one, fields keep their
+    values and new fields get their defaults.
+    """
+    found: object = previous
+    if not isinstance(found, type):
+        raise InvalidClass(f"upgrades takes the previous version of the class, not {found!r}")
+
+    def mark(cls: type[S]) -> type[S]:
+        setattr(cls, PREVIOUS, previous)
+        return version(version_of(previous) + 1)(cls)
+
+    return mark
+
+
+def version(number: int) -> Callable[[type[S]], type[S]]:
+    """Keep the version number of a class whose earlier versions were removed from the source."""
+    if type(number) is not int or not 1 <= number <= VERSION_MAX:
+        raise InvalidClass(f"a version is a whole number from 1, not {number!r}")
+
+    def mark(cls: type[S]) -> type[S]:
+        setattr(cls, VERSION, number)
+        return cls
+
+    return mark
+
+
+def version_of(cls: type) -> int:
+    """The declared version, which subclasses do not inherit."""
+    return int(vars(cls).get(VERSION, 1))
+
+
+def unversioned(name: str) -> str:
+    """``Stock`` for ``StockV1``, ``limit`` for ``limit_v1``."""
+    return _VERSION_SUFFIX.sub("", name)

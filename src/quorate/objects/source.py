@@ -1,0 +1,156 @@
+"""The source code that a class's behaviour depends on, and its fingerprint.
+
+That is the class, its bases, and the functions, classes and constants of their modules that they
+name. Code in other modules is not read.
+"""
+
+from __future__ import annotations
+
+import ast
+import builtins
+import dataclasses
+import inspect
+import sys
+from collections.abc import Iterator
+from hashlib import blake2b
+from types import ModuleType
+from typing import Any, Final
+
+from quorate.errors import InvalidClass
+from quorate.objects import codec, declare
+
+UNKNOWN: Final = object()
+CONVERSION: Final = "upgrade"
+
+
+class Unit:
+    """The syntax tree of one class or function, with the line numbers of its file."""
+
+    def __init__(self, thing: Any) -> None:
+        self.thing = thing
+        try:
+            lines, first = inspect.getsourcelines(thing)
+            self.file = inspect.getfile(thing)
+            self.namespace = vars(sys.modules[thing.__module__])
+        except (OSError, TypeError, KeyError):
+            raise InvalidClass(
+                f"the source of {thing.__name__} cannot be read, so it cannot be checked; "
+                "define it in a .py file"
+            ) from None
+        is_indented = lines[0][0].isspace()  # dedenting would change multi-line strings
+        top: Any = ast.parse("if 1:\n" * is_indented + "".join(lines)).body[0]
+        ast.increment_lineno(top, first - 1 - is_indented)
+        self.tree: ast.ClassDef | ast.FunctionDef = top.body[0] if is_indented else top
+        self._locals: set[ast.AST] = set()
+        for scope in ast.walk(self.tree):
+            if isinstance(scope, (ast.FunctionDef, ast.Lambda)):
+                body = scope.body if isinstance(scope.body, list) else [scope.body]
+                names = [n for part in body for n in ast.walk(part) if isinstance(n, ast.Name)]
+                own = {n.arg for n in ast.walk(scope.args) if isinstance(n, ast.arg)}
+                own |= {n.id for n in names if isinstance(n.ctx, ast.Store)}
+                self._locals.update(n for n in names if n.id in own)
+        self.tree.decorator_list = [
+            each
+            for each in self.tree.decorator_list
+            if self.resolve(getattr(each, "func", each)) not in (declare.upgrades, declare.version)
+        ]
+
+    def resolve(self, node: ast.AST) -> Any:
+        """What a global name, or an attribute of a module or class, refers to; else UNKNOWN."""
+        if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Load):
+            if node not in self._locals:
+                return self.namespace.get(node.id, getattr(builtins, node.id, UNKNOWN))
+        elif isinstance(node, ast.Attribute):
+            owner = self.resolve(node.value)
+            if isinstance(owner, (ModuleType, type)):
+                return getattr(owner, node.attr, UNKNOWN)
+        return UNKNOWN
+
+    def functions(self) -> list[ast.FunctionDef]:
+        """The function itself, or the methods of the class."""
+        nodes = self.tree.body if isinstance(self.tree, ast.ClassDef) else [self.tree]
+        return [node for node in nodes if isinstance(node, ast.FunctionDef)]
+
+
+class Source:
+    """All units of a class.
+
+    Args:
+        cls: the class.
+        with_conversion: include its ``upgrade`` method, which may be removed later.
+    """
+
+    def __init__(self, cls: type, *, with_conversion: bool) -> None:
+        self.cls = cls
+        self.units: list[Unit] = []
+        self._constants: list[str] = []
+        things: list[Any] = [
+            base
+            for base in cls.__mro__
+            if base is cls or base.__module__.partition(".")[0] not in sys.stdlib_module_names
+        ]
+        for thing in things:  # grows meanwhile
+            unit = Unit(thing)
+            self.units.append(unit)
+            if thing in cls.__mro__ and not with_conversion:
+                unit.tree.body = [each for each in unit.tree.body if not _is_conversion(each)]
+            for node in ast.walk(unit.tree):
+                found = unit.resolve(node) if isinstance(node, ast.Name) else UNKNOWN
+                if _is_followed(found, thing.__module__):
+                    things += [] if found in things else [found]
+                elif found is not UNKNOWN:
+                    self._constants.append(_constant(found))
+
+    def fingerprint(self) -> int:
+        """63 bits that ignore layout, comments, docstrings and version suffixes of names."""
+        words = [word for unit in self.units for word in self._words(unit.tree, unit)]
+        text = " ".join([*words, *filter(None, self._constants)])
+        return int.from_bytes(blake2b(text.encode(), digest_size=8).digest()) >> 1
+
+    def _words(self, node: Any, unit: Unit) -> Iterator[str]:
+        """Unlike ``ast.dump`` and ``ast.unparse``, the same in every version of Python."""
+        if isinstance(node, list):
+            for each in node:
+                yield from self._words(each, unit)
+        elif not isinstance(node, ast.AST):
+            yield ascii(node)
+        elif isinstance(node, ast.Name) and unit.resolve(node) is not UNKNOWN:
+            yield "@" if unit.resolve(node) is self.cls else declare.unversioned(node.id)
+        elif not (isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)):
+            yield f"({type(node).__name__}"
+            for name, value in sorted(ast.iter_fields(node)):
+                if isinstance(node, ast.JoinedStr):
+                    value = [each for each in value if getattr(each, "value", None) != ""]
+                if value not in (None, []) and not (node is unit.tree and name == "name"):
+                    yield name
+                    yield from self._words(value, unit)
+            yield ")"
+
+
+def _is_conversion(node: ast.stmt) -> bool:
+    return (
+        isinstance(node, ast.FunctionDef)
+        and node.name == CONVERSION
+        and any(
+            getattr(d, "id", "") in ("classmethod", "staticmethod") for d in node.decorator_list
+        )
+    )
+
+
+def _is_followed(found: Any, module: str) -> bool:
+    if not (inspect.isfunction(found) or isinstance(found, type)) or found.__module__ != module:
+        return False
+    if isinstance(found, type) and not dataclasses.is_dataclass(found):
+        try:
+            inspect.getsourcelines(found)
+        except (OSError, TypeError):  # made by a function, such as namedtuple
+            return False
+        return not issubclass(found, BaseException)
+    return bool(found.__name__ != "<lambda>")
+
+
+def _constant(value: Any) -> str:
+    try:
+        return codec.encode(codec.ordered(value)).hex() if not callable(value) else ""
+    except codec.UNFIT:
+        return hex(value) if isinstance(value, int) else ""

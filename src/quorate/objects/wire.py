@@ -1,0 +1,59 @@
+"""The bytes of calls and answers (docs/objects.md, "Protocol").
+
+    CALL, ASK   path buffer | token i64 | class size u16 | ACL size u32 | class | ACL | asked
+    asked       method, a space, the arguments as a msgpack map or array
+    answer      one tag byte, then what the tag says
+    call        log time i64 | date i64 | seed u64 | asked: all that a method can depend on
+
+Answers to commands are replicated state, so their texts and the limits here belong to the feature
+level.
+"""
+
+from __future__ import annotations
+
+from struct import Struct
+from typing import Final
+
+REQUEST_HEAD: Final = Struct(">qHI")
+CALL_HEAD: Final = Struct(">qqQ")
+
+RESULT: Final = b"r"  # msgpack: the value
+RAISED: Final = b"x"  # msgpack: the exception's name, arguments and attributes
+PARKED: Final = b"p"  # the name of the child that will hold the answer
+FAILED: Final = b"f"  # text: why the call had no effect
+INACTIVE: Final = b"i"  # the cluster does not run the class; text, if the node knows why
+WITHDRAWN: Final = b"w"
+
+WITHDRAW: Final = b".withdraw"
+"""In place of ``asked``: remove the token's call if it is still parked, else return its answer."""
+FORGET: Final = b".forget"
+"""Like ``WITHDRAW``, but remove a finished call too."""
+DESCRIBE: Final = b".describe"
+"""An ASK for whether the class is active; with no class, for the class of the object."""
+
+STATE_BYTES_MAX: Final = 1 << 20
+ANSWER_BYTES_MAX: Final = 64 << 10
+PARKED_BYTES_MAX: Final = 64 << 10
+PARKED_CALLS_MAX: Final = 1_000
+PARKED_KINDS_MAX: Final = 256
+
+
+def failed(reason: str) -> bytes:
+    """The answer to a call that had no effect."""
+    return FAILED + reason.encode(errors="replace")
+
+
+def pack_call(asked: bytes, time_ms: int, date_ms: int, seed: int) -> bytes:
+    """A call with everything that it needs to be repeated exactly."""
+    return CALL_HEAD.pack(time_ms, date_ms, seed) + asked
+
+
+def unpack_call(call: bytes) -> tuple[bytes, int, int, int]:
+    """The arguments of ``pack_call``."""
+    time_ms, date_ms, seed = CALL_HEAD.unpack_from(call)
+    return call[CALL_HEAD.size :], time_ms, date_ms, seed
+
+
+def method_of(call: bytes) -> str:
+    """The name of a call's method, for messages."""
+    return call[CALL_HEAD.size :][:100].partition(b" ")[0].decode(errors="replace")

@@ -1,0 +1,267 @@
+"""What registration refuses, what it accepts, and what it learns from the source."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable, Iterator
+from itertools import count
+from pathlib import Path
+from textwrap import indent
+
+import pytest
+from shop import Awkward, SharedStock, Stock
+
+import quorate
+from quorate.errors import SettingsError
+from quorate.objects.classes import ObjectClass, register
+from quorate.objects.context import Random
+from quorate.objects.instance import Instance, pack_call
+from quorate.objects.interface import interface_of
+from quorate.objects.loading import load_classes
+
+Load = Callable[[str], ObjectClass]
+HEAD = """\
+import collections, datetime, decimal, enum, functools, hashlib, heapq, itertools, json, logging
+import math, os, random, socket, sys, threading, time, typing, uuid
+from dataclasses import dataclass, field
+from pathlib import Path
+from random import random as draw
+from time import time as clock
+import quorate
+SEEN, IDS, LIMIT = [], itertools.count(), 5
+def stamp(): return time.time_ns()
+"""
+BOX = """
+@dataclass
+class Box:
+    names: set[str] = field(default_factory=set)
+    groups: dict[str, set[str]] = field(default_factory=dict)
+    items: list[int] = field(default_factory=list)
+    def _size(self): return len(self.items)
+    def _grow(self): self.items.append(1)
+    @quorate.command
+    def run(self, id: int = 0):
+"""
+
+
+def box(body: str) -> str:
+    return BOX + indent(body, " " * 8) + "\n"
+
+
+@pytest.fixture
+def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
+    monkeypatch.setattr(sys, "path", [*sys.path])
+    numbers = count()
+
+    def load(text: str) -> ObjectClass:
+        number = next(numbers)
+        file = tmp_path / str(number) / f"boxes_{number}.py"
+        file.parent.mkdir()
+        file.write_text(HEAD + text, encoding="utf-8-sig", newline="\r\n")
+        return load_classes(f"{file}:Box")[0]
+
+    yield load
+    for number in range(next(numbers)):
+        sys.modules.pop(f"boxes_{number}", None)
+
+
+REFUSED = {
+    "quorate.now": ["time.time()", "clock()", "stamp()", "datetime.datetime.now()"],
+    "quorate.random": ["random.choice([1])", "draw()", "uuid.uuid4()", "os.urandom(4)"],
+    "NotYet": ["time.sleep(1)", "threading.Lock()"],
+    "every process": ["hash('a')"],
+    "machine of one node": ["open('f')", "Path('f')", "socket.socket()", "os.environ['A']"],
+    "hides": ["import time", "eval('1')"],
+    "outside the object": ["SEEN.append(1)", "global LIMIT", "next(IDS)", "type(self).n = 1"],
+    "would not be saved": ["self.other = 1"],
+    "is a set": [
+        "for name in self.names: pass",
+        "self.names.pop()",
+        "return [n for n in self.groups['a']]",
+        "return [list(g) for g in self.groups.values()]",
+        "rest = self.names - {'a'}\nreturn ','.join(rest)",
+        "return min(self.names, key=len)",
+        "return f'{self.names}'",
+        "return [*(self.groups.keys() - ['a'])]",
+    ],
+}
+
+
+@pytest.mark.parametrize(("words", "body"), [(w, b) for w, all_ in REFUSED.items() for b in all_])
+def test_or_4_what_would_differ_between_nodes_is_refused(load: Load, words: str, body: str) -> None:
+    """With file, line and remedy."""
+    with pytest.raises(quorate.InvalidClass, match=rf"boxes_0.py:(9|20|21): .*{words}"):
+        load(box(body))
+
+
+def test_deterministic_code_is_accepted(load: Load) -> None:
+    """Even where it resembles what is refused."""
+    body = """\
+time = id + LIMIT + sys.maxsize
+logging.getLogger("box").info("%s", time)
+for name in sorted(self.names): heapq.heappush(self.items, len(name))
+self.names = {name.upper() for name in self.names}
+self.groups.setdefault("a", set()).add(hashlib.sha256(json.dumps(1).encode()).hexdigest())
+day = datetime.datetime.fromtimestamp(quorate.now(), datetime.UTC) + datetime.timedelta(1)
+return any(name for name in self.names), day, str(quorate.random().uuid())"""
+    assert Instance.new(load(box(body))).command(pack_call(b"run \x80", 1, 1, 1))[:1] == b"r"
+
+
+@pytest.mark.parametrize(
+    ("member", "words"),
+    [
+        ("many: list[Part] = field(default_factory=list)", r"Box.many\[\].conn: socket cannot"),
+        ("line: collections.deque[int] = None", "Box.line: .*deque"),
+        ("data: dict[str, typing.Any] = None", r"Box.data\[\]: Any"),
+        ("data: dict = None", "Box.data: dict does not say"),
+        ("either: str | bytes | uuid.UUID = ''", "Box.either: "),
+        ("late: 'Missing' = None", "'Missing' is not defined"),
+        ("size: int = 0.5", "Box.size has a value"),
+        ("size: int", "give every field a default"),
+        ("at: float = field(default_factory=time.time)", "clock"),
+        ("n: int = 0\ndef __post_init__(self): self.n += 1", "whenever the object is decoded"),
+        ("n: int = 0\n@quorate.query\ndef get(self): self.n += 1", "in a query"),
+        ("async def wait(self): pass", "plain def"),
+        ("def put(self, *items): pass", "items must be"),
+        ("def put(self, items=[]): pass", "mutable"),
+        ("def put(self, part: Part): pass", "Box.put: part.conn"),
+    ],
+)
+def test_what_cannot_be_saved_or_sent_is_named(load: Load, member: str, words: str) -> None:
+    """With the way from the class to it."""
+    text = "@dataclass\nclass Part:\n    conn: socket.socket\n@dataclass\nclass Box:\n"
+    with pytest.raises(quorate.InvalidClass, match=words):
+        load(text + indent(member + "\ndef run(self): pass\n", "    "))
+
+
+def test_fields_of_many_types_come_back_as_they_were(load: Load) -> None:
+    """Private, nested, recursive and generic ones too."""
+    kind = load("""
+class Color(enum.Enum):
+    RED = "red"
+T = typing.TypeVar("T")
+@dataclass(frozen=True)
+class Key(typing.Generic[T]):
+    part: T
+@dataclass(slots=True)
+class Box:
+    SIZE: typing.ClassVar[int] = 3
+    _own: int = 0
+    inner: "Box | None" = None
+    mode: typing.Literal["a", "b"] = "a"
+    keys: frozenset[Key[int]] = frozenset()
+    by: dict[tuple[int, Color], decimal.Decimal] = field(default_factory=dict)
+    def run(self):
+        self._own, self.inner, self.keys = 4, Box(5), frozenset([Key(2), Key(1)])
+        self.by = {(n, Color.RED): decimal.Decimal("1.10") for n in (2, 1)}
+""")
+    it = kind.cls()
+    it.run()
+    back = kind.decode(kind.encode(it))
+    assert (back, list(back.by)) == (it, list(it.by))
+
+
+@pytest.mark.parametrize(
+    ("body", "is_clean"),
+    [
+        ("if self._size() < quorate.monotonic_ms(): raise ValueError", True),
+        ("if id:\n    self._grow()\n    return\nraise ValueError", True),
+        ("self.groups['missing']\nself._grow()", True),
+        ("self._grow(); raise ValueError", False),
+        ("if not self._grow():\n    raise ValueError", False),
+        ("if not id:\n    self._grow()\nraise ValueError", False),
+        ("items = self.items\nitems += [1]\nraise ValueError", False),
+        ("heapq.heappush(self.items, 1)\nraise ValueError", False),
+        ("sorted([1], key=self.items.append)\nraise ValueError", False),
+        ("len = self.items.append\nlen(1)\nraise ValueError", False),
+        ("for n in (0, 1):\n    if n:\n        raise ValueError\n    self._grow()", False),
+        ("try:\n    raise ValueError\nfinally:\n    self._grow()", False),
+        ("self.get()\nraise ValueError|def get(self): self._grow()", False),
+        ("self.get()\nraise ValueError|get = _grow", False),
+        ("self.size\nraise ValueError|@property\ndef size(self): self._grow()", False),
+        ("self[0]\nraise ValueError|def __getitem__(self, n): self._grow()", False),
+    ],
+)
+def test_a_rebuild_is_saved_only_before_any_change(load: Load, body: str, is_clean: bool) -> None:
+    """In every case the command leaves no trace."""
+    body, _, member = body.partition("|")
+    kind = load(box(body) + indent(member, "    ") + "\n")
+    instance = Instance.new(kind)
+    before = instance.living()
+    assert instance.command(pack_call(b"run \x80", 1, 1, 1))[:1] == b"x"
+    assert (instance.living(), instance.living() is before) == (kind.cls(), is_clean)
+
+
+def test_the_fingerprint_follows_behaviour_and_not_layout(load: Load) -> None:
+    """A class keeps it when it is renamed to become a previous version."""
+    text = "def twice(n): return 2 * n\n" + box("return f'{twice(LIMIT):>{id}}' + \"'\"")
+    first = load(text).fingerprint
+    assert first == 6921989089407017485  # the same in every release and version of Python
+    assert (
+        load(text.replace("return f", '"""Doc."""  # why\n\n        return  f')).fingerprint
+        == first
+    )
+    old = text.replace("Box", "BoxV1").replace("twice", "twice_v1")
+    new = load(old + "@quorate.upgrades(BoxV1)" + box("return 1"))
+    assert (new.version, new.previous.name, new.previous.fingerprint) == (2, "Box", first)
+    assert load("@quorate.version(2)" + box("return 1")).fingerprint == new.fingerprint
+    changes = [text.replace("2 *", "3 *"), "LIMIT = 6\n" + text, text.replace("= 0", "= 1")]
+    assert first not in [load(each).fingerprint for each in changes]
+
+
+def test_without_a_conversion_fields_are_kept_and_never_dropped(load: Load) -> None:
+    """New fields get their defaults."""
+    old = box("pass").replace("Box", "BoxV1") + "@quorate.upgrades(BoxV1)"
+    kind = load(old + box("pass") + "    more: int = 7\n")
+    assert kind.convert(kind.previous.cls({"a"})) == kind.cls({"a"}, more=7)
+    kind = load(old + box("pass").replace("names", "labels"))
+    with pytest.raises(TypeError, match="names would be lost"):
+        kind.convert(kind.previous.cls())
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        ("shop.py", "is not like shop.py:Stock"),
+        ("nowhere.py:Stock", "there is no file"),
+        ("nowhere:Stock", "No module named 'nowhere'"),
+        ("shop:Stok", "no class Stok; it has: SoldOut, Stock"),
+        ("shop:Stock,StockV2", "two classes are named Stock"),
+    ],
+)
+def test_a_wrong_list_of_classes_is_explained(load: Load, text: str, words: str) -> None:
+    """As an error in a setting."""
+    with pytest.raises(SettingsError, match=words):
+        load_classes(text)
+
+
+@pytest.mark.parametrize(
+    ("args", "kwargs", "words"),
+    [
+        ((), {}, "missing required argument `item`"),
+        (("a", 1, 2), {}, "too many"),
+        (("a",), {"item": "b"}, "multiple values"),
+        (("a",), {"cuont": 1}, "unknown argument `cuont`"),
+        (("a", "1"), {}, "Expected `int`, got `str` - at `count`"),
+    ],
+)
+def test_wrong_arguments_are_refused_by_the_caller(args: tuple, kwargs: dict, words: str) -> None:
+    """Before anything is sent."""
+    with pytest.raises(quorate.UsageError, match=rf"Stock.take\(item, count\): .*{words}"):
+        interface_of(SharedStock).methods["take"].encode(args, kwargs)
+
+
+def test_a_class_works_without_a_cluster() -> None:
+    """Its methods are the plain functions, and time is this machine's."""
+    assert register(SharedStock) is register(Stock)
+    assert Stock().put("apple", 2) == 2
+    assert abs(Awkward().draw()[1] - time.time()) < 60
+
+
+def test_random_numbers_never_change() -> None:
+    """Stored calls are replayed by later releases."""
+    rng, items = Random(b"seed"), [*range(5)]
+    rng.shuffle(items)
+    drawn = items, rng.randint(1, 100), rng.sample("abcdef", 2), rng.random(), rng.uuid().hex[:8]
+    assert drawn == ([1, 0, 3, 4, 2], 34, ["b", "f"], 0.03029321281864028, "f2a9b1a7")
