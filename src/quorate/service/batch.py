@@ -30,35 +30,35 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator, Sequence
 from struct import Struct
-from typing import NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.handshake import PASSWORD_BYTES
 
-FRAMES = 1
-OPEN = 2
-ATTACH = 3
-IDENTITY = 4
-EXPIRE = 5
-REAP = 6
+FRAMES: Final = 1
+OPEN: Final = 2
+ATTACH: Final = 3
+IDENTITY: Final = 4
+EXPIRE: Final = 5
+REAP: Final = 6
 
-DISCONNECT_ONLY = -(1 << 60)
+DISCONNECT_ONLY: Final = -(1 << 60)
 
 Identity: TypeAlias = tuple[str, str]
 """Scheme and id, as in an ACL."""
 
-FRAMES_HEAD = Struct(">BqQI")
-_OPEN_HEAD = Struct(">BQI16s")
-_ATTACH_HEAD = Struct(">BqQI16s")
-_IDENTITY_HEAD = Struct(">BqQ")
-_EXPIRE_HEAD = Struct(">BqQI")
-_SILENT_SESSION = Struct(">qIQQ")
-_REAP_HEAD = Struct(">BI")
-_PATH_LENGTH = Struct(">I")
-_COUNT = Struct(">B")
-_LENGTH = Struct(">H")
-_IDENTITIES_MAX = 255
-_EXPIRE_MAX = 100_000
+FRAMES_HEAD: Final = Struct(">BqQI")
+_OPEN_HEAD: Final = Struct(">BQI16s")
+_ATTACH_HEAD: Final = Struct(">BqQI16s")
+_IDENTITY_HEAD: Final = Struct(">BqQ")
+_EXPIRE_HEAD: Final = Struct(">BqQI")
+_SILENT_SESSION: Final = Struct(">qIQQ")
+_REAP_HEAD: Final = Struct(">BI")
+_PATH_LENGTH: Final = Struct(">I")
+_COUNT: Final = Struct(">B")
+_LENGTH: Final = Struct(">H")
+_IDENTITIES_MAX: Final = 255
+_EXPIRE_MAX: Final = 100_000
 
 
 class Frames(NamedTuple):
@@ -260,7 +260,7 @@ def _read_reap(payload: bytes, position: int) -> tuple[Run, int]:
     return Reap(tuple(paths)), position
 
 
-_READERS = {
+_READERS: Final = {
     FRAMES: _read_frames,
     OPEN: _read_open,
     ATTACH: _read_attach,

@@ -75,7 +75,7 @@ from quorate.service.batch import (
     encode_run,
     read_run,
 )
-from quorate.service.client import Client
+from quorate.service.client import Client, RequestHandler
 from quorate.service.config_znode import WRITER_CONNECTION, ConfigZnodeWriter, members_znode
 from quorate.service.counters import ChangedTimeout, ClosedConnection, Counters
 from quorate.service.fair_queue import FairQueue
@@ -103,6 +103,7 @@ reads.
 
 _CHANGED_TIMEOUTS_MAX: Final = 100  # between two ticks; the log is rate-limited anyway
 _FRAMES_HEAD_BYTES: Final = FRAMES_HEAD.size
+_frames_head_at: Final = FRAMES_HEAD.unpack_from
 _BEFORE_SESSION: Final = frozenset({FrameKind.CONNECT, FrameKind.WORD, FrameKind.BROKEN})
 _NEEDS_QUORUM: Final = frozenset({FrameKind.WRITES, FrameKind.SYNC, FrameKind.RECONFIG})
 # Enum member lookup is slow in Python 3.11, and every request uses these.
@@ -119,7 +120,7 @@ zxid in any reply, and would miss the changes up to it.
 """
 
 
-class ClientService:
+class ClientService(RequestHandler):
     """Serves ZooKeeper clients of one node; a ``StateMachine``, and their ``RequestHandler``.
 
     Args:
@@ -457,7 +458,8 @@ class ClientService:
         position, end = 0, len(payload)
         while position < end:
             if payload[position] == FRAMES:
-                _, session_id, number, length = FRAMES_HEAD.unpack_from(payload, position)
+                head: tuple[int, int, int, int] = _frames_head_at(payload, position)
+                _, session_id, number, length = head
                 start = position + _FRAMES_HEAD_BYTES
                 position = start + length
                 frames = payload[start:position]
@@ -493,7 +495,7 @@ class ClientService:
         self, session_id: int, number: int, frames: bytes, context: ApplyContext
     ) -> None:
         tree = self.tree
-        owner = Owner(context.node, context.incarnation, number)
+        owner = (context.node, context.incarnation, number)  # equal to an Owner, and cheaper
         self._session_tracker.applied(session_id)
         client = self._clients.get(number) if context.local else None
         request = None

@@ -32,10 +32,11 @@ from quorate.tree.watching import Watches
 from quorate.tree.writes import require
 from quorate.tree.znode import PACKED_STAT_END, RECORD, Stored, Znode, encode_stat, unpack
 
-# Frame length, xid, opcode, length of the path: unsigned, so that a negative one is too long.
-_HEAD: Final = Struct(">iiiI").unpack_from
+# Xid, opcode, length of the path: unsigned, so that a negative one is too long.
+_HEAD: Final = Struct(">4xiiI").unpack_from
 _DATA_HEAD: Final = Struct(">iiqii").pack  # frame length, xid, zxid, error, length of the data
 _STAT_PACK: Final = STAT.pack
+_STAT_REPLY_PACK: Final = STAT_REPLY.pack
 _GET_DATA: Final = int(OpCode.GET_DATA)
 _READ: Final = int(Permission.READ)
 _READ_OR_ADMIN: Final = int(Permission.READ | Permission.ADMIN)
@@ -60,9 +61,10 @@ def read(
             connection. Nothing happened.
     """
     try:
-        _, xid, opcode, path_size = _HEAD(frame)
+        head: tuple[int, int, int] = _HEAD(frame)
     except struct_error:
-        xid, opcode, path_size = _short_head(frame)
+        head = _short_head(frame)
+    xid, opcode, path_size = head
     try:
         if opcode == _GET_DATA:
             path_end = 16 + path_size
@@ -320,7 +322,7 @@ def encode_stat_reply(xid: int, zxid: int, znode: Znode) -> bytes:
     owner = znode.ephemeral_owner
     if owner < 0:  # containers and TTL znodes show none
         owner = 0
-    return STAT_REPLY.pack(
+    return _STAT_REPLY_PACK(
         _STAT_REPLY_SIZE,
         xid,
         zxid,

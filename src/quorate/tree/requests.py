@@ -50,11 +50,11 @@ def apply_set_data(
 ) -> bytes:
     """``path, data, version -> Stat``."""
     try:
-        (path_size,) = _int_at(frames, at + 12)
+        path_size: int = _int_at(frames, at + 12)[0]
         data_at = at + _BODY + path_size
-        (size,) = _int_at(frames, data_at)
+        size: int = _int_at(frames, data_at)[0]
         version_at = data_at + 4 + size if size >= 0 else data_at + 4
-        (version,) = _int_at(frames, version_at)
+        version: int = _int_at(frames, version_at)[0]
     except struct_error:
         raise _malformed() from None
     if version_at + 4 > stop or size < -1 or path_size < 0:
@@ -70,9 +70,9 @@ def _parse_create(
 ) -> tuple[bytes, bytes | None, Acl | tuple[Entry, ...] | None, int]:
     """``path, data, acl, flags``; the open ACL is recognized by its bytes."""
     try:
-        (path_size,) = _int_at(frames, at + 12)
+        path_size: int = _int_at(frames, at + 12)[0]
         data_at = at + _BODY + path_size
-        (size,) = _int_at(frames, data_at)
+        size: int = _int_at(frames, data_at)[0]
         acl_at = data_at + 4 + size if size >= 0 else data_at + 4
         flags_at = acl_at + _OPEN_SIZE
         if frames[acl_at:flags_at] == _OPEN_WIRE:
@@ -81,7 +81,7 @@ def _parse_create(
             reader = Reader(frames, min(max(acl_at, at), stop), stop)
             acl = read_acl(reader)
             flags_at = reader.at
-        (flags,) = _int_at(frames, flags_at)
+        flags: int = _int_at(frames, flags_at)[0]
     except (struct_error, RemoteProtocolError):
         raise _malformed() from None
     if flags_at + 4 > stop or size < -1 or path_size < 0:
@@ -134,9 +134,9 @@ def apply_delete(
 ) -> bytes:
     """``path, version -> nothing``."""
     try:
-        (path_size,) = _int_at(frames, at + 12)
+        path_size: int = _int_at(frames, at + 12)[0]
         version_at = at + _BODY + path_size
-        (version,) = _int_at(frames, version_at)
+        version: int = _int_at(frames, version_at)[0]
     except struct_error:
         raise _malformed() from None
     if version_at + 4 > stop or path_size < 0:

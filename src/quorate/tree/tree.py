@@ -36,7 +36,7 @@ from quorate.tree import reads
 from quorate.tree.acl import OPEN_ACL, Acl, Identities
 from quorate.tree.quotas import Excess
 from quorate.tree.refused import Refused
-from quorate.tree.requests import HANDLERS
+from quorate.tree.requests import HANDLERS, apply_set_data
 from quorate.tree.restore import restore_state
 from quorate.tree.sessions import Owner, Session
 from quorate.tree.snapshot import Capture
@@ -46,6 +46,7 @@ from quorate.tree.writes import end_session, remove
 from quorate.tree.znode import Stored, Znode, has_ttl, unpack
 
 _header_at: Final = Struct(">iii").unpack_from
+_SET_DATA: Final = int(OpCode.SET_DATA)
 _CLOSE_SESSION: Final = int(OpCode.CLOSE_SESSION)
 _UNIMPLEMENTED: Final = int(ErrorCode.UNIMPLEMENTED)
 _SESSION_EXPIRED: Final = int(ErrorCode.SESSION_EXPIRED)
@@ -53,7 +54,7 @@ _SESSION_MOVED: Final = int(ErrorCode.SESSION_MOVED)
 _MARSHALLING_ERROR: Final = int(ErrorCode.MARSHALLING_ERROR)
 
 
-FOLD_ZNODES = 2_000
+FOLD_ZNODES: Final = 2_000
 """Changed znodes after which they are folded into the digest: about 3 ms of work."""
 
 
@@ -216,7 +217,7 @@ class Tree:
     def apply_frames(
         self,
         session_id: int,
-        owner: Owner,
+        owner: tuple[int, int, int],
         frames: bytes,
         time_ms: int,
         out: list[bytes] | None,
@@ -244,18 +245,21 @@ class Tree:
         with_reply = out is not None
         at, end = 0, len(frames)
         while at < end:
-            length, xid, opcode = _header_at(frames, at) if end - at >= 12 else (-1, 0, 0)
+            head: tuple[int, int, int] = _header_at(frames, at) if end - at >= 12 else (-1, 0, 0)
+            length, xid, opcode = head
             stop = at + 4 + length
             if length < 8 or stop > end:  # the caller promised whole frames: answer and stop
                 if out is not None:
                     out.append(REPLY_HEADER.pack(REPLY_SIZE, xid, state.zxid, _MARSHALLING_ERROR))
                 return
-            handler = HANDLERS.get(opcode)
             try:
-                if handler is None:
-                    raise Refused(_UNIMPLEMENTED)
                 txn.zxid = state.zxid + 1
-                reply = handler(state, txn, frames, at, stop, xid, with_reply)
+                if opcode == _SET_DATA:  # a direct call does not box its arguments
+                    reply = apply_set_data(state, txn, frames, at, stop, xid, with_reply)
+                elif (handler := HANDLERS.get(opcode)) is not None:
+                    reply = handler(state, txn, frames, at, stop, xid, with_reply)
+                else:
+                    raise Refused(_UNIMPLEMENTED)
                 state.zxid = txn.zxid
             except Refused as refused:
                 reply = REPLY_HEADER.pack(REPLY_SIZE, xid, state.zxid, refused.code)
