@@ -15,7 +15,8 @@ Invariants:
       delivered it as committed
     * entry times never decrease
     * messages that must wait for the disk leave only after ``persisted``
-    * committed entries are applied within two turns, and before a leadership change is reported
+    * committed entries are applied within two turns, and before a leadership change is reported;
+      only a follower's backlog takes longer, and it shrinks with every slice
 """
 
 from __future__ import annotations
@@ -67,6 +68,10 @@ _ENGINE: Final = int(Channel.ENGINE)
 _BATCH: Final = int(EntryKind.BATCH)
 
 DEFERRALS_MAX: Final = 2
+SLICE_BYTES: Final = 512 << 10
+"""Backlog that a follower applies in one turn: about 2,500 small writes."""
+ENTRY_WEIGHT: Final = 64
+"""Bytes that each entry counts towards a slice beside its payload."""
 WITHHELD_WEIGHT: Final = 1024
 """Log bytes that a witness counts for each entry stored without its payload."""
 
@@ -117,6 +122,7 @@ class Replica(Replicated):
         self._barriers_waiting = self._barriers.waiting  # checked in every turn
         self._installing: SnapshotMeta | None = None
         self._committed: list[Entry] = []  # delivered by the engine, not applied yet
+        self._backlog = 0  # how many of them the last slice left
         self._deferrals = 0  # how many turns they have waited
         self._counters = ReplicaCounters()
         self._is_awaited = False  # another node's clients wait for what was just committed
@@ -281,7 +287,7 @@ class Replica(Replicated):
         self._load(meta, chunks)
         self._counters.snapshots_installed += 1
         self._outbox.settle(self._applied.last_number(self.node_id, self.incarnation))
-        self._apply_committed(self._out)
+        self._apply_committed(self._out, self._slice(self.leadership.leader))
 
     # ---- output --------------------------------------------------------------------------------
 
@@ -296,7 +302,7 @@ class Replica(Replicated):
             if self._may_propose():
                 continue
             if self._committed and not self._stepped_again and not self._may_apply_later(turn):
-                self._apply_committed(turn)
+                self._apply_committed(turn, self._slice(self.leadership.leader))
             if not self._stepped_again:
                 break
         self._maybe_snapshot(turn)
@@ -432,7 +438,7 @@ class Replica(Replicated):
         if effects.configuration is not None:
             turn.configuration = effects.configuration
         if effects.leadership is not None:
-            self._apply_committed(turn)
+            self._apply_committed(turn, self._slice(effects.leadership.leader))
             self._on_leadership(effects.leadership, turn)
         if effects.membership:
             self._apply_committed(turn)
@@ -488,12 +494,37 @@ class Replica(Replicated):
             return True
         return False
 
-    def _apply_committed(self, turn: Turn) -> None:
-        """Apply what is queued, unless a snapshot must be loaded first."""
+    def _slice(self, leader: int) -> int:
+        """How many of the queued entries to apply in this turn; 0: all.
+
+        A follower that returns may have seconds of work, and the others may need its
+        acknowledgements meanwhile. A slice grows by what was committed since the last one, so the
+        backlog ends at any write rate.
+        """
+        entries = self._committed
+        if len(entries) <= 1 or self.node_id in (leader, self.leadership.leader):
+            return 0
+        budget = SLICE_BYTES
+        if self._backlog:
+            budget += sum(ENTRY_WEIGHT + len(entry.payload) for entry in entries[self._backlog :])
+        for count, entry in enumerate(entries):
+            if budget <= 0:
+                return count
+            budget -= ENTRY_WEIGHT + len(entry.payload)
+        return 0
+
+    def _apply_committed(self, turn: Turn, count: int = 0) -> None:
+        """Apply ``count`` queued entries (0: all), unless a snapshot must be loaded first."""
         self._deferrals = 0
         if not self._committed or self._installing is not None:
             return
-        entries, self._committed = self._committed, []
+        if count:
+            entries = self._committed[:count]
+            del self._committed[:count]
+            turn.again = True
+        else:
+            entries, self._committed = self._committed, []
+        self._backlog = len(self._committed)
         self._is_awaited = False
         for entry in entries:
             if entry.index != self.applied_index + 1:

@@ -20,6 +20,7 @@ from quorate.errors import InvariantBroken, RemoteProtocolError
 from quorate.replication.batch import decode_entry, encode_sub_batch
 from quorate.replication.digests import DigestAgreement
 from quorate.replication.log_state import LogState
+from quorate.replication.replica import SLICE_BYTES
 from quorate.replication.snapshots import encode_header
 from quorate.replication.turn import Channel
 
@@ -541,3 +542,34 @@ def test_a_wait_without_a_driver_that_calls_ends_with_the_ticks():
         bench.replica.tick(now_ms, 0)
     bench.replica.take()
     assert len(bench.engine.of(Propose)) == 1
+
+
+def follower_with_backlog() -> Bench:
+    """A follower that learns of its leader and of ten slices of entries at once."""
+    bench = Bench(node_id=2)
+    for number in range(1, 41):
+        bench.commit_sub(bytes(SLICE_BYTES // 4), node=3, number=number)
+    assert bench.lead(1).again
+    assert 0 < len(bench.machine.lines) <= 8
+    return bench
+
+
+def test_a_backlog_is_applied_in_slices_and_ends_at_any_write_rate():
+    """Twice a slice arrives in every turn, and the follower still catches up."""
+    bench, number = follower_with_backlog(), 40
+    for _ in range(10):
+        before = len(bench.machine.lines)
+        for _ in range(8):
+            number += 1
+            bench.commit_sub(bytes(SLICE_BYTES // 4), node=3, number=number)
+        if not bench.replica.take().again:
+            break
+        assert len(bench.machine.lines) == before + 12
+    assert len(bench.machine.lines) == number
+
+
+def test_a_new_leader_has_no_backlog():
+    """It tells resent batches from new ones by what it has applied."""
+    bench = follower_with_backlog()
+    bench.lead(2, epoch=2)
+    assert len(bench.machine.lines) == 40
