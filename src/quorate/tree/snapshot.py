@@ -40,6 +40,9 @@ from quorate.tree.znode import Stored, czxid_of, encode_record
 CHUNK_SIZE: Final = 64 * 1024
 """Target size of a block; a single znode may make one larger."""
 
+RELEASE_RECORDS: Final = 4_000
+"""Kept records that one slice frees. A busy tree keeps hundreds of thousands."""
+
 BLOCK_SIZE_MAX: Final = 64 * 1024 * 1024
 """A block that declares a larger size is corrupt."""
 
@@ -69,22 +72,30 @@ class _Table(Generic[Key, Value]):
     def __init__(self, live: dict[Key, Value], encode: Callable[[Key, Value], bytes]) -> None:
         self._live: dict[Key, Value] = live
         self._encode: Callable[[Key, Value], bytes] = encode
-        self._keys: list[Key] = list(live)
+        self._keys: list[Key] = list(reversed(live))  # not walked yet; the next one is last
         self.kept: dict[Key, bytes] = {}
 
     def keep(self, key: Key, value: Value) -> None:
-        if key not in self.kept:
+        if self._keys and key not in self.kept:
             self.kept[key] = self._encode(key, value)
 
     def walk(self) -> Iterator[bytes]:
-        kept = self.kept
-        for key in self._keys:
+        kept, keys = self.kept, self._keys
+        while keys:
+            key = keys.pop()
             record = kept.get(key)
             if record is None:
                 record = self._encode(key, self._live[key])
             else:
                 kept[key] = b""  # written: only the fact that it was kept is still needed
             yield record
+
+    def release(self) -> Iterator[bytes]:
+        """Free the kept records in slices, with an empty chunk after each."""
+        while len(self.kept) > RELEASE_RECORDS:
+            for _ in range(RELEASE_RECORDS):
+                self.kept.popitem()
+            yield b""
 
 
 class Capture:
@@ -146,6 +157,7 @@ class Capture:
         yield from _blocks(KIND_SESSIONS, self._sessions.walk())
         yield from _blocks(KIND_RESULTS, self._results.walk(), self._results_head)
         yield from _blocks(KIND_ZNODES, self._znodes.walk())
+        yield from self._znodes.release()
         yield _block(KIND_END, [END.pack(*self._counts)])
 
 

@@ -268,3 +268,17 @@ def test_the_invariants_of_the_state_can_fail(client):
     broken()
     state.znodes[b"/p"].pzxid = state.zxid
     check_state(state)
+
+
+def test_kept_records_are_freed_in_slices(client, monkeypatch):
+    """No step frees more than a slice, and the empty chunks between them do no harm."""
+    monkeypatch.setattr(snapshot_module, "RELEASE_RECORDS", 10)
+    paths = [b"/%d" % number for number in range(50)]
+    for path in paths:
+        client.create(path)
+    digest, capture = client.tree.digest(), client.tree.snapshot()
+    for path in paths:
+        client.write(wire.set_data(path, b"later"))
+    steps = [(chunk, len(capture._znodes.kept)) for chunk in capture]
+    assert [kept for chunk, kept in steps if not chunk] == [40, 30, 20, 10]
+    assert restored(chunk for chunk, _ in steps).digest() == digest
