@@ -38,6 +38,7 @@ from quorate.node.client_listener import ClientBounds, ClientListener
 from quorate.node.clock import clock_of
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.node.disk.log_thread import DiskThread
+from quorate.node.disk.prepare_thread import PrepareThread
 from quorate.node.disk.scrub_thread import ScrubThread
 from quorate.node.disk.snapshot_thread import SnapshotThread
 from quorate.node.disk.space_watch import SpaceWatch
@@ -213,6 +214,7 @@ class Node:
             self._loop.call_later,
             measures,
         )
+        self._preparer = PrepareThread(store.prepare_log)
         self._scrubber = ScrubThread(
             store.scrub, post, self._corrupted, settings.scrub_every_ms / 1000
         )
@@ -267,6 +269,7 @@ class Node:
         self._loop.set_exception_handler(self._unexpected)
         self._disk.start()
         self._snapshots.start()
+        self._preparer.start()
         if self._settings.scrub_every_ms:
             self._scrubber.start()
         try:
@@ -595,6 +598,7 @@ class Node:
         self._driver.stop()
         self._security.stop()
         self._scrubber.stop()
+        self._preparer.stop()
         self._peers.close()
         for listener in self._listeners.values():
             listener.close()

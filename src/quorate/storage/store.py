@@ -204,6 +204,18 @@ class Store:
         need = need_of(steps)
         return not need.beside_log_bytes and self._wal.has_space_for(need.log_bytes)
 
+    def prepare_log(self) -> Iterator[None]:
+        """Prepare the log's next file if it is due and space is plentiful; yield after each piece.
+
+        One thread, which need not be that of ``persist``.
+
+        Raises:
+            DiskFailed: the log is untouched, and will create its next file itself.
+        """
+        plenty = 4 * (self._settings.segment_bytes + self._settings.reserve_bytes)
+        if self._wal.wants_next and self._disk.free_bytes() >= plenty:
+            yield from self._wal.prepare_next()
+
     def free_bytes(self) -> int:
         """How much space is left. Any thread.
 

@@ -6,7 +6,8 @@ neither snapshots' contents nor the engine. Reading at start is ``recovery.py``,
 
 One append is one write and one sync. Other work adds no sync to it: zeros that preallocate the
 following blocks go in the same write as the group, and obsolete segments are durably renamed for
-reuse as soon as they become free.
+reuse as soon as they become free. While the log grows and has no such file, another thread may
+prepare the next one (``prepare_next``), so that no append waits for zeros.
 
 Invariants:
     * after a failed write or sync nothing is ever written again (``DiskFailed`` for ever)
@@ -16,6 +17,9 @@ Invariants:
 """
 
 from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
 
 from quorate.errors import DiskFailed
 from quorate.storage.disk import Disk, File
@@ -36,6 +40,9 @@ from quorate.storage.record import (
 from quorate.storage.recovery import LogState, Scan, SegmentUse, note_use, segment_name
 from quorate.storage.settings import StorageSettings
 
+NEXT_NAME: Final = "next-wal.tmp"
+"""A file of zeros that will become a segment. A start removes it, like all temporary files."""
+
 
 class Wal:
     """An open write-ahead log. Used from one thread at a time."""
@@ -52,6 +59,7 @@ class Wal:
         self._settings = settings
         self._zeros = memoryview(bytes(settings.preallocate_bytes))
         self._is_broken = False
+        self._has_next = False  # NEXT_NAME is complete; only the appending thread clears this
         self.fsyncs = 0
         self.directory_syncs = 0
         self.bytes_written = 0
@@ -104,6 +112,33 @@ class Wal:
         """Whether a group of this size fits in the active segment's preallocated space."""
         end = self._offset + size_bytes
         return not self._must_rotate and end <= min(self._filled, self._settings.segment_bytes)
+
+    @property
+    def wants_next(self) -> bool:
+        """Whether the active segment is half full and no file is ready to follow it. Any thread."""
+        if self._spares or self._has_next or not self._settings.preallocate_bytes:
+            return False
+        return 2 * self._offset > self._settings.segment_bytes
+
+    def prepare_next(self) -> Iterator[None]:
+        """Fill a file with zeros, yielding after each piece. One other thread, if ``wants_next``.
+
+        Raises:
+            DiskFailed: the log is untouched, and will create its next file itself.
+        """
+        assert not self._has_next
+        size, piece = self._settings.segment_bytes, len(self._zeros)
+        file = self._disk.open(NEXT_NAME, create=True)
+        try:
+            for offset in range(0, size, piece):
+                file.write_through(offset, bytes(min(piece, size - offset)))
+                yield
+        except DiskFailed:
+            self._disk.remove(NEXT_NAME)
+            raise
+        finally:
+            file.close()
+        self._has_next = True
 
     def append(self, records: list[Record]) -> None:
         """Write one group and sync it. An empty group proves that all earlier ones were durable.
@@ -197,7 +232,11 @@ class Wal:
         number = self._segments[-1].number + 1 if self._segments else 1
         name = segment_name(number)
         is_new = not self._spares
-        if is_new:
+        if is_new and self._has_next:
+            self._disk.rename(NEXT_NAME, name)
+            self._offset, self._has_next = 0, False  # in this order, for ``wants_next``
+            file = self._disk.open(name)
+        elif is_new:
             file = self._disk.open(name, create=True)
         else:
             assert self._spares[0] == number

@@ -1,0 +1,65 @@
+"""The log's next file is prepared ahead of time, and no crash or full disk makes that a risk."""
+
+from __future__ import annotations
+
+import random
+from contextlib import suppress
+
+import pytest
+from store_story import SMALL, Node
+
+from quorate.errors import DiskFailed, DiskFull
+from quorate.simulation.disk import VirtualDisk
+from quorate.storage.wal import NEXT_NAME
+
+
+def half_full() -> Node:
+    node = Node(VirtualDisk(), SMALL)
+    node.open()
+    assert not list(node.store.prepare_log()), "a small log gets no second file"
+    for _ in range(4):
+        node.append(1, 1)
+    return node
+
+
+def test_appends_to_a_prepared_file_write_no_zeros() -> None:
+    """Only groups and segment headers are written, file after file."""
+    node = half_full()
+    while node.store.statistics().segments < 4:
+        list(node.store.prepare_log())
+        before = node.store.statistics().bytes_written
+        node.append(1, 1)
+        after = node.store.statistics()
+        assert after.segments == 1 or after.bytes_written - before < SMALL.preallocate_bytes
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_power_may_fail_at_any_step(seed: int) -> None:
+    """``Node.open`` checks that everything acknowledged is there."""
+    rng = random.Random(seed)
+    for operations in range(40):
+        node = half_full()
+        node.disk.fail_after(operations)
+        with suppress(DiskFailed):
+            while True:
+                list(node.store.prepare_log())
+                node.append(1, 1)
+        node.disk.crash(rng.randrange)
+        node.open()
+        assert NEXT_NAME not in node.disk.names()
+        node.append(9, 1)
+
+
+def test_scarce_space_is_left_to_the_log() -> None:
+    """Preparing does not begin without plenty of space, and gives it back when the disk fills."""
+    node = half_full()
+    node.disk.fill(2 * SMALL.segment_bytes)
+    assert not list(node.store.prepare_log())
+    node.disk.free()
+    pieces = node.store.prepare_log()
+    next(pieces)
+    node.disk.fill()
+    with pytest.raises(DiskFull):
+        next(pieces)
+    assert NEXT_NAME not in node.disk.names()
+    node.append(1, 1)
