@@ -1,11 +1,7 @@
-"""Compiles the modules on the request path into a checkout's ``build/compiled``.
+"""``quorate compile`` for the Makefile, which must also work where there is no C compiler.
 
     python deploy/compile_modules.py               now, which takes a minute or two
     python deploy/compile_modules.py --beside PID  at low priority, while the process PID runs
-
-The result is installed atomically, and is ignored if a source changes during or after the build
-(``src/quorate/sources.py``). One compilation runs at a time: a second one waits for the first, or
-exits if started with ``--beside``.
 
 ``--beside`` returns at once, and compiles only if there is no earlier build. After an edit, nodes
 run the sources until ``make compiled``.
@@ -13,74 +9,27 @@ run the sources until ``make compiled``.
 
 from __future__ import annotations
 
-import fcntl
 import os
-import shutil
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Callable
 from pathlib import Path
 
-from quorate.sources import COMPILED, MANIFEST, fits
+from quorate.compiling import cache
+from quorate.sources import fits
 
 ROOT = Path(__file__).resolve().parents[1]
-RESULT = Path(COMPILED)
-MAKING = RESULT.with_name("compiling")
-"""Holds everything temporary, so that nothing is left elsewhere when a compilation is killed."""
-LOG = RESULT.with_name("compiling.log")
-COMMAND = [
-    *(sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"),
-    *("--no-deps", "--target", str(MAKING / "result"), str(ROOT)),
-]
-POLL_SECONDS = 0.2
-ADVICE = """\
-The modules cannot be compiled here, so nodes run the sources, which uses 50 % more CPU.
-Compiling needs gcc and Python's headers (Debian: apt install gcc python3-dev); then: make compiled
-"""
+LOG = cache.RESULT.with_name("compiling.log")
 
 
-def is_current() -> bool:
-    """Whether the build is up to date with the sources and the build hook."""
-    made_of = RESULT / "quorate" / MANIFEST
-    return fits() and made_of.stat().st_mtime > (ROOT / "hatch_build.py").stat().st_mtime
-
-
-def lock(*, wait: bool) -> bool:
-    """Take the build lock until exit; return False if it is held and ``wait`` is False."""
-    RESULT.parent.mkdir(exist_ok=True)
-    directory = os.open(RESULT.parent, os.O_RDONLY)
+def compile_while(is_wanted: Callable[[], bool], *, wait: bool) -> None:
+    """Compile; a failure is reported and remembered, so that not every start tries again."""
     try:
-        fcntl.flock(directory, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        if wait:
-            print("waiting for the compilation that is running", flush=True)
-            fcntl.flock(directory, fcntl.LOCK_EX)
-        return wait
-    return True
-
-
-def compile_while(is_wanted: Callable[[], bool]) -> None:
-    """Compile, and stop as soon as it is not wanted any more."""
-    shutil.rmtree(MAKING, ignore_errors=True)
-    MAKING.mkdir()
-    environment = os.environ | {"HATCH_BUILD_HOOK_ENABLE_CUSTOM": "true", "TMPDIR": str(MAKING)}
-    work = subprocess.Popen(COMMAND, env=environment, start_new_session=True)
-    try:
-        while work.poll() is None and is_wanted():
-            time.sleep(POLL_SECONDS)
-    finally:
-        if work.poll() is None:
-            os.killpg(work.pid, signal.SIGKILL)
-            work.wait()
-        elif work.returncode == 0:
-            shutil.rmtree(RESULT, ignore_errors=True)
-            (MAKING / "result").rename(RESULT)
-        else:
-            print(ADVICE, end="", file=sys.stderr)
-            RESULT.mkdir(exist_ok=True)  # so that it is not tried at each start
-        shutil.rmtree(MAKING, ignore_errors=True)
+        cache.update(is_wanted, wait=wait)
+    except cache.CannotCompile as error:
+        print(f"nodes run the sources: {error}", file=sys.stderr)
+        cache.RESULT.mkdir(parents=True, exist_ok=True)
 
 
 def is_running(pid: int) -> bool:
@@ -94,7 +43,7 @@ def is_running(pid: int) -> bool:
 
 def begin_beside(pid: str) -> None:
     """Compile in the background if never tried before; else print why nodes run the sources."""
-    if not RESULT.exists():
+    if not cache.RESULT.exists():
         print("nodes run the sources; modules are compiled meanwhile, for the next start")
         LOG.parent.mkdir(exist_ok=True)
         with LOG.open("wb") as log:
@@ -105,7 +54,7 @@ def begin_beside(pid: str) -> None:
                 stderr=log,
                 start_new_session=True,  # Ctrl-C is for the cluster
             )
-    elif not any(RESULT.iterdir()):
+    elif not any(cache.RESULT.iterdir()):
         print(f"nodes run the sources: compiling failed, see {LOG.relative_to(ROOT)}")
     elif not fits():
         print("nodes run the sources, which have changed since `make compiled`")
@@ -119,12 +68,9 @@ def main(arguments: list[str]) -> None:
             begin_beside(pid)
         case ["--while", pid]:
             os.nice(19)
-            if lock(wait=False):
-                compile_while(lambda: is_running(int(pid)))
+            compile_while(lambda: is_running(int(pid)), wait=False)
         case _:
-            if not is_current() and lock(wait=True) and not is_current():
-                print("compiling the modules on the request path: a minute or two", flush=True)
-                compile_while(lambda: True)
+            compile_while(lambda: True, wait=True)
 
 
 if __name__ == "__main__":

@@ -1,10 +1,10 @@
 """Import hooks that select compiled modules or Python sources.
 
-``hatch_build.py`` compiles the modules on the request path with mypyc. Both forms exist in:
+``compiling/`` compiles the modules on the request path with mypyc. The result is in one of:
 
-* an installed wheel, where Python prefers a compiled module to the source beside it;
-* a checkout, where ``deploy/compile_modules.py`` puts them in ``build/compiled``. They are used
-  only while they match the sources, so edits take effect. A process decides once, at start-up.
+* a compiled wheel, where Python prefers a compiled module to the source beside it;
+* ``COMPILED``, where ``quorate compile`` puts it. It is used only while it matches the sources and
+  the interpreter, so edits and upgrades take effect. A process decides once, at start-up.
 
 ``QUORATE_PURE=1`` forces the sources: for profiling, debugging, or monkeypatching, which compiled
 classes do not allow. Every import of quorate loads this module, so it imports very little.
@@ -24,16 +24,34 @@ from importlib.machinery import (
     SourceFileLoader,
 )
 from types import ModuleType
+from zlib import crc32
 
 VARIABLE = "QUORATE_PURE"
 LIBRARY = "quorate__mypyc"
 """The shared library with all compiled code; the individual modules are shims."""
 MANIFEST = "made-of.txt"
-"""Manifest beside the compiled modules: size, mtime and name of each source."""
+"""Manifest beside the compiled modules: checksum and name of each source that shaped them."""
 
-_HERE = os.path.dirname(__file__)
-COMPILED = os.path.join(os.path.dirname(os.path.dirname(_HERE)), "build", "compiled")
-"""Where a checkout has its compiled modules."""
+COMPILED_PARTS = (
+    *("consensus", "protocol", "replication", "service", "storage", "tree"),
+    *("node/client_listener", "node/driver", "node/admin/measures"),
+    *("node/disk/latency_watch", "node/disk/log_thread"),
+    *("node/peers/link", "node/peers/network", "node/peers/write_now"),
+    *("node/recording/credentials", "node/recording/recorded_server", "node/recording/tape"),
+)
+"""The packages and modules on the request path."""
+INTERPRETED_PARTS = (
+    *("consensus/paxos", "consensus/study", "consensus/zab"),
+    "replication/state_machine",
+)
+"""Exceptions within them."""
+
+PACKAGE = os.path.dirname(__file__)
+_ROOT = os.path.dirname(os.path.dirname(PACKAGE))
+IS_CHECKOUT = os.path.isfile(os.path.join(_ROOT, "hatch_build.py"))
+BUILD = os.path.join(_ROOT, "build") if IS_CHECKOUT else f"{PACKAGE}.build"
+"""Beside an installed package, not in a home directory: a service runs as another user."""
+COMPILED = os.path.join(BUILD, "compiled")
 
 
 def choose() -> None:
@@ -63,14 +81,17 @@ def reexec_with_sources() -> None:
         os.execv(sys.executable, sys.orig_argv)  # noqa: S606 - its own command line
 
 
-def describe_source(name: str) -> str:
-    """A line of ``MANIFEST`` for the module in this file of the package."""
-    now = os.stat(f"{_HERE}/{name}")
-    return f"{now.st_size} {now.st_mtime_ns} {name}\n"
+def describe_source(name: str, package: str = PACKAGE) -> str:
+    """A line of ``MANIFEST`` for this file. File times would not survive a container image."""
+    with open(f"{package}/{name}", "rb", buffering=0) as file:
+        data = file.read()
+    return f"{len(data)} {crc32(data)} {name}\n"
 
 
 def fits() -> bool:
-    """Whether this checkout has compiled modules that match the current sources."""
+    """Whether ``COMPILED`` holds modules for this interpreter that match the current sources."""
+    if not os.path.exists(os.path.join(COMPILED, LIBRARY + EXTENSION_SUFFIXES[0])):
+        return False
     try:
         with open(os.path.join(COMPILED, "quorate", MANIFEST), encoding="utf-8") as lines:
             return all(line == describe_source(line.split(" ", 2)[2].rstrip()) for line in lines)

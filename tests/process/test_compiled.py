@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -49,12 +50,13 @@ def test_who_wants_the_sources_gets_them() -> None:
 
 @pytest.mark.process
 def test_an_edited_source_is_what_runs(tmp_path: Path) -> None:
-    """A checkout with compiled modules, in which one source is touched."""
+    """A checkout with compiled modules, in which one source is edited."""
     (tmp_path / "build").symlink_to(ROOT / "build")
-    subprocess.run(["cp", "-a", ROOT / "src", tmp_path], check=True)
+    subprocess.run(["cp", "-r", ROOT / "src", ROOT / "hatch_build.py", tmp_path], check=True)
     copy = tmp_path / "src"
     assert not run("-c", WHERE, pure="", source=copy).strip().endswith(".py")
-    os.utime(copy / "quorate/tree/tree.py")
+    with (copy / "quorate/tree/tree.py").open("a") as source:
+        source.write("# edited\n")
     assert run("-c", WHERE, pure="", source=copy).strip().endswith("entry.py")
 
 
@@ -94,3 +96,18 @@ def test_a_profile_shows_functions(tmp_path: Path) -> None:
                 client.set("/busy", b"x")
         assert node.terminate() == 0
     assert "apply_frames" in profile.read_text()
+
+
+@pytest.mark.process
+def test_an_installed_package_finds_what_was_compiled_beside_it(tmp_path: Path) -> None:
+    """Until ``--remove``; and a program can still inherit from ``StateMachine``."""
+    site = tmp_path / "site-packages"
+    subprocess.run(["cp", "-r", ROOT / "src", site], check=True)
+    shutil.copytree(ROOT / "build/compiled", site / "quorate.build/compiled")
+    assert "up to date" in run("-m", "quorate", "compile", "--check", pure="", source=site)
+    machine = (
+        "from quorate.replication.state_machine import StateMachine as S\nclass M(S): ...\nM()"
+    )
+    assert run("-c", f"{machine}\n{WHERE}", pure="", source=site).strip().endswith(".so")
+    run("-m", "quorate", "compile", "--remove", pure="", source=site)
+    assert "not compiled" in run("-m", "quorate", "--version", pure="", source=site)

@@ -1,88 +1,96 @@
-"""``deploy/compile_modules.py``: modules are compiled whole or not at all, beside a cluster or now.
+"""Modules are compiled whole or not at all, by ``quorate compile`` or beside a cluster.
 
 A program of a few lines stands for the compiler here; ``test_compiled.py`` is about its result.
 """
 
 from __future__ import annotations
 
-import subprocess
+import fcntl
+import os
+import runpy
+import shutil
 import sys
-import threading
-from importlib.util import module_from_spec, spec_from_file_location
 from pathlib import Path
-from typing import Any
 
 import pytest
-from harness import is_alive, wait_until
+from harness import is_alive
+
+from quorate.compiling import build, cache
+from quorate.sources import PACKAGE
 
 SCRIPT = Path(__file__).resolve().parents[2] / "deploy" / "compile_modules.py"
 pytestmark = pytest.mark.process
 
 
-@pytest.fixture
-def script(tmp_path: Path) -> Any:
-    """The script, for a checkout in which nothing has been compiled."""
-    spec = spec_from_file_location("compile_modules", SCRIPT)
-    assert spec is not None
-    assert spec.loader is not None
-    module: Any = module_from_spec(spec)
-    spec.loader.exec_module(module)
-    module.RESULT = tmp_path / "build" / "compiled"
-    module.MAKING = tmp_path / "build" / "compiling"
-    module.LOG = tmp_path / "build" / "compiling.log"
-    module.ROOT = tmp_path
-    return module
+@pytest.fixture(autouse=True)
+def nothing_compiled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cache, "RESULT", tmp_path / "build" / "compiled")
+    monkeypatch.setattr(cache, "fits", lambda: False)
 
 
-def compiler(script: Any, last: str) -> list[str]:
-    """A compiler that has written one of two modules when it comes to its last line."""
-    result = script.MAKING / "result"
-    first = f"import os, time; os.mkdir({str(result)!r}); open({str(result / 'one.so')!r}, 'w');"
-    return [sys.executable, "-c", first + last]
+def use_compiler(monkeypatch: pytest.MonkeyPatch, last: str) -> None:
+    """A compiler that has written one module when it comes to its last line."""
+    first = "import os, sys, time; os.chdir(sys.argv[1]); os.makedirs('result/one.so');"
+    command = [sys.executable, "-c", first + last]
+    monkeypatch.setattr(cache, "steps", lambda place: [("compiling", [*command, str(place)])])
 
 
-def test_the_result_appears_whole(script: Any) -> None:
-    """It replaces an earlier one, and nothing temporary is left."""
-    script.COMMAND = compiler(script, "")
-    (script.RESULT / "old").mkdir(parents=True)
-    assert script.lock(wait=False)
-    script.compile_while(lambda: True)
-    assert [path.name for path in script.RESULT.iterdir()] == ["one.so"]
-    assert not script.MAKING.exists()
+def left() -> list[str]:
+    return sorted(path.name for path in cache.RESULT.parent.rglob("*"))
 
 
-def test_it_ends_with_the_cluster_that_it_runs_beside(script: Any) -> None:
-    """Then it leaves no process and no result, so that the next start begins again."""
-    script.COMMAND = compiler(script, "print(os.getpid(), flush=True); time.sleep(60)")
-    cluster = subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE)
-    assert script.lock(wait=False)
-    work = threading.Thread(
-        target=script.compile_while, args=[lambda: cluster.poll() is None and is_alive(cluster.pid)]
-    )
-    work.start()
-    wait_until((script.MAKING / "result" / "one.so").exists, 20, "it compiles")
-    cluster.communicate(b"\n")
-    work.join(20)
-    assert not work.is_alive()
-    assert not script.RESULT.exists()
-    assert not script.MAKING.exists()
+def test_the_result_appears_whole(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A failure keeps the earlier one, a success replaces it, and nothing temporary is left."""
+    (cache.RESULT / "old").mkdir(parents=True)
+    use_compiler(monkeypatch, "sys.exit(1)")
+    with pytest.raises(cache.CannotCompile, match="compiling failed"):
+        cache.update()
+    assert left() == ["compiled", "old"]
+    use_compiler(monkeypatch, "")
+    cache.update()
+    assert left() == ["compiled", "one.so"]
 
 
-def test_who_has_no_compiler_is_told_and_not_made_to_wait_again(
-    script: Any, capfd: pytest.CaptureFixture[str]
+def test_it_ends_when_it_is_no_longer_wanted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The next start does not try again, but says that nodes run the sources, and where to look."""
-    script.COMMAND = compiler(script, "raise SystemExit(1)")
-    assert script.lock(wait=False)
-    script.compile_while(lambda: True)
-    assert "apt install gcc" in capfd.readouterr().err
-    script.begin_beside("1")
+    """Then it leaves no process and no result, so that the next start begins again."""
+    note = tmp_path / "pid"
+    use_compiler(monkeypatch, f"os.symlink(str(os.getpid()), {str(note)!r}); time.sleep(60)")
+    cache.update(lambda: not note.is_symlink())
+    assert not is_alive(int(note.readlink().name))
+    assert left() == []
+
+
+def test_a_missing_compiler_is_named_and_make_does_not_try_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    """The next start says that nodes run the sources, and where to look."""
+    monkeypatch.setenv("CC", "no-such-cc")
+    (tmp_path / "deploy").mkdir()
+    script = runpy.run_path(shutil.copy(SCRIPT, tmp_path / "deploy"))
+    script["compile_while"](lambda: True, wait=True)
+    assert "no-such-cc is missing (Debian: apt install gcc" in capfd.readouterr().err
+    script["begin_beside"]("1")
     assert "compiling failed, see build/compiling.log" in capfd.readouterr().out
 
 
-def test_one_compiles_at_a_time(script: Any) -> None:
-    """Beside a second cluster nothing is compiled; ``make compiled`` waits for the first."""
-    assert script.lock(wait=False)
-    other = f"import fcntl, os; fcntl.flock(os.open({str(script.RESULT.parent)!r}, 0), 6)"
-    refused = subprocess.run([sys.executable, "-c", other], capture_output=True, check=False)
-    assert b"BlockingIOError" in refused.stderr
+def test_one_compiles_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Beside a second cluster nothing is compiled."""
+    use_compiler(monkeypatch, "")
+    cache.RESULT.parent.mkdir()
+    other = os.open(cache.RESULT.parent, os.O_RDONLY)
+    fcntl.flock(other, fcntl.LOCK_EX)
+    cache.update(wait=False)
+    os.close(other)
+    assert left() == []
+
+
+def test_the_manifest_covers_constants_of_interpreted_modules(tmp_path: Path) -> None:
+    """mypyc copies them into the compiled code, so a change to them must invalidate it."""
+    package = shutil.copytree(PACKAGE, tmp_path / "quorate")
+    before = build.manifest(package)
+    (package / "cli" / "main.py").write_text("")
+    assert build.manifest(package) == before
+    (package / "node" / "memory.py").write_text("LOT: Final = 1\n")
+    assert build.manifest(package) != before

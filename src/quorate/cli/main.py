@@ -45,6 +45,7 @@ _COMMANDS = {
         "quorate.cli.cluster.group",
         "Add, remove and replace nodes, transfer leadership, and show cluster status.",
     ),
+    "compile": ("quorate.cli.compile", "Compile the request path, so that nodes need less CPU."),
     "certs": ("quorate.cli.certs", "Generate TLS certificates for development."),
     "check": ("quorate.cli.check", "Check whether recorded histories are linearizable."),
     "simulate": (

@@ -1,0 +1,1 @@
+"""Compiles the modules on the request path with mypyc; ``sources.py`` selects which form runs."""

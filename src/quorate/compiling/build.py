@@ -1,0 +1,133 @@
+"""Translates the request path to C with mypyc and compiles it for this interpreter.
+
+    python -m quorate.compiling.build EMPTY-DIRECTORY
+
+It works on a copy of the package, so the manifest describes exactly what was compiled, whatever is
+edited meanwhile. Other installed packages are ignored, so every environment gets the same code.
+"""
+
+from __future__ import annotations
+
+import io
+import os
+import re
+import shutil
+import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import chdir, contextmanager, redirect_stdout
+from importlib import import_module
+from importlib.machinery import EXTENSION_SUFFIXES
+from pathlib import Path
+from typing import Any
+
+from quorate.sources import COMPILED_PARTS, INTERPRETED_PARTS, MANIFEST, PACKAGE, describe_source
+
+TOOLS = ("mypy>=2", "setuptools>=70")
+RESULT_NAME = "result"
+
+OPTIMISATION = "1"
+"""C optimisation level. Level 2 compiles 50 % longer, and its code is larger and no faster."""
+
+_C_FLAGS = ("-fvisibility=hidden", "-fno-plt")
+"""Calls and constants are reached without the dynamic linker's tables."""
+
+_MYPY_FLAGS = (
+    *("--config-file=", "--no-site-packages"),
+    *("--ignore-missing-imports", "--follow-imports=silent"),
+)
+
+
+def say(words: str, end: str = "\n") -> None:
+    """Report progress."""
+    print(words, end=end, file=sys.stderr, flush=True)  # noqa: T201
+
+
+def modules(package: Path) -> list[str]:
+    """The files to compile, relative to the package."""
+
+    def is_in(name: str, parts: tuple[str, ...]) -> bool:
+        return any(name == f"{part}.py" or name.startswith(f"{part}/") for part in parts)
+
+    paths = (path for path in package.rglob("*.py") if path.name != "__init__.py")
+    names = sorted(str(path.relative_to(package)) for path in paths)
+    return [
+        name for name in names if is_in(name, COMPILED_PARTS) and not is_in(name, INTERPRETED_PARTS)
+    ]
+
+
+def manifest(package: Path) -> str:
+    """Describe the compiled files, this recipe, and the files whose constants mypyc may inline."""
+    names = {"sources.py", "compiling/build.py", *modules(package)}
+    for name in sorted(names):
+        for module in re.findall(r"from quorate\.([\w.]+)", (package / name).read_text("utf-8")):
+            imported = module.replace(".", "/") + ".py"
+            if (package / imported).exists() and b": Final" in (package / imported).read_bytes():
+                names.add(imported)
+    return "".join(describe_source(name, str(package)) for name in sorted(names))
+
+
+def build(place: Path) -> Path:
+    """Compile below ``place``; return the directory with the libraries and the manifest."""
+    package, result = place / "src" / "quorate", place / RESULT_NAME
+    shutil.copytree(PACKAGE, package, ignore=shutil.ignore_patterns("__pycache__", "*.so"))
+    files = [f"quorate/{name}" for name in modules(package)]
+    say(f"translating {len(files)} modules to C")
+    with chdir(package.parent), _quiet_unless_failing():
+        extensions = import_module("mypyc.build").mypycify(
+            [*_MYPY_FLAGS, f"--cache-dir={place / 'cache'}", *files],
+            opt_level=OPTIMISATION,
+            debug_level="0",
+            multi_file=True,  # allows compiling in parallel
+            target_dir=str(place / "c"),
+            group_name="quorate",
+        )
+    _compile_c(extensions, place / "o", result)
+    (result / "quorate" / MANIFEST).write_text(manifest(package), encoding="utf-8")
+    return result
+
+
+@contextmanager
+def _quiet_unless_failing() -> Iterator[None]:
+    """Hide the warnings of mypyc, on which a user cannot act."""
+    with redirect_stdout(io.StringIO()) as printed:
+        try:
+            yield
+        except BaseException:
+            say(printed.getvalue())
+            raise
+
+
+def _compile_c(extensions: list[Any], scratch: Path, result: Path) -> None:
+    sysconfig = import_module("setuptools._distutils.sysconfig")
+    compiler = import_module("setuptools._distutils.ccompiler").new_compiler()
+    sysconfig.customize_compiler(compiler)
+    jobs = {unit: extension for extension in extensions for unit in extension.sources}
+
+    def compile_one(unit: str) -> Any:
+        return compiler.compile(
+            [unit],
+            output_dir=str(scratch),
+            include_dirs=[*jobs[unit].include_dirs, sysconfig.get_python_inc()],
+            extra_postargs=[*jobs[unit].extra_compile_args, *_C_FLAGS],
+        )
+
+    objects: dict[str, list[str]] = {}
+    with ThreadPoolExecutor(os.cpu_count()) as workers:
+        for unit, made in zip(jobs, workers.map(compile_one, jobs), strict=True):
+            objects[unit] = made
+            words = f"compiled {len(objects)} of {len(jobs)} C files"
+            if len(objects) == len(jobs):
+                say(words)
+            elif sys.stderr.isatty():
+                say(words, end="\r")
+            elif len(objects) % 50 == 0:
+                say(words)
+    for extension in extensions:
+        library = result / (extension.name.replace(".", "/") + EXTENSION_SUFFIXES[0])
+        parts = [part for unit in extension.sources for part in objects[unit]]
+        compiler.link_shared_object(parts, str(library))
+
+
+if __name__ == "__main__":
+    build(Path(sys.argv[1]).resolve())
