@@ -12,12 +12,13 @@ BIN  := $(VENV)/bin
 PIP  := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 PURE := not process and not conformance
 
-.PHONY: help up compiled test lint types unit process conformance applications browser acceptance bench bench-peers promtool clean
+.PHONY: help up compiled wheel test lint types unit process conformance applications browser acceptance bench bench-peers promtool clean
 .DELETE_ON_ERROR:
 
 help:
 	@echo "make up            a three-node cluster on this machine, until Ctrl-C"
 	@echo "make compiled      compile the request path: a third less CPU from the next start on"
+	@echo "make wheel         a wheel with compiled modules, in dist"
 	@echo "make test          lint, types, import contracts and all tests"
 	@echo "make lint          ruff and the import contracts"
 	@echo "make types         mypy"
@@ -48,6 +49,9 @@ $(VENV)/.test: pyproject.toml | $(VENV)/.run
 # The modules on the request path. Nodes use them as long as they match the sources: sources.py.
 compiled: $(VENV)/.run
 	@$(BIN)/python deploy/compile_modules.py
+
+wheel: compiled
+	HATCH_BUILD_HOOK_ENABLE_CUSTOM=true $(BIN)/python -m pip wheel --quiet --no-deps -w dist .
 
 # ---- running ------------------------------------------------------------------------------------
 

@@ -124,7 +124,7 @@ def check_decoded(name: str, data: bytes) -> None:
         assert decode_verdict(data) == VERDICTS[name]
     elif name == "sub-batch":
         (found,) = iterate_sub_batches(data)
-        assert found[:4] == SUB_BATCH
+        assert (found.node, found.incarnation, found.number, found.payload) == SUB_BATCH
     elif name == "hello":
         assert Hello.decode(data) == HELLO
     elif name == "frame":
