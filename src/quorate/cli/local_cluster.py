@@ -94,11 +94,19 @@ class LocalCluster:
         nodes: how many.
         base_port: client port of node 1.
         certificates: what ``quorate certs dev`` made, for TLS everywhere; None: no TLS.
+        records: each node keeps a recording in its folder.
     """
 
     def __init__(
-        self, directory: Path, nodes: int, base_port: int, certificates: Path | None = None
+        self,
+        directory: Path,
+        nodes: int,
+        base_port: int,
+        certificates: Path | None = None,
+        *,
+        records: bool = False,
     ) -> None:
+        self._records = records
         self.certificates = certificates
         self.flags: list[str] = []  # for every node
         self.nodes = [
@@ -116,6 +124,13 @@ class LocalCluster:
     def servers(self) -> str:
         """The connection string for clients."""
         return ",".join(str(node.client) for node in self.nodes)
+
+    @property
+    def page(self) -> str:
+        """The address of the live page, with the ports that it tries when its node dies."""
+        scheme = "http" if self.certificates is None else "https"
+        ports = ",".join(str(node.admin.port) for node in self.nodes)
+        return f"{scheme}://{self.nodes[0].admin}/#ports={ports}"
 
     def context(self) -> ssl.SSLContext | None:
         """The TLS context for querying the nodes; None without TLS."""
@@ -151,9 +166,10 @@ class LocalCluster:
         try:
             for node in self.nodes:
                 node.directory.mkdir(parents=True, exist_ok=True)
+                record = ["--record", str(node.directory / "recording")] if self._records else []
                 with node.log.open("ab") as log:
                     node.process = subprocess.Popen(  # noqa: S603 - our own program
-                        [*_serve_command(node, members, self.certificates), *self.flags],
+                        [*_serve_command(node, members, self.certificates), *record, *self.flags],
                         stdin=reading,
                         stdout=log,
                         stderr=log,

@@ -48,6 +48,10 @@ _COMMANDS = {
     "compile": ("quorate.cli.compile", "Compile the request path, so that nodes need less CPU."),
     "certs": ("quorate.cli.certs", "Generate TLS certificates for development."),
     "check": ("quorate.cli.check", "Check whether recorded histories are linearizable."),
+    "replay": (
+        "quorate.cli.replay.command",
+        "Run recorded nodes again, offline, and show the run.",
+    ),
     "simulate": (
         "quorate.cli.simulate.group",
         "Run clusters under faults, in virtual time, from seeds.",

@@ -9,6 +9,7 @@ from __future__ import annotations
 import signal
 import sys
 import threading
+import webbrowser
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -72,6 +73,7 @@ class Watcher:
         self._report_leader(pages)
         if not self.is_ready and len(self._serving) == len(self._cluster.nodes):
             self.is_ready = True
+            self._screen.say(f"live page: {self._cluster.page}")
             self._screen.say(f"ready: {self._cluster.servers}")
         self._screen.show(self._cluster, pages)
         return len(self._dead) < len(self._cluster.nodes)
@@ -150,8 +152,18 @@ class Watcher:
     metavar="MODULE:CLASS,...",
     help="Python classes to replicate, such as shop.py:Stock or shop:Stock.",
 )
+@click.option("--open", "opens_page", is_flag=True, help="Show the live page in a browser.")
+@click.option(
+    "--record", is_flag=True, help="Record each node in DIR/node-N/recording, for quorate replay."
+)
 def command(
-    nodes: int, directory: Path, base_port: int, with_tls: bool, objects: tuple[str, ...]
+    nodes: int,
+    directory: Path,
+    base_port: int,
+    with_tls: bool,
+    opens_page: bool,
+    record: bool,
+    objects: tuple[str, ...],
 ) -> None:
     """Run a local cluster, one process per node, until Ctrl-C.
 
@@ -164,7 +176,7 @@ def command(
     classes = ",".join(objects)
     parse_classes(classes)  # one clear error instead of three dead nodes
     certificates = _make_certificates(directory / "certs", nodes) if with_tls else None
-    cluster = LocalCluster(directory, nodes, base_port, certificates)
+    cluster = LocalCluster(directory, nodes, base_port, certificates, records=record)
     cluster.flags += ["--objects", classes] if classes else []
     cluster.check_ports()
     stopping = threading.Event()
@@ -173,7 +185,7 @@ def command(
             signal.signal(number, lambda *_: stopping.set())
     screen = _open_screen()
     try:
-        is_alive = _run(cluster, screen, stopping)
+        is_alive = _run(cluster, screen, stopping, opens_page)
     finally:
         cluster.stop()
         screen.close()
@@ -192,15 +204,28 @@ def _make_certificates(directory: Path, nodes: int) -> Path:
     return directory
 
 
-def _run(cluster: LocalCluster, screen: Screen, stopping: threading.Event) -> bool:
+def _run(
+    cluster: LocalCluster, screen: Screen, stopping: threading.Event, opens_page: bool
+) -> bool:
     """Watch until told to stop (True) or until no node is left (False)."""
     cluster.start()
     watcher = Watcher(cluster, screen)
     while watcher.poll():
+        if opens_page and watcher.is_ready:
+            opens_page = False
+            # In a thread, because some browsers return only when they are closed.
+            threading.Thread(target=_open_page, args=(cluster, screen), daemon=True).start()
         if stopping.wait(_POLL_SECONDS if watcher.is_ready else _POLL_SECONDS_STARTING):
             screen.say("stopping")
             return True
     return False
+
+
+def _open_page(cluster: LocalCluster, screen: Screen) -> None:
+    if cluster.certificates is not None:
+        screen.say(f"the browser needs the CA and the client certificate in {cluster.certificates}")
+    if not webbrowser.open(cluster.page):
+        screen.say(f"found no browser to start; open {cluster.page} yourself")
 
 
 def _open_screen() -> Screen:

@@ -20,6 +20,7 @@ from quorate.cli.simulate.progress import Line
 from quorate.errors import UsageError
 from quorate.node.recording.ring import code_checksum
 from quorate.node.settings.units import parse_duration_ms
+from quorate.objects.loading import load_classes
 from quorate.runpage.page import write_page
 
 _NEVER_US = 1 << 62
@@ -77,6 +78,12 @@ def _parse_step(text: str) -> tuple[int, int]:
     is_flag=True,
     help="Include paths, values, addresses, session passwords and the messages of exceptions.",
 )
+@click.option(
+    "--objects",
+    metavar="MODULE:CLASS,...",
+    multiple=True,
+    help="The replicated classes that the nodes ran with.",
+)
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def command(
     directories: tuple[Path, ...],
@@ -86,6 +93,7 @@ def command(
     trace: bool,
     break_at: tuple[int, int] | None,
     show_data: bool,
+    objects: tuple[str, ...],
     as_json: bool,
 ) -> None:
     """Run recorded nodes again, offline, and check that they reach the same states.
@@ -109,7 +117,7 @@ def command(
     }:
         words = f"recorded with other sources (quorate {readable(release)}); the replay may differ"
         click.echo(f"quorate: {words}", err=True)
-    playback = Playback(spans, ended_us(spans, until_us))
+    playback = Playback(spans, ended_us(spans, until_us), load_classes(",".join(objects)))
     playback.break_at = break_at or (0, 0)
     since_us = 0 if last_us is None else playback.until_us - last_us
     if trace:

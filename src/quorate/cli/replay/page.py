@@ -30,6 +30,7 @@ from quorate.service.server import CoordinationServer, ServerTurn
 TURNS_MAX = 40_000
 _ENTRIES_MAX = 1_000  # of the log at the start
 _IN_FLIGHT_MAX = 5_000
+_END_US = 100_000  # a span that ends this close to the end of the replay is only cut off
 _EVENTS = {
     "peer_opened": "Node {node} is connected to node {0}",
     "peer_closed": "Node {node} loses its connection to node {0}",
@@ -98,7 +99,7 @@ class PageObserver:
         if step.method == "peer_received":
             self._arrive(node, *step.arguments)
         elif step.method in _EVENTS:
-            writer.event(_EVENTS[step.method].format(*step.arguments, node=node), node)
+            writer.event(_EVENTS[step.method].format(*step.arguments, node=node) + ".", node)
         elif step.method in _CALLS:
             writer.event(f"Node {node}: {describe_step(step, shows_data=False)}", node)
         if step.method in ("peer_opened", "peer_closed"):
@@ -114,7 +115,7 @@ class PageObserver:
             if isinstance(result, ServerTurn):
                 self._send(node, result.sends)
                 for closed in result.closed_connections:
-                    words = f"Client connection {closed[0]} of node {node} ends: {closed.reason}"
+                    words = f"Client connection {closed[0]} of node {node} ends: {closed.reason}."
                     self.writer.event(words, node)
                 if result.fatal is not None:
                     self.writer.event(f"Node {node} finds a fatal error; see its log", node)
@@ -125,12 +126,12 @@ class PageObserver:
             return
         if outcome.failure is not None:
             self._fail(outcome, outcome.failure)
-        elif outcome.is_digest_compared:
-            self.writer.down(node, "it shut down")
-        elif self._playback.until_us - outcome.ended_us > 100_000:  # else it was only cut off
-            self.writer.down(node, "its recording ends")
-            for peer in self._recorded:  # its last inputs are missing: their fate is unknown
-                self._links[peer, node].in_flight.clear()
+        elif outcome.is_digest_compared or self._playback.until_us - outcome.ended_us > _END_US:
+            why = "it shut down" if outcome.is_digest_compared else "its recording ends"
+            self.writer.down(node, why)
+            for peer in self._recorded:
+                link = self._links[peer, node]
+                self._lose(link, len(link.in_flight), "down")
 
     def finish(self) -> RunWriter:
         """End the run."""
@@ -153,9 +154,9 @@ class PageObserver:
 
     def _send(self, node: int, sends: Iterable[tuple[int, int, bytes]]) -> None:
         for peer, channel, payload in sends:
-            if peer not in self._recorded:
-                continue
             link, key = self._links[node, peer], hash((channel, payload))
+            if peer not in (self._recorded if link.is_closed else self._engines):
+                continue  # its fate is unknown
             number = self.writer.sent(node, peer, channel, payload)
             if link.is_closed:
                 self.writer.lost(number, "cut" if peer in self._engines else "down")
@@ -163,7 +164,7 @@ class PageObserver:
                 offsets_us = self._playback.offsets_us
                 offsets_us[peer] = max(offsets_us[peer], self._now_us - link.early.pop(key))
                 self.writer.arrived(number)
-            elif peer in self._engines:
+            else:
                 link.in_flight.append((key, number))
 
     def _arrive(self, node: int, peer: int, channel: int, payload: bytes) -> None:

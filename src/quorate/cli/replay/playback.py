@@ -17,6 +17,7 @@ from typing import Any, Protocol
 from quorate.errors import BadInput, UsageError
 from quorate.node.recording.replay import Replay, Step, read_spans
 from quorate.node.recording.ring import Segment
+from quorate.objects.classes import ObjectClass
 from quorate.service.server import CoordinationServer
 
 Span = list[Segment]
@@ -100,7 +101,10 @@ class Playback:
         break_at: the node and step before which the debugger starts.
     """
 
-    def __init__(self, spans: Sequence[Span], until_us: int) -> None:
+    def __init__(
+        self, spans: Sequence[Span], until_us: int, classes: Sequence[ObjectClass] = ()
+    ) -> None:
+        self._classes = classes
         self.spans = spans
         self.until_us = until_us
         self.observers: list[Observer] = []
@@ -129,7 +133,7 @@ class Playback:
                 yield from self._play_span(span, Outcome(node, header.began_us, header.began_us))
 
     def _play_span(self, span: Span, outcome: Outcome) -> Iterator[int]:
-        replay, node = Replay(span), outcome.node_id
+        replay, node = Replay(span, self._classes), outcome.node_id
         server = replay.server
         try:
             for step in replay:

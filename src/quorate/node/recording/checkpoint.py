@@ -3,28 +3,58 @@
 The server calls out for random numbers, to check credentials and to answer four-letter words. The
 answers are recorded, and a replay gives them back. So a replay needs no password and no user file.
 
-A checkpoint is the image of the server without these functions and without credentials.
+A checkpoint is the image of the server without these functions and without credentials. It
+holds a replicated object as a snapshot does, and its class by name, version and fingerprint.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
-from typing import Any, TypeVar
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from quorate.consensus.engine import Draw
 from quorate.node.recording.credentials import without_credentials
 from quorate.node.recording.image import Fields, ImageError, ImageWriter, constants, decode, encode
 from quorate.node.recording.recorded_server import RecordedServer
-from quorate.node.recording.tape import ANSWER, Tape
+from quorate.node.recording.tape import ANSWER, FOLD, Tape
+from quorate.objects.host import REPORTS_MAX, Host
+from quorate.objects.instance import Copy, Instance
 from quorate.protocol.connection import ClientConnection
+from quorate.protocol.four_letter import View
+from quorate.protocol.listings import Listings
 from quorate.service.authenticator import Credentials
 from quorate.service.client import Client
 from quorate.service.server import CoordinationServer
 from quorate.service.settings import ServiceSettings
 
+if TYPE_CHECKING:
+    from quorate.objects.classes import ObjectClass
+
+TRANSIENT: dict[type, Callable[[], Fields]] = {
+    Instance: lambda: {"_it": None, "_copy": Copy(), "_data": None, "error": None},
+    Host: lambda: {"reports": deque(maxlen=REPORTS_MAX)},
+}
+"""Caches of users' objects, and lines for the log: checkpoints have these empty values instead."""
+
 _T = TypeVar("_T")
 _OUTSIDE = ("draw", "random_bytes", "prove", "format", "info", "find_user")
+
+
+class _RecordedListings:
+    """Records the one question of monitoring that changes a field."""
+
+    def __init__(self, inner: Listings, tape: Tape) -> None:
+        self.inner = inner
+        self._tape = tape
+
+    def digest(self) -> tuple[int, int] | None:
+        self._tape.add(FOLD)
+        return self.inner.digest()
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.inner, name)
 
 
 class Source:
@@ -40,6 +70,7 @@ class Source:
         self.server.record_to(self.tape)
         service = self.server.service
         service.words.format = self._recorded(service.words.format)
+        service.words.view.held = _RecordedListings(service.words.view.held, self.tape)
         self._check_credentials = service.authenticator.prove
         service.authenticator.prove = self._prove
 
@@ -72,13 +103,32 @@ class Source:
             *(self._draw, self._random_bytes, authenticator.prove),
             *(words.format, words.view.info, authenticator.find_user),
         )
-        given = dict(zip(_OUTSIDE, outside, strict=True))
+        given = _by_name(self.server.settings.service.objects)
+        given.update(zip(_OUTSIDE, outside, strict=True))
         ImageWriter(emit, given, constants(), _EDITS).write(self.server)
+
+
+def _by_name(classes: Iterable[ObjectClass]) -> dict[str, object]:
+    versions = (each for kind in classes for each in kind.versions())
+    return {
+        f"--objects with the node's code of {each} ({each.fingerprint:x})": each
+        for each in versions
+    }
+
+
+def _without_transient(kind: type, fields: Fields) -> type:
+    fields.update(TRANSIENT[kind]())
+    return kind
 
 
 def _plain_server(fields: Fields) -> type:
     del fields["_tape"], fields["_filters"]
     return CoordinationServer
+
+
+def _plain_view(fields: Fields) -> type:
+    fields["held"] = fields["held"].inner
+    return View
 
 
 def _without_super_digest(fields: Fields) -> type:
@@ -103,6 +153,8 @@ def _without_partial_credentials(fields: Fields) -> type:
 
 _EDITS: dict[type, Callable[[Fields], type]] = {
     RecordedServer: _plain_server,
+    **{kind: partial(_without_transient, kind) for kind in TRANSIENT},
+    View: _plain_view,
     ServiceSettings: _without_super_digest,
     Client: _without_waiting_credentials,
     ClientConnection: _without_partial_credentials,
@@ -114,12 +166,13 @@ class CheckpointLoader:
 
     Args:
         answer: returns the next recorded answer.
+        classes: those that the node was given with ``--objects``.
     """
 
-    def __init__(self, answer: Callable[[], Any]) -> None:
+    def __init__(self, answer: Callable[[], Any], classes: Iterable[ObjectClass]) -> None:
         self._answer = answer
         self._given: dict[str, object] = dict.fromkeys(_OUTSIDE, lambda *_: answer())
-        self._given["prove"] = self._prove
+        self._given.update(_by_name(classes), prove=self._prove)
 
     def _prove(self, credentials: Credentials, _address: str, _frame: bytes) -> Any:
         identities, after = self._answer()

@@ -15,7 +15,7 @@ from __future__ import annotations
 import importlib
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from enum import Enum
 from functools import cache, partial
 from itertools import chain
@@ -28,7 +28,10 @@ from quorate.errors import QuorateError
 PACKAGES = ("consensus", "objects", "protocol", "replication", "service", "tree")
 """The packages that hold a server's state."""
 
-_PREFIXES = tuple(f"quorate.{package}." for package in PACKAGES)
+_PREFIXES = (
+    *(f"quorate.{package}." for package in PACKAGES if package != "objects"),
+    *("quorate.objects.host", "quorate.objects.instance"),  # the others load and inspect code
+)
 _DICTS = (dict, Counter, OrderedDict, defaultdict)
 _CONTAINERS = (list, set, deque, *_DICTS)
 _BUILTINS = {kind.__name__: kind for kind in (*_CONTAINERS, tuple, frozenset, object, int)}
@@ -359,8 +362,10 @@ class _Reader:
         return found
 
 
-def first_difference(one: object, other: object) -> str | None:
-    """The path to a field in which two object graphs differ; None if they are equal."""
+def first_difference(
+    one: object, other: object, ignored: Mapping[type, Container[object]] | None = None
+) -> str | None:
+    """The path to a field in which two object graphs differ, or None. ``ignored`` is by class."""
     compared: set[tuple[int, int]] = set()
 
     def differs(left: Any, right: Any) -> str | None:
@@ -373,8 +378,11 @@ def first_difference(one: object, other: object) -> str | None:
         compared.add((id(left), id(right)))
         if isinstance(left, (*_CONTAINERS, tuple)) and len(left) != len(right):
             return ""
+        skipped = ignored.get(type(left), ()) if ignored else ()
         for step, mine, theirs in _pairs(left, right):
-            if mine is not theirs and (path := differs(mine, theirs)) is not None:
+            if mine is theirs or step in skipped:
+                continue
+            if (path := differs(mine, theirs)) is not None:
                 return f"[{step}]{path}" if isinstance(step, int) else f".{step}{path}"
         return None
 

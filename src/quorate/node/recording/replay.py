@@ -16,11 +16,12 @@ from typing import Any, NamedTuple
 from quorate import sources
 from quorate.errors import BadInput, QuorateError, RemoteProtocolError, UsageError
 from quorate.node.recording import tape
-from quorate.node.recording.checkpoint import CheckpointLoader
+from quorate.node.recording.checkpoint import TRANSIENT, CheckpointLoader
 from quorate.node.recording.image import ImageError, decode, first_difference
 from quorate.node.recording.recorded_server import RecordedServer
 from quorate.node.recording.ring import Segment, read_blocks, read_segments
 from quorate.node.recording.tape import Record
+from quorate.objects.classes import ObjectClass
 from quorate.service.server import CoordinationServer
 
 _METHODS = {
@@ -59,10 +60,10 @@ class Player:
         stop_reason: set if the node stopped with the state digest that the server has.
     """
 
-    def __init__(self, checkpoint: bytes) -> None:
+    def __init__(self, checkpoint: bytes, classes: Sequence[ObjectClass] = ()) -> None:
         if sources.is_compiled():
             raise UsageError(f"a replay needs the Python sources; set {sources.VARIABLE}=1")
-        self._loader = CheckpointLoader(self._answer)
+        self._loader = CheckpointLoader(self._answer, classes)
         self._records: Iterator[Record] = iter(())
         self._snapshot: Iterator[bytes] = iter(())
         self.server: CoordinationServer = self._loader.load(checkpoint)
@@ -71,9 +72,16 @@ class Player:
 
     def read(self, records: Iterable[Record]) -> Iterator[Step]:
         """The inputs among the records. Pass each to ``run`` before asking for the next."""
-        self._records = iter(records)
+        self._records = self._with_folds(records)
         for record in self._records:
             yield step_of(record)
+
+    def _with_folds(self, records: Iterable[Record]) -> Iterator[Record]:
+        for record in records:
+            if record.kind == tape.FOLD:
+                self.server.service.words.view.held.digest()
+            else:
+                yield record
 
     def run(self, step: Step) -> Any:
         """Give one input to the server, and return its result.
@@ -113,7 +121,8 @@ class Player:
         Raises:
             Diverged: one differs.
         """
-        path = first_difference(self.server, self._loader.load(checkpoint))
+        ignored = {kind: empty() for kind, empty in TRANSIENT.items()}
+        path = first_difference(self.server, self._loader.load(checkpoint), ignored)
         if path is not None:
             raise Diverged(f"{path} differs from the node's next checkpoint")
         self.checkpoints += 1
@@ -155,12 +164,12 @@ class Replay(Player):
         BadInput: a file is damaged, or does not fit this release.
     """
 
-    def __init__(self, segments: Sequence[Segment]) -> None:
+    def __init__(self, segments: Sequence[Segment], classes: Sequence[ObjectClass] = ()) -> None:
         self._segments = segments
         first = segments[0]
         assert first.checkpoint is not None
         try:
-            super().__init__(b"".join(read_blocks(first.checkpoint)))
+            super().__init__(b"".join(read_blocks(first.checkpoint)), classes)
         except ImageError as error:
             reason = f"cannot load this checkpoint of quorate {first.header.release!r}: {error}"
             raise BadInput(str(first.checkpoint), 0, reason) from None

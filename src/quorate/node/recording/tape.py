@@ -31,6 +31,7 @@ TAKE: Final = 11
 OUTPUT: Final = 12  # checksum of the turn
 ANSWER: Final = 13  # an image of what the server asked for, such as a random number
 END: Final = 14  # applied index; an image of the state digest and the reason
+FOLD: Final = 15  # monitoring asks for the digest, which brings its running sum up to date
 
 BUFFER_BYTES_MAX: Final = 64 << 20
 _CHECKED_BYTES_MAX: Final = 1024  # of a message or reply; keeps large reads cheap
