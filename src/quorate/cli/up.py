@@ -17,6 +17,7 @@ import click
 
 from quorate.cli.ask import status_page
 from quorate.cli.local_cluster import LocalCluster, LocalNode
+from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.node.settings.object_settings import parse_classes
 
 _POLL_SECONDS_STARTING = 0.05
@@ -152,6 +153,14 @@ class Watcher:
     metavar="MODULE:CLASS,...",
     help="Python classes to replicate, such as shop.py:Stock or shop:Stock.",
 )
+@click.option(
+    "--engine",
+    envvar="QUORATE_ENGINE",
+    type=click.Choice(list(ENGINES)),
+    default=DEFAULT_ENGINE,
+    show_default=True,
+    help="Consensus engine; paxos and zab are for study. Each needs a DIR of its own.",
+)
 @click.option("--open", "opens_page", is_flag=True, help="Show the live page in a browser.")
 @click.option(
     "--record", is_flag=True, help="Record each node in DIR/node-N/recording, for quorate replay."
@@ -163,6 +172,7 @@ def command(
     with_tls: bool,
     opens_page: bool,
     record: bool,
+    engine: str,
     objects: tuple[str, ...],
 ) -> None:
     """Run a local cluster, one process per node, until Ctrl-C.
@@ -178,7 +188,10 @@ def command(
     certificates = _make_certificates(directory / "certs", nodes) if with_tls else None
     cluster = LocalCluster(directory, nodes, base_port, certificates, records=record)
     cluster.flags += ["--objects", classes] if classes else []
+    cluster.flags += ["--engine", engine]
     cluster.check_ports()
+    if engine != DEFAULT_ENGINE:
+        click.echo(f"the {engine} engine is for study, and has fixed membership (docs/engines.md)")
     stopping = threading.Event()
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # by nohup

@@ -144,6 +144,12 @@ class PeerChecks:
                 "nodes of the old one",
                 is_final=False,
             )
+        if hello.engine != own.engine:
+            return Refusal(
+                f"node {hello.node_id} runs the engine {hello.engine!r}, node {own.node_id} runs "
+                f"{own.engine!r}: give all nodes the same --engine",
+                is_final=False,
+            )
         if hello.node_id == own.node_id:
             return Refusal(
                 f"node id {hello.node_id} is this node's own id: check --id and --cluster; two "

@@ -10,6 +10,7 @@ from functools import partial
 from quorate import __version__
 from quorate.build_info import short_commit
 from quorate.consensus.entry import Recovered
+from quorate.consensus.registry import DEFAULT_ENGINE
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import CorruptData, UnknownFormat
 from quorate.identity.addresses import fingerprint
@@ -18,7 +19,7 @@ from quorate.node.admin.server_info import make_server_info
 from quorate.node.bootstrap import Bootstrap
 from quorate.node.clock import Clock
 from quorate.node.disk.read_ahead import read_ahead
-from quorate.node.events import LEVEL_PRETENDED
+from quorate.node.events import ENGINE_FOR_STUDY, LEVEL_PRETENDED
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.versions import LEVEL_VARIABLE, highest_level, spoken_versions
 from quorate.protocol.peer import Hello
@@ -41,6 +42,8 @@ def make_hello(settings: NodeSettings, store: Store, bootstrap: Bootstrap) -> He
     level = highest_level(os.environ)
     if level != LEVEL_MAX:
         LEVEL_PRETENDED.say(variable=LEVEL_VARIABLE, level=level)
+    if settings.engine != DEFAULT_ENGINE:
+        ENGINE_FOR_STUDY.say(engine=settings.engine)
     return Hello(
         cluster_id=identity.cluster_id.hex(),
         node_id=settings.node_id,
@@ -54,6 +57,7 @@ def make_hello(settings: NodeSettings, store: Store, bootstrap: Bootstrap) -> He
         more_addresses=tuple(map(str, bootstrap.more_addresses)),
         began_with=fingerprint(str(bootstrap.logged or "")),
         level=level,
+        engine=settings.engine,
     )
 
 
@@ -105,7 +109,7 @@ def open_store(
         store, recovered = open_it(may_repair=True)
     damage = recovered.damage
     if damage is not None and not damage.is_hard_state_known:
-        # consensus/raft/repair.py could ask all voters, but the lost entries may include membership
+        # The engine could ask all voters, but the lost entries may include membership
         # changes, so the voters are unknown. The operator must decide.
         raise CorruptData(
             "hard state",
@@ -158,6 +162,7 @@ def _identity(text: str) -> tuple[str, str]:
 def _server_settings(settings: NodeSettings) -> ServerSettings:
     limits = settings.limits
     return ServerSettings(
+        engine_name=settings.engine,
         engine=EngineSettings(
             election_timeout_ms=settings.election_timeout_ms,
             heartbeat_ms=settings.heartbeat_ms,

@@ -291,6 +291,12 @@ VERSIONS_PRETENDED = Event(
     "for tests only",
 )
 
+ENGINE_FOR_STUDY = Event(
+    "engine_for_study",
+    WARNING,
+    "the {engine} engine is for study: it has fixed membership, and its formats may change",
+    "use the default engine for data that matters",
+)
 LEVEL_PRETENDED = Event(
     "level_pretended",
     WARNING,

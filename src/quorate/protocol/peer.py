@@ -11,6 +11,7 @@ Sans-IO, like ``connection.py``: no socket, no clock. Payloads are opaque, excep
             1: lowest version u16    2: address, text    3: clients' address, text
             4: further addresses, text, with commas      5: cluster feature level u16
             6: fingerprint of its address in the log u32 7: expected node u32
+            8: consensus engine, text; absent for raft
 
 The hello's own layout is fixed, because it is read before anything is agreed: later
 releases add fields, and unknown fields are skipped. Each side announces the protocol versions
@@ -58,6 +59,8 @@ _NODE: Final = Struct(">I")
 _LOWEST_VERSION, _ADDRESS, _CLIENT_ADDRESS, _MORE_ADDRESSES, _LEVEL, _BEGAN_WITH, _MEANT = range(
     1, 8
 )
+_ENGINE: Final = 8
+_IMPLIED_ENGINE: Final = "raft"
 # The checksum starts with the channel, which is known before the payload: no copy is needed.
 _CHANNEL_CRC: Final = tuple(crc32(bytes((channel,))) for channel in range(256))
 
@@ -83,6 +86,7 @@ class Hello(NamedTuple):
             or 0. Distinguishes an address change prepared in the log from a completed one.
         meant: the node that the sender expects at this address, or 0. Any other node must not
             accept the connection as its link.
+        engine: its consensus engine; links never cross engines.
     """
 
     cluster_id: str
@@ -98,6 +102,7 @@ class Hello(NamedTuple):
     level: int = 0
     began_with: int = 0
     meant: int = 0
+    engine: str = _IMPLIED_ENGINE
 
     @property
     def versions(self) -> str:
@@ -117,6 +122,7 @@ class Hello(NamedTuple):
         for other in self.more_addresses:  # as many as fit
             longer = b",".join((more, other.encode())) if more else other.encode()
             more = longer if len(longer) <= _ADDRESS_BYTES_MAX else more
+        engine = b"" if self.engine == _IMPLIED_ENGINE else self.engine.encode()
         head = _HELLO.pack(_MAGIC, self.version, self.node_id, self.incarnation, self.boot_nonce)
         return b"".join(
             (
@@ -137,6 +143,7 @@ class Hello(NamedTuple):
                     else ()
                 ),
                 *((_FIELD.pack(_MEANT, 4), _NODE.pack(self.meant)) if self.meant else ()),
+                *((_FIELD.pack(_ENGINE, len(engine)), engine) if engine else ()),
             )
         )
 
@@ -163,6 +170,7 @@ class Hello(NamedTuple):
             (level,) = _VERSION.unpack(fields.get(_LEVEL, bytes(_VERSION.size)))
             (began_with,) = _FINGERPRINT.unpack(fields.get(_BEGAN_WITH, bytes(_FINGERPRINT.size)))
             (meant,) = _NODE.unpack(fields.get(_MEANT, bytes(_NODE.size)))
+            engine = fields.get(_ENGINE, b"").decode() or _IMPLIED_ENGINE
         except (struct.error, KeyError, UnicodeDecodeError):
             raise RemoteProtocolError("a hello with damaged fields") from None
         longest = max(len(address), len(clients), len(more))
@@ -182,6 +190,7 @@ class Hello(NamedTuple):
             level,
             began_with,
             meant,
+            engine,
         )
 
 

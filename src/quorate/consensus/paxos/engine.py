@@ -94,7 +94,8 @@ class PaxosEngine(StudyEngine):
 
     def on_prepare(self, sender: int, message: Prepare) -> None:
         """Phase 1b: promise, unless a higher ballot or a lease forbids it."""
-        if not synod.may_promise(self.state.term, message.ballot):
+        is_repeated = message.ballot == self.state.term  # a ballot has only one proposer
+        if not is_repeated and not synod.may_promise(self.state.term, message.ballot):
             self.refuse(sender)
         elif self.may_follow(sender, is_forced=message.is_forced):
             self.promise(sender, message.ballot)

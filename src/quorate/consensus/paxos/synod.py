@@ -34,8 +34,8 @@ def next_ballot(above: int, rank: int, proposers: int) -> int:
 
 
 def may_promise(promised: int, ballot: int) -> bool:
-    """Phase 1b: a promise never falls. An equal ballot is a repeated request."""
-    return ballot >= promised
+    """Phase 1b: an acceptor promises only a ballot above all that it has promised."""
+    return ballot > promised
 
 
 def binding_proposal(accepted: Iterable[Proposal[Value]]) -> Proposal[Value] | None:

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.consensus.settings import DRIFT_PERCENT_MAX, DRIFT_PERCENT_MIN
 from quorate.errors import SettingsError
 from quorate.node.settings.access_settings import ACCESS_SETTINGS, check_access
@@ -174,6 +175,14 @@ SETTINGS: tuple[Setting, ...] = (
         "100ms",
         "TIME",
         "Interval of the leader's heartbeats; at most a third of the election timeout.",
+    ),
+    Setting(
+        "engine",
+        "engine",
+        OneOf(*ENGINES),
+        DEFAULT_ENGINE,
+        "NAME",
+        "Consensus engine, the same on all nodes: raft; or, for study, paxos or zab.",
     ),
     Setting(
         "reads",
@@ -344,6 +353,7 @@ class NodeSettings:
     tick_ms: int
     election_timeout_ms: int
     heartbeat_ms: int
+    engine: str
     reads: str
     clock_drift_percent: int
     drain_timeout_ms: int

@@ -1,6 +1,6 @@
-"""A toy: single-decree Paxos with two proposers and three acceptors, as a graph of configurations.
+"""Single-decree Paxos with two proposers and three acceptors, as a graph of configurations.
 
-An illustration of the theorems, not an engine: nothing of the product is built on it. Proposer 0
+The rules are the engine's (``consensus/paxos/synod.py``); this module schedules them. Proposer 0
 wants value 0, proposer 1 wants value 1. A step is one *visit*: a proposer's question travels to one
 acceptor, is answered, and the answer travels back, all at once; asynchrony is that visits happen
 in any order and arbitrarily late. Each proposer runs rounds:
@@ -22,6 +22,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
+
+from quorate.consensus.paxos import synod
 
 ACCEPTORS = 3
 QUORUM = 2
@@ -129,12 +131,14 @@ def _forget_visits(acceptor: Acceptor, number: int) -> Acceptor:
 
 def _prepare(proposer: Proposer, acceptor: Acceptor, number: int) -> tuple[Proposer, Acceptor]:
     wish, ballot, phase, agreed, heard, value, is_refused = proposer
-    is_granted = acceptor.promised < ballot
+    is_granted = synod.may_promise(acceptor.promised, ballot)
     if not is_granted:
         is_refused = True
     elif phase == PREPARING:  # a later promise changes nothing: the round has gone on
-        if acceptor.accepted > heard:
-            heard, value = acceptor.accepted, acceptor.value
+        if acceptor.accepted:
+            known = synod.Proposal(heard, value)
+            reported = synod.Proposal(acceptor.accepted, acceptor.value)
+            heard, value = synod.binding_proposal((known, reported)) or known
         agreed += 1
         if agreed == QUORUM:
             phase, agreed, heard = ACCEPTING, 0, 0
@@ -154,7 +158,7 @@ def _accept(proposer: Proposer, acceptor: Acceptor, number: int) -> tuple[Propos
     promised, accepted, value, prepared_by, offered_by = acceptor
     offered_by |= 1 << number
     ballot = proposer.ballot
-    if promised > ballot:
+    if not synod.may_accept(promised, ballot):
         proposer = proposer._replace(is_refused=True)
         return proposer, Acceptor(promised, accepted, value, prepared_by, offered_by)
     if proposer.agreed + 1 == QUORUM:
