@@ -3,6 +3,7 @@
     run                   run.py
     replay, shrink        scenarios.py
     mutants               mutants.py
+    compare               compare.py
     properties, faults    lists.py
 
 Exit codes: 0 no violation; 1 a violation; 2 usage error or invalid file.
@@ -12,7 +13,7 @@ from __future__ import annotations
 
 import click
 
-from quorate.cli.simulate import lists, mutants, run, scenarios
+from quorate.cli.simulate import compare, lists, mutants, run, scenarios
 
 
 class _InOrder(click.Group):
@@ -45,5 +46,6 @@ command.add_command(run.command)
 command.add_command(scenarios.replay)
 command.add_command(scenarios.shrink)
 command.add_command(mutants.command)
+command.add_command(compare.command)
 command.add_command(lists.properties)
 command.add_command(lists.faults)
