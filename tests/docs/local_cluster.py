@@ -28,14 +28,14 @@ def on_ports(text: str, base_port: int) -> str:
 
 
 @contextmanager
-def local_cluster(directory: Path) -> Iterator[int]:
+def local_cluster(directory: Path, *flags: str) -> Iterator[int]:
     """Run ``quorate up`` until the block ends; gives the base port. It must stop cleanly."""
     base_port = free_base_port()
     log = directory / "up.log"
     command = quorate_command("up", "--dir", str(directory / "data"), "--base-port", str(base_port))
     with log.open("wb") as out:
         up = subprocess.Popen(
-            command,
+            [*command, *flags],
             cwd=directory,
             env=environment(),
             stdin=subprocess.DEVNULL,

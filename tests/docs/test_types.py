@@ -14,7 +14,10 @@ from local_cluster import ROOT
 
 pytestmark = pytest.mark.process
 
-PROGRAMS = [*sorted((ROOT / "examples").glob("*.py")), Path(__file__).with_name("typed_program.py")]
+PROGRAMS = [
+    *sorted((ROOT / "examples").glob("*.py")),
+    *sorted(Path(__file__).parent.glob("typed_*.py")),
+]
 
 
 def output_of(*command: str | Path) -> str:

@@ -593,7 +593,7 @@ class Client:
     # ---- replicated objects (docs/objects.md) --------------------------------------------------
 
     @overload
-    def object(
+    def object(  # type: ignore[overload-overlap, unused-ignore]
         self,
         path: str,
         cls: type[S],

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from quorate import __version__, build_info
 from quorate.consensus.entry import Recovered
-from quorate.errors import CorruptData, DiskFull, QuorateError
+from quorate.errors import ClassMissing, CorruptData, DiskFull, QuorateError
 from quorate.identity.founding import answer_founded
 from quorate.identity.incarnations import start_of
 from quorate.identity.peer_checks import OLD_COPY, PeerChecks
@@ -50,6 +50,7 @@ from quorate.node.membership.joining import Joiner
 from quorate.node.membership.member_search import ASKED, MemberSearch, peer_addresses
 from quorate.node.membership.members import Members
 from quorate.node.membership.reconfig_relay import ReconfigRelay
+from quorate.node.object_watch import ObjectWatch
 from quorate.node.owner import Owner
 from quorate.node.peers.log_gaps import LogGapServer
 from quorate.node.peers.network import PeerNetwork
@@ -137,6 +138,7 @@ class Node:
         self._make_threads()
         self._manager = owner.service_manager()
         self._watch = self._make_watch()
+        self._object_watch = ObjectWatch(server.service.tree.host)
         own = make_hello(settings, store, bootstrap)
         server.introduce(own.node_id, own.address, own.client_address)
         self._api = self._make_api(own)
@@ -279,6 +281,7 @@ class Node:
             self._close()
             raise
         self._peers.start()
+        self._object_watch.start()  # the first turn may replay a call that never returns
         self._driver.start()
         self._watch.start()
         self._security.start()
@@ -550,6 +553,9 @@ class Node:
             events.SOCKET_TROUBLE.say(what=what, error=error, count=self._socket_errors)
             return
         self._driver.stop()
+        if isinstance(error, ClassMissing):
+            self._finish(exit_codes.exit_code(error), str(error))
+            return
         details = "".join(traceback.format_exception(error))
         self._finish(exit_codes.exit_code(error), f"{context.get('message')}\n{details}")
 
@@ -595,6 +601,7 @@ class Node:
 
     def _close(self) -> None:
         self._watch.stop()
+        self._object_watch.stop()
         self._driver.stop()
         self._security.stop()
         self._scrubber.stop()

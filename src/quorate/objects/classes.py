@@ -73,6 +73,7 @@ class ObjectClass:
         whole = Source(cls, with_conversion=True) if previous else source
         if found := findings(whole, {key for key, each in methods.items() if each.is_query}):
             raise InvalidClass("\n  ".join([f"{cls.__name__} cannot be replicated:", *found]))
+        self._files = frozenset(unit.file for unit in source.units)
         self.fingerprint = source.fingerprint()
         self.conversion = whole.fingerprint() if previous else 0
         effects = Effects(source, [part for part in parts if _is_record(part)])
@@ -194,15 +195,14 @@ class ObjectClass:
         return RAISED + codec.encode([name, None, {}])
 
     def is_deliberate(self, error: BaseException) -> bool:
-        """Whether the error is a refusal, or comes from a ``raise`` in the class's own module."""
+        """Whether the error is a refusal, or comes from a ``raise`` in the class's own source."""
         last = error.__traceback__
         if isinstance(error, Refused) or last is None:
             return True
         while last.tb_next is not None:
             last = last.tb_next
-        module = last.tb_frame.f_globals.get("__name__")
-        is_own = any(module == base.__module__ for base in self.cls.__mro__)
-        return is_own and last.tb_frame.f_code.co_code[last.tb_lasti] == _RAISE
+        code = last.tb_frame.f_code
+        return code.co_filename in self._files and code.co_code[last.tb_lasti] == _RAISE
 
 
 def _is_record(cls: type) -> bool:

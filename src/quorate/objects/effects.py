@@ -74,7 +74,7 @@ class Effects:
         """The lines of a function at which it has not changed anything yet."""
         lines: dict[int, bool] = {}
         for unit, each in self._functions if self._is_understood else ():
-            first = min(node.lineno for node in (each, *each.decorator_list))
+            first = min([each.lineno, *(node.lineno for node in each.decorator_list)])
             if (unit.file, first) == (code.co_filename, code.co_firstlineno):
                 self._walk(each.body, unit, lines, has_changed=False)
         return frozenset(line for line, is_clean in lines.items() if is_clean)

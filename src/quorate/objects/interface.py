@@ -150,7 +150,7 @@ class Interface:
     """
 
     def __init__(self, cls: type) -> None:
-        self.cls = next(each for each in cls.__mro__ if not issubclass(each, Shared))
+        self.cls: Any = next(each for each in cls.__mro__ if not issubclass(each, Shared))
         self.name = unversioned(self.cls.__name__)
         members: dict[str, Any] = {}
         declared: dict[str, bool] = {}  # an override inherits the declaration

@@ -1,7 +1,7 @@
 """The source code that a class's behaviour depends on, and its fingerprint.
 
-That is the class, its bases, and the functions, classes and constants of their modules that they
-name. Code in other modules is not read.
+That is the class, its bases, and the functions, classes and constants that they name. Only the
+same package and files in the same directory are read: libraries are not.
 """
 
 from __future__ import annotations
@@ -13,11 +13,12 @@ import inspect
 import sys
 from collections.abc import Iterator
 from hashlib import blake2b
+from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
 
 from quorate.errors import InvalidClass
-from quorate.objects import codec, declare
+from quorate.objects import codec, context, declare
 
 UNKNOWN: Final = object()
 CONVERSION: Final = "upgrade"
@@ -95,7 +96,7 @@ class Source:
             if thing in cls.__mro__ and not with_conversion:
                 unit.tree.body = [each for each in unit.tree.body if not _is_conversion(each)]
             for node in ast.walk(unit.tree):
-                found = unit.resolve(node) if isinstance(node, ast.Name) else UNKNOWN
+                found = unit.resolve(node) if _names_own(node, unit) else UNKNOWN
                 if _is_followed(found, thing.__module__):
                     things += [] if found in things else [found]
                 elif found is not UNKNOWN:
@@ -137,8 +138,26 @@ def _is_conversion(node: ast.stmt) -> bool:
     )
 
 
+def _is_near(module: str, other: str) -> bool:
+    """Whether two modules belong to one project."""
+    if module in (context.__name__, declare.__name__):
+        return False
+    files = [getattr(sys.modules.get(name), "__file__", None) or "" for name in (module, other)]
+    is_beside = all(files) and Path(files[0]).parent == Path(files[1]).parent
+    return is_beside or module.partition(".")[0] == other.partition(".")[0]
+
+
+def _names_own(node: ast.AST, unit: Unit) -> bool:
+    """Whether this is a name such as ``LIMIT``, or ``settings.LIMIT`` of the same project."""
+    if isinstance(node, ast.Attribute) and inspect.ismodule(owner := unit.resolve(node.value)):
+        return _is_near(owner.__name__, unit.thing.__module__)
+    return isinstance(node, ast.Name) and not node.id.startswith("__")
+
+
 def _is_followed(found: Any, module: str) -> bool:
-    if not (inspect.isfunction(found) or isinstance(found, type)) or found.__module__ != module:
+    if not (inspect.isfunction(found) or isinstance(found, type)) or not _is_near(
+        found.__module__, module
+    ):
         return False
     if isinstance(found, type) and not dataclasses.is_dataclass(found):
         try:

@@ -10,6 +10,9 @@ connection as the client sent them; they are not re-encoded for the leader, the 
     EXPIRE    kind u8 | as_of_ms i64 | epoch u64 | count u32 | count * (session i64 | node u32
               | incarnation u64 | connection u64)
     REAP      kind u8 | count u32 | count * (path: length u32, bytes)
+    SWITCH    kind u8 | epoch u64 | previous u32 | version u32 | fingerprint i64 | conversion i64
+              | length u32 | class
+    WAKE      kind u8 | length u32 | path
 
     identities    count u8 | count * (scheme: length u16, UTF-8 | id: length u16, UTF-8)
 
@@ -34,6 +37,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.handshake import PASSWORD_BYTES
+from quorate.tree.classes import Switch
 
 FRAMES: Final = 1
 OPEN: Final = 2
@@ -41,6 +45,8 @@ ATTACH: Final = 3
 IDENTITY: Final = 4
 EXPIRE: Final = 5
 REAP: Final = 6
+SWITCH: Final = 7
+WAKE: Final = 8
 
 DISCONNECT_ONLY: Final = -(1 << 60)
 
@@ -54,6 +60,8 @@ _IDENTITY_HEAD: Final = Struct(">BqQ")
 _EXPIRE_HEAD: Final = Struct(">BqQI")
 _SILENT_SESSION: Final = Struct(">qIQQ")
 _REAP_HEAD: Final = Struct(">BI")
+_SWITCH_HEAD: Final = Struct(">BQIIqqI")
+_WAKE_HEAD: Final = Struct(">BI")
 _PATH_LENGTH: Final = Struct(">I")
 _COUNT: Final = Struct(">B")
 _LENGTH: Final = Struct(">H")
@@ -119,7 +127,13 @@ class Reap(NamedTuple):
     paths: tuple[bytes, ...]
 
 
-Run: TypeAlias = Frames | Open | Attach | AddIdentities | Expire | Reap
+class Wake(NamedTuple):
+    """Tries the parked calls of an object again, because time has passed."""
+
+    path: bytes
+
+
+Run: TypeAlias = Frames | Open | Attach | AddIdentities | Expire | Reap | Switch | Wake
 
 
 def encode_frames_head(session_id: int, connection: int, length: int) -> bytes:
@@ -146,6 +160,15 @@ def encode_run(run: Run) -> bytes:
             assert len(sessions) <= _EXPIRE_MAX
             head = _EXPIRE_HEAD.pack(EXPIRE, as_of_ms, epoch, len(sessions))
             return head + b"".join(_SILENT_SESSION.pack(*session) for session in sessions)
+        case Switch(epoch, previous, version, fingerprint, conversion, name):
+            return (
+                _SWITCH_HEAD.pack(
+                    SWITCH, epoch, previous, version, fingerprint, conversion, len(name)
+                )
+                + name
+            )
+        case Wake(path):
+            return _WAKE_HEAD.pack(WAKE, len(path)) + path
         case Reap(paths):
             parts = [_REAP_HEAD.pack(REAP, len(paths))]
             for path in paths:
@@ -260,6 +283,21 @@ def _read_reap(payload: bytes, position: int) -> tuple[Run, int]:
     return Reap(tuple(paths)), position
 
 
+def _read_switch(payload: bytes, position: int) -> tuple[Run, int]:
+    _kind, epoch, previous, version, fingerprint, conversion, length = _SWITCH_HEAD.unpack_from(
+        payload, position
+    )
+    start = position + _SWITCH_HEAD.size
+    end = start + length
+    return Switch(epoch, previous, version, fingerprint, conversion, payload[start:end]), end
+
+
+def _read_wake(payload: bytes, position: int) -> tuple[Run, int]:
+    start = position + _WAKE_HEAD.size
+    end = start + _WAKE_HEAD.unpack_from(payload, position)[1]
+    return Wake(payload[start:end]), end
+
+
 _READERS: Final = {
     FRAMES: _read_frames,
     OPEN: _read_open,
@@ -267,4 +305,6 @@ _READERS: Final = {
     IDENTITY: _read_identity,
     EXPIRE: _read_expire,
     REAP: _read_reap,
+    SWITCH: _read_switch,
+    WAKE: _read_wake,
 }

@@ -36,12 +36,13 @@ from quorate.consensus.settings import EngineSettings
 from quorate.protocol.extensions import SocketAddress
 from quorate.protocol.members_text import ServerLine
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.replication.log_state import refuse_later_levels
+from quorate.replication.log_state import LEVEL_WITH_OBJECTS, refuse_later_levels
 from quorate.replication.replica import Replica
 from quorate.replication.timekeeper import is_for_timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, Turn
 from quorate.service.config_znode import Member, members_znode
 from quorate.service.counters import ChangedTimeout, ClosedConnection
+from quorate.service.object_upkeep import OFFERS, ObjectUpkeep
 from quorate.service.read_only_mode import READ_ONLY_MODE
 from quorate.service.reconfigurations import ReconfigRequest
 from quorate.service.service import ClientService
@@ -132,6 +133,11 @@ class CoordinationServer:
             settings=settings.service,
             random_bytes=random_bytes,
         )
+        self._objects: ObjectUpkeep | None = None
+        if settings.service.objects:
+            self._objects = ObjectUpkeep(
+                node_id, self.service.tree, settings.service.retired_classes
+            )
         self._excesses = self.service.tree.excesses
         self._reconfigurations = self.service.reconfigurations
         refuse_later_levels(recovered.entries, settings.replica.level_max)
@@ -173,6 +179,22 @@ class CoordinationServer:
         self.service.tick(now_ms)
         if self._are_members_due:
             self._publish_members()
+        if self._objects is not None:
+            self._keep_objects(self._objects)
+
+    def _keep_objects(self, upkeep: ObjectUpkeep) -> None:
+        replica, host, configuration = self.replica, self.service.tree.host, self.configuration()
+        host.time_ms = replica.timekeeper.clock.time_ms
+        host.date_ms = replica.log_state.date_ms(host.time_ms)
+        if host.wants_snapshot:
+            host.wants_snapshot = False
+            replica.ask_for_snapshot()
+        may_propose = (
+            replica.leadership.established and replica.log_state.level >= LEVEL_WITH_OBJECTS
+        )
+        epoch = replica.leadership.epoch if may_propose and not self._is_disk_full else 0
+        members = [node for node in configuration.members if node not in configuration.witnesses]
+        self.service.propose(upkeep.proposals(members, epoch, self._now_ms))
 
     def observe_clock(self, now_ms: int) -> None:
         """Report the time right before ``take``, after all input.
@@ -219,10 +241,14 @@ class CoordinationServer:
     def peer_opened(self, peer: int) -> None:
         """The link to this peer is up."""
         self.replica.peer_opened(peer)
+        if self._objects is not None:
+            self._objects.forget(peer)
 
     def peer_closed(self, peer: int) -> None:
         """The operating system closed the link to this peer."""
         self.replica.peer_closed(peer)
+        if self._objects is not None:
+            self._objects.forget(peer)
 
     def peer_received(self, peer: int, channel: int, payload: bytes) -> None:
         """Process a message from a peer.
@@ -232,6 +258,8 @@ class CoordinationServer:
         """
         if channel == Channel.NOTICE and not is_for_timekeeper(payload):
             self.service.receive_notice(peer, payload, self._now_ms)
+        elif self._objects is not None and channel == Channel.NOTICE and payload.startswith(OFFERS):
+            self._objects.receive(peer, payload, self._now_ms)
         else:
             self.replica.peer_received(peer, channel, payload)
 
@@ -380,6 +408,10 @@ class CoordinationServer:
     def _notify_leader(self, turn: ServerTurn) -> None:
         """Tell the leader which sessions were heard from; at most once a tick."""
         self._notice_due = False
+        if self._objects is not None and (offers := self._objects.take_notice(self._now_ms)):
+            for node in self.configuration().members:
+                if node != self.node_id:
+                    turn.sends.append((node, Channel.NOTICE, offers))
         leader = self.replica.leadership.leader
         if leader not in (NO_LEADER, self.node_id):
             notice = self.service.take_notice(self._now_ms)
@@ -515,6 +547,7 @@ class CoordinationServer:
             "leader": engine.leader,
             "behind_entries": max(0, behind),
             "voters": list(voters),
+            "objects": self._objects.status() if self._objects is not None else [],
             **self._clocks(),
             **self._membership(engine, configuration),
             "failures_tolerated": min(_failures_tolerated(half, alive) for half in halves)

@@ -30,6 +30,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from quorate.errors import InvariantBroken, RemoteProtocolError
+from quorate.objects.host import Host
 from quorate.protocol.connection import FrameKind
 from quorate.protocol.extensions import (
     OWN_CLIENT,
@@ -71,6 +72,7 @@ from quorate.service.batch import (
     Open,
     Reap,
     Run,
+    Wake,
     encode_frames_head,
     encode_run,
     read_run,
@@ -88,6 +90,7 @@ from quorate.service.reconfigurations import Reconfigurations
 from quorate.service.session_tracker import SessionTracker
 from quorate.service.settings import ServiceSettings
 from quorate.service.watch_requests import answer_watch_request, tell_withheld_events
+from quorate.tree.classes import Switch
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Owner, Session
 from quorate.tree.tree import Tree
@@ -171,7 +174,11 @@ class ClientService(RequestHandler):
         self._paused: dict[int, Client] = {}
         # Collaborators.
         self.watches = ClientWatches(settings.watches_per_connection_max, settings.watches_max)
-        self.tree = Tree(self.watches, exists_needs_read=settings.exists_needs_read)
+        self.tree = Tree(
+            self.watches,
+            exists_needs_read=settings.exists_needs_read,
+            host=Host(settings.objects, settings.skipped_calls),
+        )
         self.authenticator = Authenticator(settings, random_bytes)
         self.read_only = ReadOnlyMode(
             node_id, incarnation, random_bytes, is_allowed=settings.read_only
@@ -437,6 +444,11 @@ class ClientService(RequestHandler):
                 for client in clients:
                     client.answer_pings(self)
 
+    def propose(self, runs: list[Run]) -> None:
+        """Submit runs of the leader's own."""
+        for run in runs:
+            self._submit_run(run)
+
     def _submit_run(self, run: Run) -> None:
         self._parts.append((encode_run(run), b""))
 
@@ -483,6 +495,7 @@ class ClientService(RequestHandler):
             self._close(client, "this node loaded a snapshot")
         self._in_log_bytes, self._in_log_runs = self._queue.size_bytes, 0
         self.tree.restore(chunks)
+        self.tree.bind_classes()
         self._is_catching_up = True
         self.members.forget()
         if self._session_tracker.is_leading:
@@ -530,6 +543,10 @@ class ClientService(RequestHandler):
                 self._apply_identities(run, context)
             case Expire():
                 self._apply_expire(run, context)
+            case Switch():
+                self.tree.switch(run, context.epoch, context.date_ms)
+            case Wake():
+                self.tree.wake(run.path, context.date_ms)
             case Reap(paths):
                 for path in paths:
                     self.tree.reap(path, context.time_ms)

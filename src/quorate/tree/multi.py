@@ -14,6 +14,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple, TypeAlias
 
 from quorate.errors import RemoteProtocolError
+from quorate.objects.instance import Instance
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode
 from quorate.tree import writes
@@ -150,13 +151,17 @@ class _UndoSetData(NamedTuple):
     mtime: int
     since_ms: int
     version: int
+    instance: Instance | None
 
     @classmethod
     def of(cls, state: State, path: bytes) -> _UndoSetData | None:
         znode = state.find(path)
         if znode is None:
             return None
-        return cls(path, znode.data, znode.mzxid, znode.mtime, znode.since_ms, znode.version)
+        instance = state.objects[path].instance if path in state.objects else None
+        return cls(
+            path, znode.data, znode.mzxid, znode.mtime, znode.since_ms, znode.version, instance
+        )
 
     def undo(self, state: State) -> None:
         znode = state.find(self.path)
@@ -165,6 +170,8 @@ class _UndoSetData(NamedTuple):
             state.quotas.replace(state, self.path, znode, self.data, is_undo=True)
         znode.data, znode.mzxid, znode.mtime = self.data, self.mzxid, self.mtime
         znode.since_ms, znode.version = self.since_ms, self.version
+        if self.instance is not None:
+            state.objects[self.path].instance = self.instance
 
 
 _Undo: TypeAlias = _UndoCreate | _UndoDelete | _UndoSetData

@@ -203,6 +203,13 @@ class Quotas:
             return  # no quota covers these znodes
         self._admit(found_above(path, self._by_path), 1, size_of(data))
 
+    def free_bytes(self, path: bytes, at_most: int) -> int:
+        """By how much the data at ``path`` may grow under the hard limits."""
+        for quota in found_above(path, self._by_path):
+            if quota.limits.size_bytes_hard >= 0:
+                at_most = min(at_most, max(0, quota.limits.size_bytes_hard - quota.size_bytes))
+        return at_most
+
     def replace(
         self,
         state: ZnodeStore,

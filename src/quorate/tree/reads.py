@@ -24,13 +24,22 @@ from quorate.protocol.zookeeper import (
     OpCode,
     Permission,
 )
+from quorate.tree import objects
 from quorate.tree.acl import OPEN_ACL
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
 from quorate.tree.state import ROOT, State
 from quorate.tree.watching import Watches
 from quorate.tree.writes import require
-from quorate.tree.znode import PACKED_STAT_END, RECORD, Stored, Znode, encode_stat, unpack
+from quorate.tree.znode import (
+    PACKED_STAT_END,
+    RECORD,
+    Stored,
+    Znode,
+    encode_stat,
+    shown_data,
+    unpack,
+)
 
 # Xid, opcode, length of the path: unsigned, so that a negative one is too long.
 _HEAD: Final = Struct(">4xiiI").unpack_from
@@ -127,8 +136,8 @@ def _encode_data(xid: int, zxid: int, znode: Znode) -> bytes:
     data = znode.data
     children = znode.children
     owner = znode.ephemeral_owner
-    if owner < 0:  # containers and TTL znodes show none
-        owner = 0
+    if owner < 0:  # containers, TTL znodes and objects show none
+        owner, data = 0, shown_data(znode)
     size = len(data) if data else 0
     stat = _STAT_PACK(
         znode.czxid,
@@ -279,7 +288,7 @@ def _read_part(request: _Request, opcode: int, path: bytes) -> tuple[bytes, ...]
         return MULTI_HEADER.pack(-1, False, refused.code), INT.pack(refused.code)
     head = MULTI_HEADER.pack(opcode, False, 0)
     if opcode == OpCode.GET_DATA:
-        return head, encode_buffer(znode.data), encode_stat(znode)
+        return head, encode_buffer(shown_data(znode)), encode_stat(znode)
     return head, encode_strings(child_names(path, znode))
 
 
@@ -315,13 +324,17 @@ def _who_am_i(request: _Request, _: Reader) -> bytes:
     return request.reply(*parts)
 
 
+def _ask(request: _Request, reader: Reader) -> bytes:
+    return request.reply(objects.ask(request.state, request.session, reader.data, reader.at))
+
+
 def encode_stat_reply(xid: int, zxid: int, znode: Znode) -> bytes:
     """A whole reply whose body is a Stat: that of exists, setData and setACL."""
     data = znode.data
     children = znode.children
     owner = znode.ephemeral_owner
-    if owner < 0:  # containers and TTL znodes show none
-        owner = 0
+    if owner < 0:  # containers, TTL znodes and objects show none
+        owner, data = 0, shown_data(znode)
     return _STAT_REPLY_PACK(
         _STAT_REPLY_SIZE,
         xid,
@@ -350,4 +363,5 @@ _HANDLERS: Final[dict[int, _Handler]] = {
     OpCode.GET_EPHEMERALS: _get_ephemerals,
     OpCode.GET_ALL_CHILDREN_NUMBER: _get_all_children_number,
     OpCode.WHO_AM_I: _who_am_i,
+    OpCode.ASK: _ask,
 }

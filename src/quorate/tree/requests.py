@@ -21,6 +21,7 @@ from typing import Final
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.zookeeper import REPLY_HEADER, REPLY_SIZE, STAT, ErrorCode, OpCode
+from quorate.tree import objects
 from quorate.tree.acl import OPEN_ACL, Acl, Entry, read_acl
 from quorate.tree.multi import apply_multi, read_create, read_multi
 from quorate.tree.once import Handler, once_handler
@@ -204,3 +205,41 @@ HANDLERS: Final[dict[int, Handler]] = {
     OpCode.ONCE: once_handler(_ONCE),
 }
 """By opcode. Whatever is not here is UNIMPLEMENTED as a write (``check`` alone, for instance)."""
+
+
+def _waking(handler: Handler) -> Handler:
+    """Extend a write that may replace objects: their parked calls are tried when it is whole."""
+
+    def apply(
+        state: State,
+        txn: Transaction,
+        frames: bytes,
+        at: int,
+        stop: int,
+        xid: int,
+        with_reply: bool,
+    ) -> bytes:
+        reply = handler(state, txn, frames, at, stop, xid, with_reply)
+        if state.replaced:
+            for path in objects.publish(state):
+                if txn.zxid != state.zxid:  # else a multi has failed
+                    objects.wake(state, txn.watches, path, txn.zxid, txn.time_ms)
+        return reply
+
+    return apply
+
+
+_OBJECT_ONCE: Final[dict[int, Handler]] = {
+    **_ONCE,
+    OpCode.SET_DATA: _waking(apply_set_data),
+    OpCode.DELETE: _waking(apply_delete),
+    OpCode.MULTI: _waking(apply_multi_request),
+    OpCode.CALL: objects.apply_call,
+}
+
+OBJECT_HANDLERS: Final[dict[int, Handler]] = {
+    **HANDLERS,
+    **_OBJECT_ONCE,
+    OpCode.ONCE: once_handler(_OBJECT_ONCE),
+}
+"""While a class is active. Until then CALL is UNIMPLEMENTED, exactly as in releases without it."""

@@ -20,6 +20,7 @@ from typing import Final
 from zlib import crc32
 
 from quorate.errors import CorruptData, RemoteProtocolError
+from quorate.objects.instance import Instance
 from quorate.protocol.jute import Reader
 from quorate.tree.acl import OPEN_ACL, Acl, InternedAcls, read_acl
 from quorate.tree.digest import decode_session, hash_session
@@ -29,8 +30,10 @@ from quorate.tree.results import decode_results
 from quorate.tree.snapshot import (
     BLOCK,
     BLOCK_SIZE_MAX,
+    CLASS,
     END,
     HEAD,
+    KIND_CLASSES,
     KIND_END,
     KIND_HEAD,
     KIND_RESULTS,
@@ -42,9 +45,11 @@ from quorate.tree.snapshot import (
 )
 from quorate.tree.state import ROOT, UNDELETABLE, State
 from quorate.tree.znode import (
+    OBJECT_OWNER,
     RECORD,
     SINCE,
     WITH_SINCE,
+    ObjectZnode,
     Stored,
     Znode,
     encode_record,
@@ -90,6 +95,8 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
                 total += change
             elif kind == KIND_ZNODES:
                 total += _read_znodes(state, payload, records)
+            elif kind == KIND_CLASSES:
+                _read_classes(state, payload)
             elif kind == KIND_END:
                 expected = END.unpack_from(payload, 1)
             else:
@@ -145,6 +152,14 @@ def _read_head(state: State, payload: bytes) -> None:
     if zxid < 0:
         raise _Damaged(f"its zxid is {zxid}")
     state.zxid = zxid
+
+
+def _read_classes(state: State, payload: bytes) -> None:
+    at = 1
+    while at < len(payload):
+        version, fingerprint, size = CLASS.unpack_from(payload, at)
+        at += CLASS.size + size
+        state.classes[payload[at - size : at]] = (version, fingerprint)
 
 
 def _read_sessions(state: State, payload: bytes) -> int:
@@ -251,12 +266,17 @@ def _read_special(state: State, payload: bytes, at: int, path: bytes) -> tuple[Z
     acl = _read_acl(path, Reader(payload, acl_at, acl_end), state.acls) if acl_size else OPEN_ACL
     owner = counters.pop()
     znode = Znode(data, acl, czxid, ctime, owner)
+    if owner == OBJECT_OWNER:
+        instance = Instance.load(data or b"")
+        if instance.name not in state.classes:
+            raise _Damaged(f"the class of the object {path!r} is not active")
+        znode = state.objects[path] = ObjectZnode(instance, acl, czxid, ctime)
     znode.mzxid, znode.pzxid, znode.mtime = mzxid, pzxid, mtime
     znode.version, znode.cversion, znode.aversion, znode.sequence = counters
     if has_ttl(owner):
         znode.since_ms = SINCE.unpack_from(payload, acl_end)[0] if with_since else mtime
     znode.folded = hash_record(encode_record(path, znode))
-    if owner:
+    if owner and owner != OBJECT_OWNER:
         _link_owner(state, path, owner)
     return znode, end
 

@@ -9,11 +9,11 @@ Invariants (``check_state`` verifies them in tests):
     1. every znode but ``/`` has a parent, and is in its parent's ``children``, and vice versa;
     2. a znode with an ephemeral owner > 0 is in that living session's ``ephemerals``, and vice
        versa; it has no children;
-    3. ``containers`` holds exactly the paths whose owner is < 0;
+    3. ``containers`` and ``objects`` together hold exactly the paths whose owner is < 0;
     4. no zxid in a znode exceeds ``zxid``;
     5. a packed znode is plain: no children, open ACL, no owner, data that is not null;
     6. there are quotas while something is below ``QUOTA``, and their counts are correct;
-    7. ``needs_accounting`` while there are quotas or containers.
+    7. ``needs_accounting`` while there are quotas, containers or objects.
 """
 
 from __future__ import annotations
@@ -22,14 +22,18 @@ from collections.abc import Iterable
 from typing import Final
 
 from quorate.errors import InvariantBroken
+from quorate.objects.host import Host
+from quorate.objects.wire import pack_call
+from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.acl import OPEN_ACL, READ_ONLY_ACL, InternedAcls
 from quorate.tree.digest import Digest
 from quorate.tree.paths import parent_of
 from quorate.tree.quotas import BELOW_QUOTA, QUOTA, Excess, Quotas
+from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
 from quorate.tree.snapshot import Capture
 from quorate.tree.watching import EventSink
-from quorate.tree.znode import Stored, Znode, has_ttl, next_version, unpack
+from quorate.tree.znode import ObjectZnode, Stored, Znode, has_ttl, next_version, unpack
 
 ROOT: Final = b"/"
 SYSTEM: Final = b"/zookeeper"
@@ -47,6 +51,10 @@ class State:
         znodes: by path, packed or not.
         sessions: by id.
         containers: paths of containers and of znodes with a TTL.
+        objects: the replicated objects among the znodes.
+        classes: version and fingerprint of each active class, by name (``classes.py``).
+        replaced: paths of objects that this transaction created, deleted or set.
+        host: this node's classes; not state.
         acls: one object for equal ACLs; a cache, not state.
         digest_notes: the digest, with the znodes and sessions to rehash.
         capture: the running snapshot, if any.
@@ -60,19 +68,24 @@ class State:
     __slots__ = (
         "acls",
         "capture",
+        "classes",
         "containers",
         "digest_notes",
         "excesses",
         "exists_needs_read",
+        "host",
         "needs_accounting",
+        "objects",
         "quotas",
+        "replaced",
         "sessions",
         "time_ms",
         "znodes",
         "zxid",
     )
 
-    def __init__(self, *, exists_needs_read: bool = True) -> None:
+    def __init__(self, *, exists_needs_read: bool = True, host: Host | None = None) -> None:
+        self.host = host or Host()
         self.exists_needs_read = exists_needs_read
         self.acls = InternedAcls()
         self.capture: Capture | None = None
@@ -97,6 +110,9 @@ class State:
         self.znodes: dict[bytes, Stored] = {}
         self.sessions: dict[int, Session] = {}
         self.containers: dict[bytes, None] = {}
+        self.objects: dict[bytes, ObjectZnode] = {}
+        self.classes: dict[bytes, tuple[int, int]] = {}
+        self.replaced: dict[bytes, None] = {}
         self.digest_notes = Digest()
         self.quotas: Quotas | None = None
         self.needs_accounting = False
@@ -148,7 +164,10 @@ class State:
             if owner > 0:
                 self.sessions[owner].ephemerals.add(path)
             elif owner < 0:
-                self.containers[path] = None
+                if isinstance(znode, ObjectZnode):
+                    self.objects[path], self.replaced[path] = znode, None
+                else:
+                    self.containers[path] = None
                 self.needs_accounting = True
         if self.quotas is not None:
             self.quotas.added(self, path, znode)
@@ -169,7 +188,11 @@ class State:
             if owner > 0:
                 self.sessions[owner].ephemerals.discard(path)
             elif owner < 0:
-                del self.containers[path]
+                if isinstance(znode, ObjectZnode):
+                    del self.objects[path]
+                    self.replaced[path] = None
+                else:
+                    del self.containers[path]
                 self.update_accounting()
         if self.quotas is not None:
             self.quotas.removed(self, path, znode)
@@ -178,21 +201,41 @@ class State:
                 self.update_accounting()
 
     def update_accounting(self) -> None:
-        """Recompute ``needs_accounting`` after quotas or containers changed."""
-        self.needs_accounting = self.quotas is not None or bool(self.containers)
+        """Recompute ``needs_accounting`` after quotas, containers or objects changed."""
+        self.needs_accounting = (
+            self.quotas is not None or bool(self.containers) or bool(self.objects)
+        )
 
-    def account(self, path: bytes, znode: Znode, data: bytes | None) -> bytes | None:
-        """Update quotas and the TTL before ``znode`` gets new data; return the data to store.
+    def account(self, path: bytes, znode: Znode, data: bytes | None, date_ms: int) -> bytes | None:
+        """Update quotas, TTL and object before ``znode`` gets new data; return the data to store.
 
         Raises:
-            Refused: QUOTA_EXCEEDED; nothing happened.
+            Refused: QUOTA_EXCEEDED or BAD_ARGUMENTS; nothing happened.
         """
+        if self.objects and znode.ephemeral_owner:
+            if isinstance(znode, ObjectZnode):
+                return self._replace_object(path, znode, data or b"", date_ms)
+            if parent_of(path) in self.objects:  # a parked call
+                raise Refused(ErrorCode.BAD_ARGUMENTS)
         if self.quotas is not None:
             data = self.quotas.replace(self, path, znode, data)
         if has_ttl(znode.ephemeral_owner):
             self.touch(path, znode)
             znode.since_ms = self.time_ms
         return data
+
+    def _replace_object(self, path: bytes, znode: ObjectZnode, data: bytes, date_ms: int) -> bytes:
+        try:
+            new = znode.instance.replaced(data, pack_call(b"", self.time_ms, date_ms, self.zxid))
+        except MemoryError:
+            raise
+        except Exception:  # the class cannot decode it
+            raise Refused(ErrorCode.BAD_ARGUMENTS) from None
+        if self.quotas is not None:
+            self.quotas.replace(self, path, znode, new.pair[1])
+        self.touch(path, znode)
+        znode.instance, self.replaced[path] = new, None
+        return new.pair[1]
 
 
 class Transaction:
@@ -246,12 +289,14 @@ def check_state(state: State) -> None:
             session = state.sessions.get(owner)
             expect(session is not None and path in session.ephemerals, 2, path)
             expect(not znode.children, 2, path)
-        expect((owner < 0) == (path in state.containers), 3, path)
+        expect(
+            (owner < 0) == (path in state.containers or state.objects.get(path) is znode), 3, path
+        )
         expect(max(znode.czxid, znode.mzxid, znode.pzxid) <= state.zxid, 4, path)
     expect(children == len(state.znodes) - 1, 1, "children in total")
     expect(ephemerals == sum(len(s.ephemerals) for s in state.sessions.values()), 2, "in total")
-    expect(all(path in state.znodes for path in state.containers), 3, "in total")
+    expect(all(path in state.znodes for path in [*state.containers, *state.objects]), 3, "in total")
     expect(state.quotas is not None or not state.children_of(QUOTA), 6, QUOTA)
     expect(state.quotas is None or state.quotas.check(state), 6, QUOTA)
-    has_some = state.quotas is not None or bool(state.containers)
+    has_some = state.quotas is not None or bool(state.containers) or bool(state.objects)
     expect(state.needs_accounting == has_some, 7, "in total")

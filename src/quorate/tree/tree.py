@@ -10,7 +10,8 @@ from the log; and read frames of this replica's own clients. Output: reply frame
 Invariants: the same calls of the writing methods in the same order give the same ``digest`` on
 every replica, whatever is watched or read and whether replies are built or not; nothing that a
 client sends raises out of ``apply_frames``; ``zxid`` grows by one for each write that succeeded,
-each session that opened and each that ended, and for nothing else. A read, and the reply of a
+each session that opened and each that ended, each switch of a class and each retry that answered a
+parked call, and for nothing else. A read, and the reply of a
 refused write, carry the last applied zxid.
 
 Rejected: resolving writes at the leader and shipping idempotent transactions (ZAB). Deciding at
@@ -23,6 +24,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from struct import Struct
 from typing import Any, Final
 
+from quorate.objects.host import Host
+from quorate.objects.instance import Instance
 from quorate.protocol.zookeeper import (
     CONTAINER_OWNER,
     REPLY_HEADER,
@@ -32,18 +35,19 @@ from quorate.protocol.zookeeper import (
     EventType,
     OpCode,
 )
-from quorate.tree import reads
+from quorate.tree import classes, objects, reads
 from quorate.tree.acl import OPEN_ACL, Acl, Identities
+from quorate.tree.classes import Switch
 from quorate.tree.quotas import Excess
 from quorate.tree.refused import Refused
-from quorate.tree.requests import HANDLERS, apply_set_data
+from quorate.tree.requests import HANDLERS, OBJECT_HANDLERS, apply_set_data
 from quorate.tree.restore import restore_state
 from quorate.tree.sessions import Owner, Session
-from quorate.tree.snapshot import Capture
+from quorate.tree.snapshot import Capture, encode_classes
 from quorate.tree.state import State, Transaction
 from quorate.tree.watching import NullWatches, Watches
 from quorate.tree.writes import end_session, remove
-from quorate.tree.znode import Stored, Znode, has_ttl, unpack
+from quorate.tree.znode import Stored, Znode, has_ttl, hash_record, unpack
 
 _header_at: Final = Struct(">iii").unpack_from
 _SET_DATA: Final = int(OpCode.SET_DATA)
@@ -83,13 +87,21 @@ class Tree:
     Args:
         watches: notified of changes; must not influence the tree.
         exists_needs_read: ``exists`` needs READ permission.
+        host: this node's replicated classes.
     """
 
-    __slots__ = ("_state", "watches")
+    __slots__ = ("_state", "host", "watches")
 
-    def __init__(self, watches: Watches | None = None, *, exists_needs_read: bool = True) -> None:
+    def __init__(
+        self,
+        watches: Watches | None = None,
+        *,
+        exists_needs_read: bool = True,
+        host: Host | None = None,
+    ) -> None:
         self.watches: Watches = watches if watches is not None else NullWatches()
-        self._state = State(exists_needs_read=exists_needs_read)
+        self._state = State(exists_needs_read=exists_needs_read, host=host)
+        self.host = self._state.host
 
     # ---- reading -------------------------------------------------------------------------------
 
@@ -243,6 +255,7 @@ class Tree:
             return
         txn = Transaction(session, state.zxid, time_ms, self.watches)
         with_reply = out is not None
+        is_plain = not state.classes
         at, end = 0, len(frames)
         while at < end:
             head: tuple[int, int, int] = _header_at(frames, at) if end - at >= 12 else (-1, 0, 0)
@@ -254,9 +267,11 @@ class Tree:
                 return
             try:
                 txn.zxid = state.zxid + 1
-                if opcode == _SET_DATA:  # a direct call does not box its arguments
+                if opcode == _SET_DATA and is_plain:  # a direct call does not box its arguments
                     reply = apply_set_data(state, txn, frames, at, stop, xid, with_reply)
-                elif (handler := HANDLERS.get(opcode)) is not None:
+                elif (
+                    handler := (HANDLERS if is_plain else OBJECT_HANDLERS).get(opcode)
+                ) is not None:
                     reply = handler(state, txn, frames, at, stop, xid, with_reply)
                 else:
                     raise Refused(_UNIMPLEMENTED)
@@ -317,11 +332,42 @@ class Tree:
 
     def _is_reapable(self, path: bytes, time_ms: int, *, with_containers: bool = True) -> bool:
         znode = self._state.znodes.get(path)
-        if not isinstance(znode, Znode) or znode.ephemeral_owner >= 0 or znode.children:
+        if not isinstance(znode, Znode) or path not in self._state.containers or znode.children:
             return False
         if znode.ephemeral_owner == CONTAINER_OWNER:
             return with_containers and znode.sequence > 0
         return time_ms - znode.since_ms > znode.ephemeral_owner - TTL_OWNER
+
+    # ---- replicated objects --------------------------------------------------------------------
+
+    def instance(self, path: bytes) -> Instance | None:
+        """The object at ``path`` as of the last whole transaction. Other threads may call this."""
+        return self.host.instances.get(path)
+
+    def class_version(self, name: bytes) -> int:
+        """The version of a class that the cluster runs; 0: none."""
+        return classes.active_version(self._state, name)
+
+    def why_not_switch(self, run: Switch) -> str:
+        """Why this switch would have no effect now; empty if it would succeed."""
+        converted = classes.convert_all(self._state, run, self.host.date_ms)
+        return converted if isinstance(converted, str) else ""
+
+    def switch(self, run: Switch, epoch: int, date_ms: int) -> None:
+        """Apply a switch of a class; raises ``ClassMissing`` if this node lacks its code."""
+        classes.switch(self._state, self.watches, run, epoch, date_ms)
+
+    def wake(self, path: bytes, date_ms: int) -> None:
+        """Try the parked calls of an object again, because time has passed."""
+        state = self._state
+        if path in state.objects and objects.wake(
+            state, self.watches, path, state.zxid + 1, date_ms
+        ):
+            state.zxid += 1
+
+    def bind_classes(self) -> None:
+        """After ``restore``, before use; raises ``ClassMissing`` if this node lacks some code."""
+        classes.bind(self._state)
 
     # ---- copies and comparison -----------------------------------------------------------------
 
@@ -333,7 +379,13 @@ class Tree:
         state = self._state
         if state.capture is not None:
             state.capture.close()
-        state.capture = Capture(state.znodes, state.sessions, state.zxid, self._forget_capture)
+        state.capture = Capture(
+            state.znodes,
+            state.sessions,
+            state.zxid,
+            encode_classes(state.classes),
+            self._forget_capture,
+        )
         return state.capture
 
     def _forget_capture(self) -> None:
@@ -388,4 +440,5 @@ class Tree:
         Costs about 3 us for each znode changed since the last call.
         """
         state = self._state
-        return state.digest_notes.fold(state.znodes, state.sessions, state.zxid)
+        digest = state.digest_notes.fold(state.znodes, state.sessions, state.zxid)
+        return digest ^ hash_record(encode_classes(state.classes)) if state.classes else digest

@@ -82,7 +82,7 @@ def set_data(
     if version not in (-1, present):
         raise Refused(ErrorCode.BAD_VERSION)
     if state.needs_accounting:
-        data = state.account(path, znode, data)
+        data = state.account(path, znode, data, txn.time_ms)
     # State.touch and next_version, inlined on the hot path.
     if state.capture is not None:
         state.capture.keep_znode(path, znode)
@@ -161,7 +161,7 @@ def create(
         raise Refused(ErrorCode.NODE_EXISTS if path == ROOT else ErrorCode.BAD_ARGUMENTS)
     if path in state.znodes:
         raise Refused(ErrorCode.NODE_EXISTS)
-    if parent.ephemeral_owner > 0:
+    if parent.ephemeral_owner and (parent.ephemeral_owner > 0 or parent_path in state.objects):
         raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
     if state.quotas is not None:
         state.quotas.admit(path, data)

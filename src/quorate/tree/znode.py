@@ -23,6 +23,7 @@ from hashlib import blake2b
 from struct import Struct
 from typing import Final, TypeAlias
 
+from quorate.objects.instance import Instance
 from quorate.protocol.zookeeper import CONTAINER_OWNER, STAT
 from quorate.tree.acl import OPEN_ACL, Acl
 
@@ -32,6 +33,9 @@ VERSION_MIN: Final = -(2**31)
 RECORD: Final = Struct(">iiiqqqqqiiiqq")
 """Lengths of path, data (-1: null) and ACL (0: open); czxid, mzxid, pzxid, ctime, mtime; version,
 cversion, aversion; sequence, ephemeral owner. Then the path, the data and the ACL themselves."""
+
+OBJECT_OWNER: Final = CONTAINER_OWNER + 1
+"""Marks a replicated object; the data in its record is ``Instance.record``."""
 
 WITH_SINCE: Final = 1 << 30
 SINCE: Final = Struct(">q")
@@ -83,13 +87,33 @@ class Znode:
         self.folded: int | bytes = 0
 
 
+class ObjectZnode(Znode):
+    """A replicated object (``objects.py``). ``data`` is its base, which quotas count.
+
+    ``waiting`` indexes its parked calls, as they were at ``waiting_cversion``.
+    """
+
+    __slots__ = ("instance", "waiting", "waiting_cversion")
+
+    def __init__(self, instance: Instance, acl: Acl, zxid: int, time_ms: int) -> None:
+        super().__init__(instance.pair[1], acl, zxid, time_ms, OBJECT_OWNER)
+        self.instance = instance
+        self.waiting: dict[bytes, list[bytes]] = {}
+        self.waiting_cversion: int | None = None
+
+
+def shown_data(znode: Znode) -> bytes | None:
+    """The data as clients read it: for an object its present state, encoded on demand."""
+    return znode.instance.data() if isinstance(znode, ObjectZnode) else znode.data
+
+
 Stored: TypeAlias = Znode | bytes
 """A znode as the tree keeps it: an object, or packed."""
 
 
 def has_ttl(owner: int) -> bool:
     """Whether a znode with this ephemeral owner has a TTL."""
-    return CONTAINER_OWNER < owner < 0
+    return OBJECT_OWNER < owner < 0
 
 
 def pack_new(path: bytes, data: bytes, zxid: int, time_ms: int) -> bytes:
@@ -155,8 +179,8 @@ def encode_stat(znode: Stored) -> bytes:
     data = znode.data
     children = znode.children
     owner = znode.ephemeral_owner
-    if owner < 0:  # containers and TTL znodes show none
-        owner = 0
+    if owner < 0:  # containers, TTL znodes and objects show none
+        owner, data = 0, shown_data(znode)
     return STAT.pack(
         znode.czxid,
         znode.mzxid,
@@ -180,9 +204,12 @@ def encode_record(path: bytes, znode: Stored) -> bytes:
     acl = b"" if znode.acl is OPEN_ACL else znode.acl.wire
     acl_size = len(acl)
     owner = znode.ephemeral_owner
-    if znode.since_ms != znode.mtime and has_ttl(owner):
-        acl_size = len(znode.acl.wire) | WITH_SINCE
-        acl = znode.acl.wire + SINCE.pack(znode.since_ms)
+    if owner < 0:
+        if isinstance(znode, ObjectZnode):
+            data = znode.instance.record()
+        elif znode.since_ms != znode.mtime and has_ttl(owner):
+            acl_size = len(znode.acl.wire) | WITH_SINCE
+            acl = znode.acl.wire + SINCE.pack(znode.since_ms)
     return b"".join(
         (
             RECORD.pack(

@@ -57,7 +57,7 @@ def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
     def load(text: str) -> ObjectClass:
         number = next(numbers)
         file = tmp_path / str(number) / f"boxes_{number}.py"
-        file.parent.mkdir()
+        file.parent.mkdir(exist_ok=True)
         file.write_text(HEAD + text, encoding="utf-8-sig", newline="\r\n")
         return load_classes(f"{file}:Box")[0]
 
@@ -93,6 +93,15 @@ def test_or_4_what_would_differ_between_nodes_is_refused(load: Load, words: str,
     """With file, line and remedy."""
     with pytest.raises(quorate.InvalidClass, match=rf"boxes_0.py:(9|20|21): .*{words}"):
         load(box(body))
+
+
+def test_helpers_in_neighbouring_files_are_read_too(load: Load, tmp_path: Path) -> None:
+    """The finding names their file."""
+    (tmp_path / "0").mkdir()
+    (tmp_path / "0" / "box_tools.py").write_text("import time\ndef now(): return time.time()\n")
+    with pytest.raises(quorate.InvalidClass, match=r"box_tools\.py:2: time\.time"):
+        load("import box_tools" + box("return box_tools.now()"))
+    del sys.modules["box_tools"]
 
 
 def test_deterministic_code_is_accepted(load: Load) -> None:
