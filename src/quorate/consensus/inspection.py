@@ -1,7 +1,7 @@
 """Read-only views of an engine and its messages, for tools that show a run.
 
 The base ``Inspector`` works with any engine, from its statistics and the fields of its messages.
-An engine's own subclass adds votes, timers and the terms of its paper; ``registry.py`` finds it.
+An engine's ``INSPECTOR`` adds votes, timers and the terms of its paper; ``registry.py`` finds it.
 
 Invariant: inspecting an engine does not change it.
 """
@@ -15,7 +15,7 @@ from quorate.consensus.engine import Message
 
 
 class Purpose(Enum):
-    """What a message is for. The first value of both kinds of vote says whether it is granted."""
+    """What a message is for. A vote is a refusal if its first value is False."""
 
     PRE_VOTE_REQUEST = "pre-vote request"
     PRE_VOTE = "pre-vote"
@@ -91,12 +91,3 @@ class Inspector:
         purpose = Purpose.DATA if hasattr(message, "entries") else Purpose.ROUTINE
         values = tuple(getattr(message, name) for name in names)
         return MessageView(kind, purpose, ", ".join([kind, *parts]), 0, values)
-
-
-def inspector(name: str) -> Inspector:
-    """What describes the state and messages of the engine called ``name``."""
-    if name == "raft":
-        from quorate.consensus.raft.inspection import RaftInspector  # noqa: PLC0415 - registry
-
-        return RaftInspector()
-    return Inspector()

@@ -12,6 +12,7 @@ from typing import Final, cast
 from quorate.consensus.common import codec
 from quorate.consensus.engine import Draw, Engine
 from quorate.consensus.entry import Recovered
+from quorate.consensus.inspection import Inspector
 from quorate.consensus.membership import Configuration
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import CorruptData, SettingsError, WrongDirectory
@@ -63,6 +64,14 @@ def create_engine(
         now_ms=now_ms,
     )
     return engine
+
+
+def inspector(name: str) -> Inspector:
+    """What describes the state and messages of the engine called ``name``."""
+    if name not in ENGINES:
+        return Inspector()
+    found: Inspector = import_module(f"quorate.consensus.{name}.inspection").INSPECTOR
+    return found
 
 
 def engine_of(hard_state: bytes | None) -> str | None:

@@ -17,6 +17,7 @@ OPERATIONS_MAX = 8
 _FRAME_HEAD = struct.Struct(">Iii")  # length, xid, operation
 _ONCE_HEAD = struct.Struct(">16xi")  # the operation that it wraps
 _LENGTH = struct.Struct(">I")
+_ONCE_HEAD = struct.Struct(">16xi")  # serial numbers, the wrapped operation
 _RUNS: dict[type, str] = {
     batch.Open: "open session",
     batch.Attach: "resume session",
@@ -53,6 +54,8 @@ def _operations(payload: bytes, shows_paths: bool) -> Iterator[str]:
         while at < len(frames):
             length, _, code = _FRAME_HEAD.unpack_from(frames, at)
             body = frames[at + _FRAME_HEAD.size : at + _LENGTH.size + length]
+            if code == OpCode.ONCE:
+                code, body = _ONCE_HEAD.unpack_from(body)[0], body[_ONCE_HEAD.size :]
             if code == OpCode.ONCE:
                 code, body = _ONCE_HEAD.unpack_from(body)[0], body[_ONCE_HEAD.size :]
             if code in _WITH_PATH and shows_paths:

@@ -21,8 +21,9 @@ from typing import Any, TypeAlias, cast
 
 from quorate.consensus.engine import Effects, Engine, Event, Message
 from quorate.consensus.entry import Entry, EntryKind, Persist, Recovered
-from quorate.consensus.inspection import Inspector, MessageView, Purpose, inspector
+from quorate.consensus.inspection import Inspector, MessageView, Purpose
 from quorate.consensus.membership import Configuration
+from quorate.consensus.registry import inspector
 from quorate.errors import RemoteProtocolError
 from quorate.replication.batch import decode_entry
 from quorate.replication.turn import Channel
@@ -207,6 +208,8 @@ class RunWriter:
             return ""
         if entry.kind == EntryKind.CONFIGURATION:
             members = Configuration.decode(entry.payload)
+            if members.is_planned:
+                return "plan " + ",".join(map(str, members.next_voters))
             halves = [half for half in (members.outgoing, members.voters) if half]
             return "voters " + "+".join(",".join(map(str, half)) for half in halves)
         try:

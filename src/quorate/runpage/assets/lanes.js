@@ -111,6 +111,8 @@ class Lanes {
   targets = [];  // what was drawn and can be pointed at: { item, path, describe }
   hovered = null;
   hint = "";
+  inputs = [];  // of the picture on the canvas
+  isFar = false;
 
   constructor(view, theme, canvas, heightAvailable) {
     const run = view.run;
@@ -144,21 +146,30 @@ class Lanes {
 
   draw() {
     const { view, run, pen, theme, height } = this;
+    // From afar, the moment makes no visible difference.
+    const inputs = [view.left, view.zoom, view.scale, view.focus, this.hovered, this.isFar || view.now];
+    if (inputs.every((input, i) => input === this.inputs[i])) return;
+    this.inputs = inputs;
     const from = view.timeAt(0), to = view.timeAt(view.width), visible = all => all.between(from, to);
+    const distinct = all => this.thinned(visible(all));
     this.targets = [];
     pen.bar(theme.panel, 0, view.width, height / 2, height);
     this.drawAxis();
-    visible(run.index.requests).forEach(request => this.drawRequest(request));
-    this.drawFaults(visible(run.index.faults), visible(run.index.cuts));
-    const periods = run.index.periods.map(visible);
-    run.ids.forEach((id, lane) => this.drawLane(this.y(id), periods[lane]));
+    distinct(run.index.requests).forEach(request => this.drawRequest(request));
+    this.drawFaults(distinct(run.index.faults), distinct(run.index.cuts));
+    run.ids.forEach((id, lane) => this.drawLane(this.y(id), distinct(run.index.periods[lane])));
     this.drawMessages(run.index.messages.map(visible), from);
-    const x = Math.round(view.x(view.now));
-    pen.opacity = view.now < run.end ? 0.6 : 0;  // the future is dimmed
-    pen.bar(theme.panel, x, view.width, height / 2 + AXIS_HEIGHT, height);
-    pen.opacity = 1;
-    pen.line(theme.ink, 1.5, [x, 22, x, height]);
-    pen.polygon(theme.ink, [x - 5, 19, x + 5, 19, x, 27]);
+  }
+
+  /** In a crowded row, leave out what ends within a few pixels of its neighbour, except leaders. */
+  thinned(items) {
+    if (items.length < this.view.width / 8) return items;
+    const edges = [];
+    return items.filter(({ end, role, row = 0 }) => {
+      const x = this.view.x(end), isKept = role === "L" || !(x < edges[row] + 3);
+      if (isKept) edges[row] = x;
+      return isKept;
+    });
   }
 
   /** Ticks at the roundest time within each part of the axis, so that they move with it. */
@@ -206,7 +217,8 @@ class Lanes {
       const x = places[i];
       const describe = () => faults.filter(each => each.at === fault.at).map(each => each.words).join("\n");
       pen.text(theme.ink, fault.words, x + 10, places[i + 1] - 8, y, theme.panel);
-      pen.polygon(theme.ink, [x, y - 6, x + 5, y, x, y + 6, x - 5, y]);
+      if (faults.length > view.width / 8) pen.bar(theme.soft, x, x, y, 12);
+      else pen.polygon(theme.ink, [x, y - 6, x + 5, y, x, y + 6, x - 5, y]);
       this.targets.push({ item: fault, path: [x, y - 5, x, y + 5], describe });
     });
   }
@@ -243,6 +255,7 @@ class Lanes {
       if (isCrowded || shown.flat().length + messages.length > MESSAGES_MAX) break;
       shown.unshift(messages);
     }
+    this.isFar = shown.length <= DATA;
     shown.flat().forEach(message => this.drawMessage(message));
     const omitted = ["messages", "all messages", "all messages", "heartbeats"][shown.length];
     this.hint = [
@@ -280,7 +293,7 @@ class Lanes {
       pen.cross(theme.ink, x1, y1, isFaint ? 2.5 : 4);
     }
     if (purpose === "vote") this.drawVote(message, ...along(20 / Math.abs(y1 - y0)));
-    if (message.at < view.now && view.now < message.end) {
+    if (!this.isFar && message.at < view.now && view.now < message.end) {
       pen.dot(theme.ink, ...along((view.x(view.now) - x0) / (x1 - x0)), isFaint ? 2.5 : 4);
     }
     pen.opacity = 1;
@@ -294,7 +307,7 @@ class Lanes {
     const { pen, theme } = this, fill = breaksRule ? theme.bad : theme.epoch(epoch);
     if (breaksRule) pen.polygon(fill, [x, y - 17, x + 15, y + 9, x - 15, y + 9]);
     pen.dot(fill, x, y, 8);
-    if (values[0]) {
+    if (isGranted({ values })) {
       pen.line(theme.inkOn(fill), 1.8, [x - 3.5, y, x - 1, y + 3, x + 3.5, y - 3]);
     } else {
       pen.dot(theme.panel, x, y, 6.5);

@@ -36,6 +36,7 @@ function changedLog(log, [keep, ...added]) {
   return ranges;
 }
 
+const isGranted = vote => vote.values[0] !== false;
 const votersOf = ({ voters = [], outgoing = [] }) =>
   [...new Set([...voters, ...outgoing])].sort((a, b) => a - b);
 
@@ -60,7 +61,7 @@ class Run {
   states = new Map();  // by node
   labels = new Map();  // by "index/epoch"
   commits = new Map();  // by index: when any node first knew it to be committed
-  votes = new Map();  // by "purpose/candidate/epoch": the replies that arrived
+  votes = new Map();  // by "candidate/epoch": the replies that arrived
   requestsByNumber = new Map();
   messages = [];
   duplicates = [];
@@ -164,14 +165,14 @@ class Run {
     message.end = this.at;
     message.fate = fate;
     message.walls = fate === "cut" ? this.cuts.at(-1)?.walls : null;
-    if (fate === "arrived" && message.purpose.endsWith("vote")) {
-      const vote = { line: this.line, voter: message.from, isGranted: !!message.values[0] };
-      this.votesFor(message.purpose, message.to, message.epoch).push(vote);
+    if (fate === "arrived" && message.purpose === "vote") {
+      const vote = { line: this.line, voter: message.from, isGranted: isGranted(message) };
+      this.votesFor(message.to, message.epoch).push(vote);
     }
   }
 
-  votesFor(purpose, candidate, epoch) {
-    const key = `${purpose}/${candidate}/${epoch}`;
+  votesFor(candidate, epoch) {
+    const key = `${candidate}/${epoch}`;
     if (!this.votes.has(key)) this.votes.set(key, []);
     return this.votes.get(key);
   }

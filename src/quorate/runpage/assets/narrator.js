@@ -4,6 +4,8 @@
 const MAJOR = 1, MINOR = 2;
 const REASONS = {
   epoch: "epoch",
+  "votes for": "votes for",
+  "vote noun": "vote",
   start: "There is no leader yet. The ring around each node shows the time until it campaigns.",
   candidate: "It needs the support of a majority.",
   leader: "Only the leader adds entries to the log.",
@@ -131,6 +133,7 @@ class Narrator {
       this.say(MINOR, `Node ${id} hears no leader and asks whether it could win.`, "pre-vote");
     } else if (role === "C") {
       election.candidates.add(id);
+      election.voters = votersOf(old.members).length;
       this.say(MAJOR, `Node ${id} campaigns for ${name}.`, "candidate");
     } else if (role === "L") {
       const other = election.leader;
@@ -167,7 +170,7 @@ class Narrator {
     if (purpose === "vote request" && this.run.vocabulary["up to date"]) {
       this.election(epoch).logEnds.set(from, values);
     } else if (purpose === "vote") {
-      if (values[0]) this.granted(message);
+      if (isGranted(message)) this.granted(message);
       else this.refused(message);
     } else if (purpose === "election") {
       this.say(MINOR, `Node ${from} to node ${to}: ${describeMessage(message)}.`);
@@ -177,7 +180,7 @@ class Narrator {
   granted(message) {
     const { from, to, epoch } = message, election = this.election(epoch);
     const earlier = election.votes.get(from) ?? to;
-    const headline = `Node ${from} votes for node ${to} in ${this.named(epoch)}`;
+    const headline = `Node ${from} ${this.run.vocabulary["votes for"]} node ${to} in ${this.named(epoch)}`;
     election.votes.set(from, to);
     if (earlier !== to && this.run.vocabulary["one vote"]) {
       this.sayBroken(`${headline}, although it has voted for node ${earlier}.`, "one vote", [from]);
@@ -221,8 +224,11 @@ class Narrator {
       const headline = words ? `The network is cut: ${words}.` : "All links work.";
       this.say(MAJOR, headline, words && "cut", { at, line });
     }
-    for (const [epoch, { candidates, leader, lastRefusal }] of this.elections) {
-      if (leader || candidates.size < 2 || !lastRefusal || !this.elections.has(epoch + 1)) continue;
+    for (const [epoch, { candidates, votes, voters, leader, lastRefusal }] of this.elections) {
+      const hasMajority = id => 1 + [...votes.values()].filter(to => to === id).length > voters / 2;
+      const isOver = this.elections.get(epoch + 1)?.candidates.size;
+      if (leader || !isOver || !lastRefusal || candidates.size < 2) continue;
+      if ([...candidates].some(hasMajority)) continue;  // the votes came too late
       const headline = `Split vote: nodes ${listed([...candidates].sort((a, b) => a - b))} `
         + `compete for ${this.named(epoch)}, and none gets a majority.`;
       this.say(MAJOR, headline, "split", { at: lastRefusal.at, line: lastRefusal.line });

@@ -33,13 +33,12 @@ class Panels {
     Object.assign(this, { view, theme, run: view.run });
   }
 
-  /** Rebuild an element's children only if their data has changed; returns whether it has. */
-  fill(id, data, build) {
-    const key = JSON.stringify(data);
-    if (this.shown.get(id) === key) return false;
-    this.shown.set(id, key);
-    $(id).replaceChildren(...data.map(build));
-    return true;
+  /** Give an element one child per item, and rebuild only the children whose item has changed. */
+  fill(id, items, build) {
+    const parent = $(id), keys = items.map(item => JSON.stringify(item)), old = this.shown.get(id);
+    this.shown.set(id, keys);
+    if (old?.length !== keys.length) return parent.replaceChildren(...items.map(build));
+    keys.forEach((key, i) => key === old[i] || parent.children[i].replaceWith(build(items[i])));
   }
 
   coloured(target, epoch) {
@@ -111,7 +110,7 @@ class Panels {
       const state = states[lane], { isUp, role, epoch, vote } = state;
       const classes = { node: true, down: !isUp, leader: role === "L", named: named.includes(id),
         focus: id === view.focus };
-      const voted = vote && role === "F" ? ` · vote: ${vote}` : "";
+      const voted = vote && role === "F" ? ` · ${run.vocabulary["vote noun"]}: ${vote}` : "";
       return {
         id, epoch, role: roleName(id, state), votes: this.votesOf(id, state),
         detail: isUp ? `${run.vocabulary.epoch} ${epoch}${voted}` : "",
@@ -126,8 +125,9 @@ class Panels {
       row.dataset.node = id;
       return this.coloured(row, epoch);
     });
-    states.forEach(({ due, timeout }, lane) => {
-      const share = due && clamp((due - view.now) / timeout, 0, 1);
+    states.forEach(({ due, timeout, members }, lane) => {
+      const isRunning = due && votersOf(members).includes(run.ids[lane]);
+      const share = isRunning ? clamp((due - view.now) / timeout, 0, 1) : 0;
       $("nodes").children[lane].firstChild.style.setProperty("--left", `${Math.round(share * 100)}%`);
     });
   }
@@ -136,7 +136,7 @@ class Panels {
   votesOf(id, { role, epoch, members }) {
     if (role !== "C") return [];
     const replies = new Map([[id, "yes"]]);
-    for (const { line, voter, isGranted } of this.run.votesFor("vote", id, epoch)) {
+    for (const { line, voter, isGranted } of this.run.votesFor(id, epoch)) {
       if (line <= this.view.line) replies.set(voter, isGranted ? "yes" : "no");
     }
     return votersOf(members).map(voter => [voter, replies.get(voter) ?? ""]);
@@ -181,7 +181,7 @@ class Panels {
     } else {
       const label = (this.run.labels.get(`${index}/${epoch}`) ?? "withheld") || "no-op";
       const word = this.run.vocabulary.epoch;
-      const short = label.startsWith("voters") && this.run.ids.at(-1) < 10 && label.length > 14
+      const short = /^(voters|plan) [\d,+]{8,}$/.test(label) && this.run.ids.at(-1) < 10
         ? label.replaceAll(",", "") : label.replace(/; .*/s, " …");
       const [verb, ...rest] = short.split(" ");
       cell.append(element("b", "", verb), element("span", "", rest.join(" ")),
@@ -195,6 +195,8 @@ class Panels {
     const { run, view } = this, percent = at => `${at / run.end * 100}%`;
     const from = view.timeAt(0), to = view.timeAt(view.width);
     Object.assign($("window").style, { left: percent(from), width: percent(to - from) });
+    $("future").style.left = `${Math.round(clamp(view.x(view.now), -9, view.width + 9))}px`;
+    $("future").className = view.now < run.end ? "dimmed" : "";
     $("cursor").style.left = percent(view.now);
     $("clock").textContent = $("overview").ariaValueText = seconds(view.now);
     $("overview").ariaValueNow = view.now / 1e6;

@@ -1,7 +1,7 @@
 // What the reader is looking at: the moment, the time axis, zoom and playback. No drawing.
 
 const SPEEDS = [0.25, 0.5, 1, 2, 4, 8, 16];
-const ZOOM_USUAL = 8, ZOOM_MAX = 1e6;  // pixels per unit of the time axis
+const ZOOM_USUAL = 6, ZOOM_MAX = 1e6;  // pixels per unit of the time axis
 const MARGIN = 24, PIXELS_PER_SECOND = 130;
 const CURSOR_SHARE = 0.75;  // of the width, while the picture follows the cursor
 
