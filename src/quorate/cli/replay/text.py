@@ -14,7 +14,7 @@ import click
 
 from quorate.cli.columns import readable
 from quorate.cli.replay.playback import Outcome
-from quorate.consensus.inspection import inspector
+from quorate.consensus.registry import inspector
 from quorate.errors import RemoteProtocolError
 from quorate.node.recording.replay import Diverged, Step
 from quorate.replication.turn import Channel

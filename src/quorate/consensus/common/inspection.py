@@ -51,14 +51,18 @@ _KINDS: Final[dict[type, Kind]] = {
     ),
     messages.TimeoutNow: Kind("lead!", Purpose.ELECTION, "TimeoutNow, to transfer leadership"),
     messages.TermNotice: Kind(
-        "stale", Purpose.REPAIR, "Refused as outdated; the current number is {epoch}"
+        "TermNotice", Purpose.REPAIR, "Refused as outdated; the current number is {epoch}"
     ),
-    messages.ReadRequest: Kind("read?", Purpose.DATA, "Request for a read index"),
-    messages.ReadReply: Kind("read", Purpose.DATA, "The read index is {0} (0: try again)", "index"),
+    messages.ReadRequest: Kind("ReadRequest", Purpose.DATA, "Request for a read index"),
+    messages.ReadReply: Kind(
+        "ReadReply", Purpose.DATA, "The read index is {0} (0: try again)", "index"
+    ),
     messages.RepairQuery: Kind(
-        "damaged", Purpose.REPAIR, "The damaged log ends with entry {0}", "last_index"
+        "RepairQuery", Purpose.REPAIR, "The damaged log ends with entry {0}", "last_index"
     ),
-    messages.RepairAnswer: Kind("repair", Purpose.REPAIR, "Reply to a node with a damaged log"),
+    messages.RepairAnswer: Kind(
+        "RepairAnswer", Purpose.REPAIR, "Reply to a node with a damaged log"
+    ),
 }
 
 
