@@ -66,6 +66,7 @@ class ObjectClass:
         self._is_typed = dataclasses.is_dataclass(cls)
         parts = self._check_fields()
         self._has_sets = any(issubclass(part, AbstractSet) for part in parts)
+        self._may_nest = not self._is_typed or codec.is_recursive(cls)
         self._decode = codec.decoder(cls if self._is_typed else dict[str, Any]).decode
         methods = self.interface.methods
         self._methods = {key.encode(): each for key, each in methods.items()}
@@ -127,18 +128,26 @@ class ObjectClass:
         vars(it).update(self._decode(data))
         return it
 
+    def check_depth(self, data: bytes, *, is_foreign: bool = False) -> None:
+        """Raise if a state is nested too deeply; ``is_foreign``: a client has encoded it."""
+        if self._may_nest or is_foreign:
+            codec.check_depth(data)
+
     def why_unfit(self, it: Any) -> str:
         """Name the field that cannot be saved, in words that no library version changes."""
         hints = codec.field_hints(self.cls) if self._is_typed else dict.fromkeys(vars(it), Any)
         for name, hint in hints.items():
             try:
                 value = getattr(it, name)
-                codec.decoder(hint).decode(
-                    codec.encode(codec.tagged(value) if hint is Any else value)
-                )
+                data = codec.encode(codec.tagged(value) if hint is Any else value)
+                self.check_depth(b"\x91" + data)  # one level down, as in the object
+                codec.decoder(hint).decode(data)
             except Exception:
                 why = "cannot be encoded" if hint is Any else "does not fit its annotation"
-                return f"{self.name}.{name} has a value that {why}"
+                return (
+                    f"{self.name}.{name} has a value that {why}"
+                    + " or is nested too deeply" * self._may_nest
+                )
         return f"{self.name} cannot be encoded and decoded"
 
     def convert(self, old: Any) -> Any:
@@ -188,7 +197,7 @@ class ObjectClass:
             for prepare in (codec.tagged, codec.ordered):
                 try:
                     body = codec.encode(prepare([name, list(error.args), vars(error)]))
-                except codec.UNFIT:
+                except (*codec.UNFIT, AttributeError):
                     continue
                 if len(body) < ANSWER_BYTES_MAX:
                     return RAISED + body

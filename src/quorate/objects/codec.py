@@ -11,6 +11,7 @@ import dataclasses
 from collections import deque
 from collections.abc import Iterator
 from datetime import datetime
+from itertools import chain
 from typing import Any, Final, get_args, get_origin, get_type_hints, is_typeddict
 
 import msgspec
@@ -24,6 +25,9 @@ UNFIT: Final = (msgspec.MsgspecError, TypeError, ValueError, OverflowError, Recu
 
 SCALARS: Final = frozenset({type(None), bool, int, float, str, bytes})
 _EXTENSIONS: Final = (tuple, set, frozenset, deque)  # the position is the code
+
+DEPTH_MAX: Final = 64
+_NOT_NESTING: Final = bytes({*range(256)} - {*range(0x80, 0xA0), *range(0xDC, 0xE0)})
 
 
 def ordered(value: Any) -> Any:
@@ -93,9 +97,33 @@ def decoder(hint: Any = Any) -> msgpack.Decoder[Any]:
 decode: Final = decoder().decode
 
 
+def check_depth(data: bytes) -> None:
+    """Refuse deep nesting. Python's own limit depends on the stack, so it differs by node."""
+    if len(data.translate(None, _NOT_NESTING)) <= DEPTH_MAX:  # bytes that can begin a container
+        return
+    level = [decode(data)]
+    for _ in range(DEPTH_MAX):
+        level = [
+            inner
+            for each in level
+            if isinstance(each, (dict, list, *_EXTENSIONS))
+            for inner in (chain(each, each.values()) if isinstance(each, dict) else each)
+            if type(inner) not in SCALARS
+        ]
+        if not level:
+            return
+    raise ValueError(f"a value is nested more than {DEPTH_MAX} levels deep")
+
+
+def is_recursive(hint: Any) -> bool:
+    """Whether values of this type can be nested without limit."""
+    return any(way.endswith("...") for way, _ in leaves(hint, ""))
+
+
 def leaves(hint: Any, where: str, above: tuple[Any, ...] = ()) -> Iterator[tuple[str, Any]]:
     """An annotation and all that it contains, innermost first, each with the way to it."""
     if hint in above:
+        yield f"{where}...", hint
         return
     origin = get_origin(hint) or hint
     if dataclasses.is_dataclass(origin) or is_typeddict(origin) or hasattr(origin, "_fields"):
@@ -127,6 +155,8 @@ def why_unfit(hint: Any, where: str, *, may_be_any: bool) -> str:
             return f"{way}: {shown} cannot be encoded: {error}"
         if isinstance(found, (info.CustomType, info.StructType)):
             return f"{way}: {shown} cannot be encoded; use dataclasses, lists, dicts and sets"
+        if isinstance(found, info.DictType) and isinstance(found.key_type, info.DataclassType):
+            return f"{way}: a dataclass cannot be a key; use a tuple or a NamedTuple"
         is_bare = isinstance(found, (info.CollectionType, info.DictType)) and not get_args(leaf)
         if (leaf is Any or is_bare) and not may_be_any:
             return f"{way}: {shown} does not say what to decode; write a type like list[str]"

@@ -89,11 +89,13 @@ class Instance:
         instance = cls(kind.name.encode(), kind, kind.encode(it))
         if len(instance.pair[1]) > STATE_BYTES_MAX:
             raise ValueError(_too_large(len(instance.pair[1])))
+        kind.check_depth(instance.pair[1])
         instance.living()
         return instance
 
     def replaced(self, data: bytes, call: bytes) -> Instance:
         """The object that setData makes of this one. Missing fields get their defaults now."""
+        self.pair[0].check_depth(data, is_foreign=True)
         with HERE.of(call):
             return self.of(self.pair[0], self.pair[0].decode(data))
 
@@ -216,7 +218,8 @@ class Instance:
             self.error = error
             if not isinstance(error, NotYet):
                 return kind.raised(error)
-            self.retry_ms = error.retry_ms or (CLOCK_RETRY_MS if HERE.has_read_time else None)
+            default_ms = CLOCK_RETRY_MS if HERE.has_read_time else None
+            self.retry_ms = error.retry_ms if type(error.retry_ms) is int else default_ms
             return PARKED
         finally:
             HERE.call = b""
@@ -257,6 +260,7 @@ class Instance:
         it = self._it
         try:
             base = kind.encode(it)
+            kind.check_depth(base)
             decoded = kind.decode(base) if len(base) <= BASE_BYTES_MAX else None
         except MemoryError:
             raise

@@ -55,6 +55,7 @@ class Method:
             ).decode
             for is_array in (False, True)
         )
+        self._may_nest = any(hint not in (*codec.SCALARS,) for _, hint, _ in fields)
         self._result = codec.decoder(self.hints.get("return", Any)).decode
 
     def _check(self) -> None:
@@ -99,6 +100,8 @@ class Method:
 
     def arguments(self, body: bytes) -> dict[str, Any]:
         """Decode all arguments, with defaults; raises one of ``codec.UNFIT``."""
+        if self._may_nest:
+            codec.check_depth(body)
         is_array = b"\x90" <= body < b"\xa0" or body[:1] == b"\xdc"
         return msgspec.structs.asdict((self._by_position if is_array else self._by_name)(body))
 

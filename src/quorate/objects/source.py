@@ -140,7 +140,7 @@ def _is_conversion(node: ast.stmt) -> bool:
 
 def _is_near(module: str, other: str) -> bool:
     """Whether two modules belong to one project."""
-    if module in (context.__name__, declare.__name__):
+    if module in (context.__name__, declare.__name__, InvalidClass.__module__):
         return False
     files = [getattr(sys.modules.get(name), "__file__", None) or "" for name in (module, other)]
     is_beside = all(files) and Path(files[0]).parent == Path(files[1]).parent
@@ -164,7 +164,9 @@ def _is_followed(found: Any, module: str) -> bool:
             inspect.getsourcelines(found)
         except (OSError, TypeError):  # made by a function, such as namedtuple
             return False
-        return not issubclass(found, BaseException)
+        return not issubclass(found, Exception) or any(
+            map(inspect.isfunction, vars(found).values())
+        )
     return bool(found.__name__ != "<lambda>")
 
 

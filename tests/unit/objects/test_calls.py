@@ -148,6 +148,33 @@ def test_rf_2_a_plain_class_keeps_values_of_any_built_in_type() -> None:
         replicas.call("echo", Job())
 
 
+def test_nesting_ends_at_a_fixed_depth_and_not_at_pythons_limit() -> None:
+    """In arguments and in the state."""
+    replicas, value = Replicas(Tables), []
+    for _ in range(62):
+        value = [value]
+    replicas.call("new", "t")
+    assert replicas.call("echo", value) == value
+    with pytest.raises(quorate.CallFailed, match="arguments do not fit"):
+        replicas.call("echo", [value])
+    with pytest.raises(quorate.CallFailed, match=r"Tables\.tables .* nested too deeply"):
+        replicas.call("put", "t", "k", value)
+
+
+class Sly:
+    def draw(self) -> float:
+        module = random
+        return module.random()
+
+
+def test_or_4_digests_notice_what_the_source_does_not_show() -> None:
+    """Even if only a result differs, and the state does not."""
+    replicas = Replicas(Sly)
+    with pytest.raises(AssertionError):
+        replicas.call("draw")
+    assert replicas.trees[0].digest() != replicas.trees[1].digest()
+
+
 def test_parked_calls_are_served_oldest_first_in_the_waking_transaction() -> None:
     """A younger call that can succeed overtakes an older one that cannot."""
     replicas = Replicas(Stock)

@@ -74,7 +74,8 @@ class ObjectLink:
             except (DidNotHappen, UsageError):
                 raise
             except BaseException:  # it may be parked, and would happen without a caller
-                engine.detach(calls.ParkedCall(self.path, token, b"", root=self._root))
+                if request.sendings or not request.is_settled:
+                    engine.detach(calls.ParkedCall(self.path, token, b"", root=self._root))
                 raise
             self._answer_bytes = max(len(answer), self._answer_bytes * 63 // 64)
             tag = answer[:1]

@@ -22,6 +22,13 @@ def parse_classes(text: str) -> tuple[ObjectClass, ...]:
     return load_classes(text)
 
 
+def check_retired(names: tuple[str, ...], classes: tuple[ObjectClass, ...]) -> None:
+    """Refuse names that match none of the classes. An embedded member adds them later."""
+    for name in names:
+        if classes and all(kind.name != name for kind in classes):
+            raise SettingsError(f"--retire-objects names {name}, which is not in --objects")
+
+
 def _parse_list(pattern: str, what: str, text: str) -> tuple[str, ...]:
     items = tuple(item for item in map(str.strip, text.split(",")) if item not in ("", "none"))
     for item in items:
