@@ -32,6 +32,18 @@ class CredentialFilter:
 
     def filter(self, chunk: bytes) -> bytes:
         """The next chunk of the connection, without credentials."""
+        if self._is_connected and not self._is_secret and not self._head:
+            # Skip frames below 64 KiB with low opcodes. Compiled, indexing allocates nothing.
+            at, last = self._next_frame, len(chunk) - _HEAD_BYTES
+            while at <= last and chunk[at + 11] < _AUTH and not (chunk[at] or chunk[at + 1]):
+                at += 4 + 256 * chunk[at + 2] + chunk[at + 3]
+            if at >= len(chunk):
+                self._next_frame = at - len(chunk)
+                return chunk
+            self._next_frame = at
+        return self._filter_rest(chunk)
+
+    def _filter_rest(self, chunk: bytes) -> bytes:
         held = len(self._head)
         data = self._head + chunk if held else chunk
         end, position = len(data), self._next_frame

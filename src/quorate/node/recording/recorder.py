@@ -27,7 +27,15 @@ from typing import Any, NoReturn
 from quorate.node import events
 from quorate.node.recording.checkpoint import Source
 from quorate.node.recording.image import encode
-from quorate.node.recording.ring import FORMAT, Header, Ring, block, code_checksum, create
+from quorate.node.recording.ring import (
+    BLOCK_HEAD_BYTES,
+    FORMAT,
+    Header,
+    Ring,
+    code_checksum,
+    create,
+    write_block,
+)
 from quorate.node.recording.tape import BUFFER_BYTES_MAX, END
 from quorate.service.server import CoordinationServer
 
@@ -190,10 +198,9 @@ class Recorder:
         path = self._ring.path(number, "unfinished")
 
         def emit(piece: bytes) -> None:
-            data = block(piece)
-            if file.tell() + len(data) > self._ring.checkpoint_bytes_max:
+            if file.tell() + BLOCK_HEAD_BYTES + len(piece) > self._ring.checkpoint_bytes_max:
                 raise OSError("the state exceeds a quarter of the ring; raise --record-size")
-            file.write(data)
+            write_block(file, piece)
 
         with create(path) as file:
             self._source.write_checkpoint(emit)

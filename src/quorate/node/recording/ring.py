@@ -33,6 +33,7 @@ from quorate.node.recording.image import PACKAGES
 FORMAT = 1
 _SEGMENTS_MAX = 256
 _BLOCK = Struct("<IIq")
+BLOCK_HEAD_BYTES = _BLOCK.size
 _NAME = re.compile(r"([0-9]{10})\.(checkpoint|inputs|unfinished)")
 
 
@@ -67,9 +68,11 @@ def code_checksum() -> int:
     return checksum
 
 
-def block(data: bytes, time_us: int = 0) -> bytes:
-    """Frame data for a file."""
-    return _BLOCK.pack(len(data), crc32(data), time_us) + data
+def write_block(file: BinaryIO, data: bytes, time_us: int = 0) -> None:
+    """Append ``BLOCK_HEAD_BYTES`` and the data."""
+    file.write(_BLOCK.pack(len(data), crc32(data), time_us))
+    file.write(data)
+    file.flush()
 
 
 def create(path: Path) -> BinaryIO:
@@ -124,8 +127,8 @@ class Ring:
         if previous is not None:
             previous.close()
         self._file = create(self.path(number, "inputs"))
-        data = block(json.dumps(header._asdict()).encode(), header.began_us - header.offset_us)
-        self._write(data, spare_bytes=0)
+        data = json.dumps(header._asdict()).encode()
+        self._write(data, header.began_us - header.offset_us, spare_bytes=0)
 
     def append(self, records: bytes, time_us: int) -> None:
         """Append records to the newest segment.
@@ -133,18 +136,17 @@ class Ring:
         Raises:
             OSError: they cannot be written, or do not fit.
         """
-        self._write(block(records, time_us), spare_bytes=4096)  # for the next header
+        self._write(records, time_us, spare_bytes=4096)  # for the next header
 
-    def _write(self, data: bytes, spare_bytes: int) -> None:
+    def _write(self, data: bytes, time_us: int, spare_bytes: int) -> None:
         assert self._file is not None
         # The newest segment must also fit alone, with a checkpoint that may still be unfinished.
         limit_bytes = self._capacity_bytes - self.checkpoint_bytes_max
-        size_bytes = len(data) + spare_bytes
+        size_bytes = BLOCK_HEAD_BYTES + len(data) + spare_bytes
         if self._file.tell() + size_bytes > limit_bytes or not self._make_space(size_bytes):
             raise OSError("the inputs since the last checkpoint do not fit; raise --record-size")
-        self._sizes[self.newest] += len(data)
-        self._file.write(data)
-        self._file.flush()
+        self._sizes[self.newest] += BLOCK_HEAD_BYTES + len(data)
+        write_block(self._file, data, time_us)
 
     def add_checkpoint(self) -> int:
         """Account for the newest segment's finished checkpoint; return its size."""

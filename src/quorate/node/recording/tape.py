@@ -34,7 +34,7 @@ END: Final = 14  # applied index; an image of the state digest and the reason
 FOLD: Final = 15  # monitoring asks for the digest, which brings its running sum up to date
 
 BUFFER_BYTES_MAX: Final = 64 << 20
-_CHECKED_BYTES_MAX: Final = 1024  # of a message or reply; keeps large reads cheap
+_CHECKED_BYTES_MAX: Final = 256  # of a message or reply; keeps large reads cheap
 _HEAD: Final = Struct("<BqqqI")
 _HEAD_BYTES: Final = 29
 _pack: Final = _HEAD.pack
@@ -90,7 +90,7 @@ def read_records(block: bytes, offset_us: int = 0) -> Iterator[Record]:
 
 
 def output_checksum(turn: ServerTurn) -> int:
-    """A checksum of the receiver, the length and the first KiB of each message and reply."""
+    """A checksum of the receiver, the length and the beginning of each message and reply."""
     checksum: int = len(turn.persists) + 256 * len(turn.closings)
     for peer, _, data in turn.sends:
         checksum = crc32(data[:_CHECKED_BYTES_MAX], checksum + peer + len(data))

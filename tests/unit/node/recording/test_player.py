@@ -1,0 +1,155 @@
+"""A recorded server replays exactly, without its clients' passwords."""
+
+import os
+import random
+from itertools import pairwise
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from sasl_client import SaslClient
+from server_trio import HANDSHAKE
+
+from quorate.consensus.entry import Recovered
+from quorate.consensus.membership import Configuration
+from quorate.node.recording import tape
+from quorate.node.recording.checkpoint import Source
+from quorate.node.recording.credentials import CredentialFilter, without_credentials
+from quorate.node.recording.recorded_server import QUERIES, RecordedServer
+from quorate.node.recording.replay import Diverged, Player, Step
+from quorate.protocol import zookeeper_client as zk
+from quorate.protocol.jute import encode_buffer
+from quorate.protocol.sasl import secrets_of
+from quorate.protocol.zookeeper import OpCode
+from quorate.service.server import CoordinationServer, ServerSettings
+from quorate.service.settings import ServiceSettings
+
+
+class Recorded:
+    """A cluster of one that is recorded, with a checkpoint after each chunk of its client."""
+
+    def __init__(self):
+        self.source = Source(
+            node_id=1,
+            incarnation=1,
+            configuration=Configuration.of((1,)),
+            recovered=Recovered(),
+            restore=lambda _: (),
+            settings=ServerSettings(service=ServiceSettings(super_digest="super:hash-of-root")),
+            draw=random.randrange,
+            random_bytes=os.urandom,
+            now_ms=0,
+            wall_ms=0,
+        )
+        self.server, self.source.tape.is_on = self.source.server, True
+        self.server.service.authenticator.find_user = lambda user: secrets_of(user, "sesame")
+        self.parts = []  # records, and the checkpoint after them
+        self.checkpoint()
+        self.server.tick(2_000, 2_000)
+        self.settle()
+        self.server.client_opened(1, "127.0.0.1")
+
+    def checkpoint(self):
+        pieces = []
+        self.source.write_checkpoint(pieces.append)
+        self.parts.append((self.source.tape.take(), b"".join(pieces)))
+
+    def send(self, *chunks):
+        for chunk in chunks:
+            self.server.client_received(1, chunk)
+            self.checkpoint()
+        return self.settle()
+
+    def settle(self):
+        replies = b""
+        for _ in range(10):
+            turn = self.server.take()
+            replies += b"".join(data for _, data in turn.writes)
+            for step in turn.persists:
+                self.server.persisted(step.sequence)
+            self.server.end_commit_delay(turn.propose_soon)
+        self.checkpoint()
+        return replies
+
+
+def play(parts):
+    player = Player(parts[0][1])
+    for records, checkpoint in parts[1:]:
+        for step in player.read(tape.read_records(records)):
+            player.run(step)
+        player.compare(checkpoint)
+    return player
+
+
+def test_every_input_is_recorded():
+    """A new public method of the server needs an override in RecordedServer, or is a query."""
+    public = {name for name in vars(CoordinationServer) if not name.startswith("_")}
+    assert public - set(vars(RecordedServer)) == set(QUERIES)
+
+
+def test_queries_change_nothing():
+    """The methods that are not recorded leave every field as it was."""
+    node = Recorded()
+    node.send(HANDSHAKE + zk.create(b"/a", b"x").frame(1))
+    for name in QUERIES:
+        getattr(node.server, name)(*{"incarnation_of": [9], "why_not_level": [0, ""]}.get(name, []))
+    node.checkpoint()
+    assert node.parts[-1] == (b"", node.parts[-2][1])
+
+
+def test_credentials_are_left_out():
+    """Logins replay from any checkpoint, though no record or checkpoint has their secrets."""
+    node, login = Recorded(), zk.auth("digest", b"ann:swordfish!").frame(-4)
+    node.send(HANDSHAKE + login)  # held behind the handshake
+    node.send(login[:-1], login[-1:])  # incomplete, then pending
+    challenge = node.send(zk.Part(OpCode.SASL, encode_buffer(b"")).frame(1))
+    response = SaslClient(b"bob", b"sesame").respond(challenge)
+    assert b"rspauth" in node.send(zk.Part(OpCode.SASL, encode_buffer(response)).frame(2))
+    everything = b"".join(data for part in node.parts for data in part)
+    for secret in (b"swordfish", b"hash-of-root", response[-32:], *secrets_of("bob", "sesame")):
+        assert secret not in everything
+    for first in range(len(node.parts)):
+        (session,) = play(node.parts[first:]).server.service.tree.sessions.values()
+        assert [scheme for scheme, _ in session.identities] == ["ip", "digest", "sasl"]
+
+
+@given(
+    st.lists(
+        st.tuples(
+            st.sampled_from([5, 100, 102]), st.integers(0, 30) | st.sampled_from([300, 70_000])
+        ),
+        max_size=6,
+    ),
+    st.sets(st.integers(1, 200)) | st.just(range(1, 300)),
+)
+def test_filter_in_any_chunks(requests, cuts):
+    """The filter zeroes the payloads of logins and nothing else, wherever chunks end."""
+    frames = [zk.Part(opcode, b"x" * size).frame(1) for opcode, size in requests]
+    handshake = HANDSHAKE[:11] + bytes([OpCode.AUTH]) + HANDSHAKE[12:]  # in its last zxid
+    stream, connection = handshake + b"".join(frames), CredentialFilter()
+    found = b"".join(connection.filter(stream[a:b]) for a, b in pairwise([0, *sorted(cuts), None]))
+    assert found == handshake + b"".join(map(without_credentials, frames))
+
+
+def test_each_check_can_fail():
+    """A changed reply, a change behind the recording's back and a wrong digest are all found."""
+    node = Recorded()
+    node.send(HANDSHAKE)
+    node.send(zk.create(b"/path-a", b"").frame(1))
+    with pytest.raises(Diverged, match="messages or replies"):
+        play([[data.replace(b"path-a", b"path-b") for data in part] for part in node.parts])
+    with pytest.raises(Diverged, match="digest"):
+        play(node.parts).run(Step(0, "stop", (node.server.replica.applied_index, 1, ""), {}))
+    node.server.service.client_refused()
+    node.checkpoint()
+    with pytest.raises(Diverged, match=r"service\._counters\.refused differs"):
+        play(node.parts)
+
+
+def test_tape_is_bounded():
+    """A tape that overflows keeps nothing, so that no later record follows a gap."""
+    full, chunk = tape.Tape(), bytes(1 << 20)
+    full.is_on = True
+    for _ in range(tape.BUFFER_BYTES_MAX // len(chunk) + 2):
+        full.add(tape.CLIENT, 1, 0, chunk)
+    assert (full.is_on, full.take()) == (False, b"")
