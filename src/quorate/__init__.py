@@ -77,6 +77,7 @@ if TYPE_CHECKING:
     from quorate.client.sync import Client as SyncClient
     from quorate.client.sync import Hold as SyncHold
     from quorate.client.sync import connect as connect_sync
+    from quorate.embedded import Member, SyncMember, member
     from quorate.objects import (
         InvalidClass,
         NotYet,
@@ -125,6 +126,7 @@ __all__ = [
     "InvalidAcl",
     "InvalidClass",
     "Lock",
+    "Member",
     "Members",
     "Membership",
     "NoAuth",
@@ -148,6 +150,7 @@ __all__ = [
     "States",
     "SyncClient",
     "SyncHold",
+    "SyncMember",
     "TimedOut",
     "TimedOutBefore",
     "TimedOutMeanwhile",
@@ -161,6 +164,7 @@ __all__ = [
     "command",
     "connect",
     "connect_sync",
+    "member",
     "monotonic_ms",
     "now",
     "query",
@@ -180,6 +184,8 @@ def __getattr__(name: str) -> Any:
         return import_module("quorate.client")
     if name in _BLOCKING:
         found = getattr(import_module("quorate.client.sync"), _BLOCKING[name])
+    elif name in ("member", "Member", "SyncMember"):
+        found = getattr(import_module("quorate.embedded"), name)
     elif name in __all__:
         objects = import_module("quorate.objects")  # nodes import users' classes, but no client
         found = getattr(

@@ -1,0 +1,93 @@
+"""``member.local``: copies of a member's objects, made in the reader's thread without a lock.
+
+Each thread replays an object's calls on a private copy, and gives its caller a copy of that.
+
+Invariants:
+    * the node's living object is never read, so no reader sees half a command
+    * a copy that was handed out is never changed, and nothing is derived from it
+"""
+
+from __future__ import annotations
+
+import threading
+from typing import Any, Final, TypeVar
+
+from quorate.client.address import encode_path
+from quorate.embedded.node_thread import NodeThread
+from quorate.errors import UsageError
+from quorate.objects import codec
+from quorate.objects.classes import ObjectClass, register
+from quorate.objects.instance import Copy, Instance
+from quorate.tree.znode import ObjectZnode
+
+T = TypeVar("T")
+
+PATHS_MAX: Final = 10_000
+"""Maximum number of objects whose copies one thread keeps."""
+
+
+class _PerThread(threading.local):
+    def __init__(self) -> None:
+        # path -> encoded path, class, private copy, the caller's copy
+        self.copies: dict[str, tuple[bytes, type, Copy, Any]] = {}
+
+
+class LocalCopies:
+    """The copies that the program's threads have of one member's objects."""
+
+    def __init__(self, thread: NodeThread) -> None:
+        self._thread = thread
+        self._own = _PerThread()
+
+    def get(self, path: str, cls: type[T]) -> T:
+        """A copy of this member's object, as of now; ``cls()`` if the path does not exist.
+
+        Raises:
+            UsageError: the path holds something else, or the member lacks the class.
+            QuorateError: the member is closed or has failed.
+        """
+        known, tree = self._own.copies.get(path), self._thread.tree
+        if known is not None and tree is not None:
+            it: T
+            wire_path, known_cls, copy, it = known
+            instance = tree.host.instances.get(wire_path)
+            if instance is not None and known_cls is cls:
+                pair = instance.pair
+                if pair is copy.pair and len(pair[2]) == copy.at:
+                    return it
+        it = self._renew(path, cls)
+        return it
+
+    def _renew(self, path: str, cls: type) -> Any:
+        tree = self._thread.tree
+        if tree is None:
+            raise self._thread.why_unusable()
+        wire_path, wanted, copies = encode_path(path, ""), register(cls), self._own.copies
+        if wanted.name.encode() not in tree.host.classes:
+            raise UsageError(f"this member does not have {wanted.name}; add it to objects=[...]")
+        known, instance = copies.pop(path, None), tree.host.instances.get(wire_path)
+        if instance is None:
+            if not isinstance(tree.znodes.get(wire_path), ObjectZnode | None):
+                raise UsageError(f"{path} is not an object; read it with member.client.get")
+            return wanted.cls()
+        versions = wanted.versions()
+        if instance.pair[0] not in versions:
+            raise UsageError(f"{path} is a {instance.pair[0]}, not this {wanted}")
+        copy = Copy() if known is None else known[2]
+        it = _detached(copy, instance)
+        for newer in reversed(versions[: versions.index(instance.pair[0])]):
+            it = newer.convert(it)  # the cluster has not switched yet
+        if len(copies) >= PATHS_MAX:
+            del copies[next(iter(copies))]
+        copies[path] = (wire_path, cls, copy, it)
+        return it
+
+
+def _detached(copy: Copy, instance: Instance) -> Any:
+    """Update the private copy; return an equal object that shares nothing with it."""
+    kind: ObjectClass = instance.pair[0]
+    current = copy.of(instance)
+    try:
+        return kind.decode(kind.encode(current))
+    except codec.UNFIT:  # a field has a wrong value, which the next base will refuse
+        return Copy().of(instance)

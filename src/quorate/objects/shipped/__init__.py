@@ -1,0 +1,34 @@
+"""Replicated classes that come with quorate; see docs/shipped-objects.md.
+
+They use nothing that a user's class could not. Clusters store their fingerprints, so a change to
+one of them needs a new version of the class.
+"""
+
+from quorate.objects.shipped.counter import Counter, SharedCounter
+from quorate.objects.shipped.key_value import Conflict, Item, KeyValue, SharedKeyValue
+from quorate.objects.shipped.priority_lock import PriorityLock, SharedPriorityLock
+from quorate.objects.shipped.queue import Job, Queue, SharedQueue
+from quorate.objects.shipped.rate_limiter import RateLimiter, SharedRateLimiter
+from quorate.objects.shipped.refusals import Full, LeaseLost, OutOfRange
+from quorate.objects.shipped.semaphore import Semaphore, SharedSemaphore
+
+__all__ = [
+    "Conflict",
+    "Counter",
+    "Full",
+    "Item",
+    "Job",
+    "KeyValue",
+    "LeaseLost",
+    "OutOfRange",
+    "PriorityLock",
+    "Queue",
+    "RateLimiter",
+    "Semaphore",
+    "SharedCounter",
+    "SharedKeyValue",
+    "SharedPriorityLock",
+    "SharedQueue",
+    "SharedRateLimiter",
+    "SharedSemaphore",
+]

@@ -1,0 +1,187 @@
+"""The shipped classes: what each promises, by example, and under faults like a user's class."""
+
+import inspect
+from itertools import count
+
+import pytest
+
+from quorate.objects import wire
+from quorate.objects.classes import register
+from quorate.objects.instance import Instance, pack_call
+from quorate.objects.shipped import (
+    Conflict,
+    Counter,
+    Full,
+    Item,
+    KeyValue,
+    LeaseLost,
+    OutOfRange,
+    PriorityLock,
+    Queue,
+    RateLimiter,
+    Semaphore,
+)
+from quorate.objects.shipped.refusals import YEAR_MS
+
+FINGERPRINTS = {
+    Counter: 0x3EA9744A475034D4,
+    KeyValue: 0x7877308502220E4B,
+    PriorityLock: 0x6707FBDE92EB3616,
+    Queue: 0x46EB576686E49705,
+    RateLimiter: 0x4EF37E05C629FB7C,
+    Semaphore: 0x4F0D0837003AF70F,
+}
+
+
+class Timed:
+    """An object as a node holds it, with a clock to set. A parked call returns its retry time."""
+
+    def __init__(self, cls):
+        self.kind = register(cls)
+        self.instance, self.now_ms = Instance.new(self.kind), 0
+
+    def __getattr__(self, name):
+        method = self.kind.interface.methods[name]
+        run = self.instance.query if method.is_query else self.instance.command
+
+        def call(*arguments, **named):
+            answer = run(pack_call(method.encode(arguments, named), 2**41 + self.now_ms, 0, 0))
+            is_parked = answer[:1] == wire.PARKED
+            return f"waits {self.instance.retry_ms or 'on'}" if is_parked else method.read(answer)
+
+        return call
+
+
+def test_a_job_is_retried_until_it_is_dead():
+    """A lease hides it, and only the latest receipt counts."""
+    queue = Timed(Queue)
+    assert queue.take() == f"waits {YEAR_MS}"  # an idle worker causes no log entries
+    queue.put(b"later", delay_ms=500)
+    queue.put(b"first", attempts=3)
+    queue.put(b"second")
+    first, second = queue.take(100), queue.take(100)
+    assert (first.data, second.data, queue.take()) == (b"first", b"second", "waits 100")
+    queue.retry(first.receipt, after_ms=150)
+    queue.now_ms = 149
+    queue.ack(second.receipt)
+    assert queue.take() == "waits 1"
+    queue.now_ms = 150
+    again = queue.take()
+    for stale in (first, second):
+        with pytest.raises(LeaseLost):
+            queue.ack(stale.receipt)
+    queue.retry(again.receipt)
+    assert (queue.take(50).attempt, queue.dead()) == (3, None)
+    queue.now_ms = 200
+    assert (queue.take(), queue.dead().data, queue.size()) == ("waits 300", b"first", 2)
+    queue.ack(queue.dead().receipt)
+    assert (queue.dead(), queue.size()) == (None, 1)
+
+
+def test_a_rate_limiter_allows_a_burst_and_then_its_rate():
+    """Keys are independent, and idle ones are forgotten."""
+    limiter = Timed(RateLimiter)
+    limiter.configure(4)
+    granted = []
+    for limiter.now_ms in range(0, 1_001, 10):
+        granted += [limiter.now_ms] * limiter.try_acquire("a")
+    assert granted == [0, 10, 20, 30, 250, 500, 750, 1_000]
+    limiter.configure(4)
+    assert (limiter.acquire("a", 2), limiter.acquire("b", 4)) == ("waits 500", None)
+    assert limiter.wait_ms("b") == 250
+    with pytest.raises(OutOfRange, match="tokens is 5; it must be 1 to 4"):
+        limiter.acquire("a", 5)
+    limiter.now_ms = 2_000
+    limiter.acquire("c")
+    assert list(limiter.instance.living().full_at_us) == ["c"]
+
+
+def test_a_permit_ends_with_its_lease():
+    """An expired permit cannot be renewed, and a smaller size revokes none."""
+    semaphore = Timed(Semaphore)
+    semaphore.resize(2)
+    assert [semaphore.acquire(100) for _ in range(3)] == [1, 2, "waits 100"]
+    semaphore.renew(2, 500)
+    semaphore.now_ms = 100
+    with pytest.raises(LeaseLost):
+        semaphore.renew(1)
+    assert (semaphore.try_acquire(), semaphore.try_acquire()) == (3, None)
+    semaphore.resize(1)
+    semaphore.release(3)
+    assert (semaphore.available(), semaphore.acquire()) == (0, "waits 400")
+
+
+def test_priorities_order_the_waiters_and_spare_the_holder():
+    """A dead owner costs one lease."""
+    lock = Timed(PriorityLock)
+    holder, low, dead, high = (lock.request(priority, 100) for priority in (0, 1, 5, 5))
+    assert lock.queue() == [holder, dead, high, low]
+    assert (lock.acquire(holder), lock.acquire(high)) == (1, "waits 100")
+    lock.now_ms = 30
+    lock.release(holder)
+    assert lock.acquire(high) == "waits 100"
+    lock.now_ms = 140
+    assert (lock.acquire(low), lock.acquire(high), lock.acquire(low)) == (
+        "waits 90",
+        2,
+        "waits 100",
+    )
+    with pytest.raises(LeaseLost):
+        lock.acquire(dead)
+    lock.now_ms = 200
+    lock.release(low)
+    assert lock.acquire(lock.request()) == "waits 40"
+
+
+def test_compare_and_set_notices_a_key_that_came_back():
+    """Revisions are not reused; keys are listed in pages."""
+    values = Timed(KeyValue)
+    first = values.compare_and_set("k", b"v", 0)
+    assert (values.delete("k", first), values.delete("k"), values.get("k")) == (True, False, None)
+    second = values.set("k", b"v")
+    for stale in (lambda: values.compare_and_set("k", b"", first), lambda: values.delete("k", 0)):
+        with pytest.raises(Conflict) as refusal:
+            stale()
+        assert refusal.value.args == ("k", second)
+    assert values.get("k") == Item(b"v", second)
+    keys = [f"p{number:0511}" for number in range(150)]
+    for key in reversed(keys):
+        values.set(key, b"")
+    assert values.keys("p") + values.keys("p", after=keys[99]) == keys
+
+
+def test_a_counter_refuses_to_overflow():
+    """And a waiter returns once the value is reached."""
+    counter = Timed(Counter)
+    assert (counter.wait_for(2), counter.add(3), counter.wait_for(2)) == ("waits on", 3, 3)
+    with pytest.raises(OutOfRange):
+        counter.add(2**63 - 1)
+    assert (counter.reset(), counter.get()) == (3, 0)
+
+
+@pytest.mark.parametrize(
+    ("cls", "fill", "use"),
+    [
+        (Queue, lambda it, _: it.put(b""), lambda it: it.ack(it.take().receipt)),
+        (Queue, lambda it, _: it.put(bytes(32_768)), lambda it: it.ack(it.take().receipt)),
+        (KeyValue, lambda it, n: it.set(str(n), bytes(20)), lambda it: it.delete("1000")),
+        (RateLimiter, lambda it, n: it.acquire(f"{n:080}"), lambda it: setattr(it, "now_ms", 1000)),
+        (PriorityLock, lambda it, _: it.request(), lambda it: it.release(1)),
+    ],
+)
+def test_a_full_object_fits_and_can_be_emptied(cls, fill, use):
+    """Its own limit comes before that of all objects."""
+    it = Timed(cls)
+    with pytest.raises(Full):
+        for number in count(1):
+            fill(it, number)
+    assert len(it.instance.data()) < 1_000_000
+    use(it)
+    fill(it, 0)
+
+
+@pytest.mark.parametrize("cls", FINGERPRINTS)
+def test_a_shipped_class_is_short_and_unchanged(cls):
+    """Clusters store the fingerprint: to change a class, add a version."""
+    assert len(inspect.getsourcelines(inspect.getmodule(cls))[0]) < 100
+    assert register(cls).fingerprint == FINGERPRINTS[cls]
