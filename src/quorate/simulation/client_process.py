@@ -70,6 +70,10 @@ class ClientProcess:
 
     def submit(self, request: Request[Any], then: Callable[[Exception | None], None]) -> None:
         """Send a request; ``then`` gets its error or None."""
+        self.call(request, lambda _value, error: then(error))
+
+    def call(self, request: Request[Any], then: Callable[[Any, Exception | None], None]) -> None:
+        """Send a request; ``then`` gets its value and its error."""
         request.future = then
         self.core.submit(request, self._world.now_ms)
 
@@ -162,8 +166,8 @@ class ClientProcess:
         for participant in effects.changed:
             for observe in participant.observers:
                 observe()
-        for request, _value, error in effects.finished:
-            request.future(error)
+        for request, value, error in effects.finished:
+            request.future(value, error)
         due_ms = self.core.deadline_ms
         if due_ms is not None and (self._timer_ms is None or due_ms < self._timer_ms):
             self._timer_ms = due_ms

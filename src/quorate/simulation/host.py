@@ -27,6 +27,7 @@ from quorate.consensus.entry import Damage, Entry, Persist, Recovered, SnapshotM
 from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import create_engine
 from quorate.errors import (
+    ClassMissing,
     CorruptData,
     DiskFailed,
     DiskFull,
@@ -148,6 +149,7 @@ class Host:
         on_members: called with a new configuration, before that turn's messages are sent.
         on_moment: called as ``on_moment(moment, node)``; see ``ambush.py``.
         on_down: called when the process crashes, is killed or stops itself.
+        on_class_missing: called with the reason when it has stopped for lack of a class.
         on_read: called with the core and each peer message, before the core reads it.
         on_up: called when a delayed start completes.
         backfill: fetches the entries missing from a damaged log during start-up.
@@ -204,6 +206,7 @@ class Host:
         self.on_members: Callable[[Host, Configuration], None] = lambda _host, _members: None
         self.on_open: Callable[[Host], None] = lambda _: None
         self.on_down: Callable[[Host], None] = lambda _: None
+        self.on_class_missing: Callable[[Host, str], None] | None = None
         self.on_read: Callable[[Any, int, int, bytes], None] | None = None
         self.on_up: Callable[[Host], None] = lambda _: None
         self.backfill = VirtualBackfill(node_id, world)
@@ -281,6 +284,9 @@ class Host:
         """Run one start-up step; return False if the start failed."""
         try:
             action()
+        except ClassMissing as error:
+            self._lack_class(error)
+            return False
         except StorageError as error:
             self.core = self._store = None
             self._cancel_start()
@@ -415,6 +421,14 @@ class Host:
         self.stopped = reason
         self.disk.restart()
         self._down()
+
+    def _lack_class(self, error: ClassMissing) -> None:
+        """Stop because the cluster's data needs other code, if the workload expects that."""
+        if self.on_class_missing is None:
+            raise error
+        self.disk.restart()
+        self._down()
+        self.on_class_missing(self, str(error))
 
     def retire(self, reason: str) -> None:
         """Stop permanently: this node or its peers refuse its data directory."""
@@ -647,6 +661,8 @@ class Host:
                 self.on_turn(self, turn)
                 if not again:
                     break
+        except ClassMissing as error:
+            self._lack_class(error)
         finally:
             self._driving = False
 

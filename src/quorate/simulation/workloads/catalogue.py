@@ -7,6 +7,7 @@ from collections.abc import Callable
 from quorate.errors import SettingsError
 from quorate.simulation.workloads.cells import CellsWorkload
 from quorate.simulation.workloads.locks import LocksWorkload
+from quorate.simulation.workloads.objects import ObjectsWorkload
 from quorate.simulation.workloads.tree import TreeWorkload
 from quorate.simulation.workloads.workload import Workload
 
@@ -14,6 +15,7 @@ _WORKLOADS: dict[str, tuple[Callable[[], Workload], str]] = {
     "cells": (CellsWorkload, "registers on bare replicas: write, compare and set, read"),
     "tree": (TreeWorkload, "coordination servers and ZooKeeper clients: znodes, sessions, watches"),
     "locks": (LocksWorkload, "coordination servers and quorate's client: locks and elections"),
+    "objects": (ObjectsWorkload, "replicated objects: commands, parked calls and an upgrade"),
 }
 
 

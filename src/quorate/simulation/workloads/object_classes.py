@@ -1,0 +1,105 @@
+"""The replicated class of the ``objects`` workload, in two versions.
+
+It does on purpose what is hardest to replicate: it raises after a change, and depends on the time,
+on random numbers, on the order of a dict and on a shared reference.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from quorate.objects import NotYet, Refused, command, monotonic_ms, query, random, upgrades
+
+
+class SoldOut(Refused):
+    """The item was never in stock."""
+
+
+@dataclass
+class StockV1:
+    """Items by name, the most recently added last."""
+
+    left: dict[str, int] = field(default_factory=dict)
+    changes: int = 0
+    stamp: int = 0
+    held_until_ms: int = 0
+    is_sealed: bool = False
+    padding: bytes = b""
+    tally: list[int] = field(default_factory=lambda: [0])
+    alias: list[int] = field(default_factory=list)  # the same list, until the next base
+
+    def _count(self) -> int:
+        self.changes += 1
+        self.tally[0] += 1
+        self.stamp = (31 * self.stamp + monotonic_ms() + random().randrange(1_000)) % 1_000_003
+        return self.changes
+
+    @command
+    def put(self, item: str, count: int) -> int:
+        """Add items."""
+        self.left[item] = self.left.pop(item, 0) + count
+        self.alias = self.tally
+        return self._count()
+
+    @command
+    def take(self, item: str, count: int) -> int:
+        """Refuse or wait before the first change."""
+        if item not in self.left:
+            raise SoldOut(item)
+        if self.left[item] < count:
+            raise NotYet
+        self.left[item] -= count
+        return self._count()
+
+    @command
+    def grab(self, item: str, count: int) -> int:
+        """Fail with a KeyError, or wait, after the first change."""
+        self.changes += 1
+        self.left[item] -= count
+        if self.left[item] < 0:
+            raise NotYet
+        return self._count()
+
+    @command
+    def hold(self, duration_ms: int) -> int:
+        """Wait until the previous hold has ended."""
+        if monotonic_ms() < self.held_until_ms:
+            raise NotYet(retry_ms=self.held_until_ms - monotonic_ms())
+        self.held_until_ms = monotonic_ms() + duration_ms
+        return self._count()
+
+    @command
+    def pad(self, size: int) -> int:
+        """Set the size: only a large object keeps calls beside its base."""
+        self.padding = bytes(size)
+        return self._count()
+
+    @command
+    def seal(self) -> int:
+        """Make the conversion fail, or let it succeed again."""
+        self.is_sealed = not self.is_sealed
+        return self._count()
+
+    @query
+    def look(self) -> tuple[int, str]:
+        """The number of changes, and what a plain object has in common with a replicated one."""
+        return self.changes, f"{type(self).__name__} {self.left} {self.stamp}"
+
+
+@upgrades(StockV1)
+@dataclass
+class Stock(StockV1):
+    """Adds one item more with each ``put``, and two of each at the conversion."""
+
+    @command
+    def put(self, item: str, count: int) -> int:
+        """Add items."""
+        return super().put(item, count + 1)
+
+    @classmethod
+    def upgrade(cls, old: StockV1) -> Stock:
+        """Convert an object; this changes the old one before it may fail."""
+        old.left = {item: count + 2 for item, count in old.left.items()}
+        if old.is_sealed:
+            raise ValueError("sealed")
+        return cls(old.left, old.changes + 1, old.stamp, old.held_until_ms, padding=old.padding)

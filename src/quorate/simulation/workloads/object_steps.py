@@ -1,0 +1,100 @@
+"""The steps of the ``objects`` workload: their syntax, and how a seed draws them.
+
+docs/simulation.md describes the verbs.
+
+Invariant: the same rng and scenario give the same steps.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any, Final
+
+from quorate.simulation.draft import MS, SECOND
+from quorate.simulation.scenario import Scenario, Step
+from quorate.simulation.units import parse_duration_us, parse_whole
+from quorate.simulation.world import Rng
+
+FAULTS: Final = ("kill", "pause", "deafen")
+USAGE: Final = {
+    **dict.fromkeys(("put", "take", "grab"), "PATH ITEM COUNT"),
+    "hold": "PATH MILLISECONDS",
+    "pad": "PATH BYTES",
+    **dict.fromkeys(("seal", "look", "withdraw"), "PATH"),
+    **dict.fromkeys(FAULTS, "TIME"),
+    **dict.fromkeys(("upgrade", "downgrade"), "NODE TIME"),
+}
+NUMBER_MAX: Final = 100_000
+
+_PATHS: Final = ("/a", "/a", "/b")
+_PATH: Final = re.compile(r"/(?!zookeeper$)[A-Za-z0-9_-]+")
+
+
+def parse_step(words: Sequence[str]) -> tuple[str, list[Any]]:
+    """The verb of a step, and its arguments.
+
+    Raises:
+        ValueError: the step is invalid; the message says what is allowed.
+    """
+    verb, *rest = words
+    if verb not in USAGE:
+        raise ValueError(f"unknown step {verb!r}; known: {', '.join(USAGE)}")
+    names = USAGE[verb].split()
+    if len(rest) != len(names):
+        raise ValueError(f"write {verb} {USAGE[verb]}")
+    return verb, list(map(_argument, names, rest))
+
+
+def _argument(name: str, text: str) -> str | int:
+    if name == "PATH" and not _PATH.fullmatch(text):
+        raise ValueError("PATH must be directly below the root, such as /stock")
+    if name in ("PATH", "ITEM"):
+        return text
+    if name == "TIME":
+        if (duration_us := parse_duration_us(text)) < 0:
+            raise ValueError("TIME must be at least 0s")
+        return duration_us
+    if not 0 <= (number := parse_whole(text)) <= NUMBER_MAX:
+        raise ValueError(f"{name} must be 0 to {NUMBER_MAX}")
+    return number
+
+
+def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
+    """Draw calls, faults of clients, and a rolling upgrade that ends before the middle."""
+    steps: list[Step] = []
+    duration_us = scenario.duration_us
+
+    def add(at_us: int, *texts: str) -> None:
+        if scenario.clients and at_us < duration_us:
+            client = rng.between(1, scenario.clients)
+            steps.extend(Step(at_us, client, tuple(text.split())) for text in texts)
+
+    def times(*gaps_ms: int) -> list[int]:
+        return [rng.draw(duration_us) for _ in range(duration_us // (rng.pick(gaps_ms) * MS))]
+
+    add(0, f"pad /a {rng.pick((0, 1_000, 1_000))}")
+    for at_us in times(100, 200):
+        add(at_us, *(_call(rng) for _ in range(rng.between(1, 3))))
+    for at_us in times(500, 2_000):
+        fault = f"{rng.pick((*FAULTS, 'deafen'))} {rng.draw(rng.pick((100, 500, 2_000)))}ms"
+        add(at_us, _call(rng), fault, f"withdraw {rng.pick(_PATHS)}")
+    nodes = range(1, scenario.nodes + scenario.spares + 1)
+    for place, node in enumerate(rng.some(nodes, len(nodes)), len(nodes)):
+        add(place * duration_us // (4 * len(nodes)), f"upgrade {node} {rng.draw(100)}ms")
+    if rng.chance(0.3):
+        add(rng.between(duration_us // 2, duration_us), f"downgrade {rng.pick(nodes)} 10ms")
+    if rng.chance(0.1):
+        add(duration_us // 4, "seal /b")
+        add(duration_us // 2 + rng.draw(SECOND), "seal /b")
+    add(max(0, duration_us - 100 * MS), "hold /b 200", "hold /b 1")  # only a timer can wake this
+    return sorted(steps, key=lambda step: step.at_us)
+
+
+def _call(rng: Rng) -> str:
+    verb = rng.pick(("put", "put", "take", "take", "take", "grab", "hold", "look", "withdraw"))
+    text = f"{verb} {rng.pick(_PATHS)}"
+    if verb in ("put", "take", "grab"):
+        item = rng.pick("xy" if verb == "put" else "xxyyz")
+        return f"{text} {item} {rng.between(1, 3)}"
+    return f"{text} {rng.pick((20, 200))}" if verb == "hold" else text
