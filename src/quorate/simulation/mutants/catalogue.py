@@ -19,10 +19,12 @@ from quorate.simulation.mutants import (
     logs,
     membership,
     once,
+    paxos,
     reads,
     replicas,
     sessions,
     snapshots,
+    zab,
 )
 from quorate.simulation.mutants.mutant import Group, Mutant
 
@@ -41,6 +43,9 @@ GROUPS: tuple[Group, ...] = (
     load.GROUP,
     identity.GROUP,
     locks.GROUP,
+    paxos.GROUP,
+    paxos.LEASES,
+    zab.GROUP,
 )
 _MUTANTS = {mutant.name: mutant for group in GROUPS for mutant in group.mutants}
 assert len(_MUTANTS) == sum(len(group.mutants) for group in GROUPS), "two mutants share a name"

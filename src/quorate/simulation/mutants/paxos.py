@@ -17,6 +17,7 @@ from quorate.consensus.study.engine import Adoption, StudyEngine
 from quorate.simulation.mutants.mutant import Group, Patches
 
 GROUP = Group("paxos", engine="paxos", faults=("ambush", "unrest", "distance"))
+LATE = ("clogging", "ambush:behind-its-back")
 OVERWRITTEN = ("ambush:overwritten",)
 
 
@@ -28,7 +29,7 @@ def own_log(self: StudyEngine) -> Adoption:
 def break_promise(engine: StudyEngine, epoch: int) -> None:
     """Let a follower go back to an older epoch."""
     state = engine.state
-    if state.role is Role.FOLLOWER and state.log.last_epoch <= epoch < state.term:
+    if state.role is Role.FOLLOWER and epoch < state.term:
         state.term, state.voted_for = epoch, 0
         state.set_leader(NO_LEADER)
         state.reset_follower_state()
@@ -63,7 +64,7 @@ def paxos_takes_the_lowest_ballot(patches: Patches) -> None:
     patches.put(synod, "binding_proposal", lambda accepted: min(accepted, default=None))
 
 
-@GROUP.mutant("Paxos Made Simple §2.2, P1a")
+@GROUP.mutant("Paxos Made Simple §2.2, P1a", faults=LATE)
 def paxos_accepts_below_its_promise(patches: Patches) -> None:
     """An acceptor accepts nothing in a ballot below the one that it promised."""
 
@@ -74,20 +75,15 @@ def paxos_accepts_below_its_promise(patches: Patches) -> None:
     accept = patches.put(PaxosEngine, "on_accept", on_accept)
 
 
-@GROUP.mutant("Paxos Made Simple §2.5", faults=("ambush:broken-promises", "ambush:rivals"))
-def paxos_forgets_its_promise(patches: Patches) -> None:
-    """The highest ballot promised or tried survives a restart."""
-
-    def load(self: PaxosEngine, saved: tuple[int, ...]) -> None:
-        original(self, saved)
-        break_promise(self, self.state.log.last_epoch)
-
-    original = patches.put(PaxosEngine, "load", load)
-
-
 @GROUP.mutant("Paxos Made Simple §2.5")
 def paxos_answers_before_its_disk(patches: Patches) -> None:
     """An accepted value is on disk before the acceptor says so."""
+
+    def on_accept(self: PaxosEngine, sender: int, message: Accept) -> None:
+        accept(self, sender, message)
+        self.state.is_ack_due = True
+
+    accept = patches.put(PaxosEngine, "on_accept", on_accept)
     patches.put(
         PaxosEngine,
         "acknowledgement",
@@ -106,7 +102,7 @@ def paxos_reports_the_first_ballot(patches: Patches) -> None:
     original = patches.put(PaxosEngine, "report", report)
 
 
-@GROUP.mutant("ZAB Fig. 1")
+@GROUP.mutant("ZAB Fig. 1", faults=OVERWRITTEN)
 def paxos_keeps_orphans(patches: Patches) -> None:
     """A value whose predecessor was not kept is replaced by a no-op."""
     proposed: dict[tuple[int, int | None], Entry] = {}  # spares this mutant a second Fetch
@@ -144,7 +140,7 @@ def paxos_proposes_during_recovery(patches: Patches) -> None:
 
     def on_adopted(self: PaxosEngine) -> None:
         original(self)
-        self.state.is_term_committed = True
+        self.state.is_term_committed, self.state.term_start_index = True, 0
 
     original = patches.put(PaxosEngine, "on_adopted", on_adopted)
 

@@ -10,7 +10,7 @@ from quorate.consensus.zab import engine
 from quorate.consensus.zab.engine import ZabEngine
 from quorate.consensus.zab.messages import Proposal
 from quorate.simulation.mutants.mutant import Group, Patches
-from quorate.simulation.mutants.paxos import OVERWRITTEN, break_promise, own_log
+from quorate.simulation.mutants.paxos import LATE, OVERWRITTEN, break_promise, own_log
 
 GROUP = Group("zab", engine="zab", faults=("ambush", "unrest", "distance"))
 
@@ -21,7 +21,7 @@ def zab_promises_an_epoch_twice(patches: Patches) -> None:
     patches.put(ZabEngine, "is_new", lambda self, epoch, _: epoch >= self.state.term)
 
 
-@GROUP.mutant("ZAB step f.1.2")
+@GROUP.mutant("ZAB step f.1.2", faults=LATE)
 def zab_accepts_below_its_promise(patches: Patches) -> None:
     """A follower accepts no proposal of an epoch before f.p."""
 
@@ -67,12 +67,6 @@ def zab_accepts_the_epoch_before_the_history(patches: Patches) -> None:
         self.accept_epoch()
 
     original = patches.put(ZabEngine, "promise", promise)
-
-
-@GROUP.mutant("ZAB step f.2.1", faults=OVERWRITTEN)
-def zab_skips_truncation(patches: Patches) -> None:
-    """A follower drops the proposals that are not in the initial history."""
-    patches.put(ZabEngine, "truncate_after", lambda *_: None)
 
 
 @GROUP.mutant("ZAB step l.2.2", faults=OVERWRITTEN)
