@@ -95,7 +95,7 @@ def _declared(kind: Any) -> tuple[str, ...]:
         for name, member in vars(base).items()
         if isinstance(member, MemberDescriptorType)
     ]
-    names = getattr(kind, "__mypyc_attrs__", slots)
+    names = (*getattr(kind, "__mypyc_attrs__", ()), *slots)
     return tuple(name for name in names if not name.startswith("__"))
 
 
@@ -369,7 +369,8 @@ def first_difference(
     compared: set[tuple[int, int]] = set()
 
     def differs(left: Any, right: Any) -> str | None:
-        if type(left) is not type(right):
+        # A compiled field of type int or tuple keeps only the value of an enum or a named tuple.
+        if type(left) is not type(right) and not _is_unboxed(left, right):
             return ""
         if type(left) in _PLAIN or isinstance(left, (type, Enum, FunctionType)):
             return None if left == right else ""
@@ -388,6 +389,13 @@ def first_difference(
 
     found = differs(one, other)
     return found and found.lstrip(".")
+
+
+def _is_unboxed(one: object, other: object) -> bool:
+    kinds = {type(one), type(other)}
+    return any(
+        base in kinds and all(issubclass(kind, base) for kind in kinds) for base in (int, tuple)
+    )
 
 
 def _pairs(left: Any, right: Any) -> Iterable[tuple[int | str, Any, Any]]:

@@ -93,4 +93,10 @@ def test_difference():
     other.begin_batch(5)
     assert first_difference(one, other) == "_state.time_ms"
     assert first_difference({1: 0, 2: 0}, {2: 0, 1: 0}) == "[0]"
-    assert first_difference([1], [True]) == "[0]"
+    assert first_difference([b""], [bytearray()]) == "[0]"
+
+
+def test_unboxed_values_are_equal():
+    """A compiled node's plain integers and tuples equal the enums and named tuples of a replay."""
+    assert first_difference([Channel.DIGEST, Owner(1, 2, 3)], [4, (1, 2, 3)]) is None
+    assert first_difference([Channel.DIGEST], [3]) == "[0]"
