@@ -15,13 +15,17 @@ from command_line import dispatch  # noqa: E402
 
 COMMANDS = {
     "compare": "10 min    throughput, latency, CPU, memory of quorate, ZooKeeper, etcd, Redis",
+    "goals": "5 min     the goals for speed, beside the floor, ZooKeeper and Redis",
     "leader-loss": "5 min     write downtime when the leader is lost",
     "footprint": "4 min     start, restart and memory with 100,000 znodes",
     "growth": "8 min     more data, members, bytes per value, idle sessions",
     "snapshot-pause": "4 min     what a snapshot of 1,000,000 znodes costs writers",
-    "everything": "30 min    all of these, into docs/performance.md",
+    "tenfold": "4 min     CPU and memory per item with ten times the items; idle sessions",
+    "cores": "1 min     what learners and threads gain on more cores",
+    "everything": "40 min    all of these, into docs/performance.md",
     "page": "1 s       regenerate docs/performance.md from bench/results",
     "against": "2 min     this checkout against another: is a change faster?",
+    "installed": "2 min     an installed node against this checkout",
     "read-modes": "2 min     what linearizable reads cost",
     "recording": "80 s      what --record costs, and whether its replay has the node's digest",
     "client-cpu": "1 min     CPU of a read in the client's process, ours and kazoo's",

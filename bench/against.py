@@ -19,7 +19,7 @@ from statistics import median, quantiles
 
 from command_line import Progress, cluster, names, parser
 from compare import WORKS
-from run_load import Load, Sample, measure, warm_up
+from run_load import Load, Sample, Work, measure, warm_up
 from systems import Quorate, System
 
 SECONDS = 0.6
@@ -43,6 +43,19 @@ def start(stack: ExitStack, directory: Path, source: Path | None) -> System:
     return system
 
 
+def alternate(
+    other: System, this: System, work: Work, load: Load, rounds: int, progress: Progress
+) -> list[tuple[Sample, Sample]]:
+    """A sample of each for every round; they take turns at going first."""
+    pairs = []
+    for number in range(rounds):
+        progress.step(f"{work.title}, {load}")
+        order = (other, this) if number % 2 else (this, other)
+        taken = {id(each): measure(each, work, load, SECONDS) for each in order}
+        pairs.append((taken[id(other)], taken[id(this)]))
+    return pairs
+
+
 def main() -> None:
     made = parser(__doc__)
     add = made.add_argument
@@ -63,12 +76,7 @@ def main() -> None:
         other, this = start(stack, args.dir, source), start(stack, args.dir, None)
         print(f"{'':32} {'other':>10} {'this':>10} {'ratio':>7}   middle half")
         for work, load in [(WORKS[name], load) for name in args.work for load in loads]:
-            pairs = []
-            for number in range(args.rounds):
-                progress.step(f"{work.title}, {load}")
-                order = (other, this) if number % 2 else (this, other)
-                taken = {id(each): measure(each, work, load, SECONDS) for each in order}
-                pairs.append((taken[id(other)], taken[id(this)]))
+            pairs = alternate(other, this, work, load, args.rounds, progress)
             progress.done()
             show(f"{work.title}  {load}", pairs)
 

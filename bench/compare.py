@@ -4,6 +4,7 @@ Three nodes of one system run at a time, on loopback, with default settings and 
 disk. A rotation measures every system once; the next rotation takes them in the opposite order, so
 that drift affects all alike. The output has medians of the rotations, and the ratios of
 quorate's throughput to the others' within each. The fsync rate is measured before each system.
+A lone request is also shown as a multiple of the floor (floor.c), measured right before it.
 
 What an operation is:
   setData, create   durable on a majority. Redis: on the primary and one replica (WAIT 1)
@@ -23,7 +24,7 @@ from dataclasses import asdict
 import machine
 from command_line import Progress, begin, cluster, comparison, finish, names, rotations
 from results import Results
-from run_load import Load, Work, measure, warm_up
+from run_load import Load, Work, floor_ms, measure, warm_up
 from systems import SYSTEMS, System
 
 WORKS = {
@@ -38,6 +39,7 @@ WORKS = {
         Work("create", "create 128 B", "create"),
     )
 }
+FLOORS = {"set": "write", "create": "write", "get": "read"}
 LOADS = ("1x1", "16x1", "256x1", "64x16")
 PEAK = Load(256, 1)
 """Requests that come one by one, as evenly spaced ones do; 64x16 brings them in packets."""
@@ -74,22 +76,31 @@ def seconds_each(args: argparse.Namespace) -> float:
 
 
 def measure_system(
-    system: System, rotation: int, args: argparse.Namespace, results: Results, progress: Progress
+    system: System,
+    plan: list[tuple[Work, Load]],
+    rotation: int,
+    args: argparse.Namespace,
+    results: Results,
+    progress: Progress,
 ) -> None:
     """All cases on one running system."""
     peak = 0.0
-    for work, load in cases(args, system.name):
+    for work, load in plan:
         progress.step(f"rotation {rotation}: {system.title}, {work.title}, {load}")
         places, pace = load, []
         if work.name == "half":
             peak = peak or measure(system, WORKS["set"], PEAK, args.seconds).ops_s
             places, pace = PACED, ["-r", f"{max(1, peak / 2):.0f}"]
+        has_floor = load == Load(1, 1) and work.name in FLOORS
+        floor = floor_ms(args.dir, FLOORS[work.name]) if has_floor else 0.0
         found = measure(system, work, places, args.seconds * 0.8, args.seconds * 0.2, *pace)
         if work.name == "set" and load == PEAK:
             peak = found.ops_s
         facts = {"rotation": rotation, "system": system.name, "work": work.name}
         memory = round(system.resident_mib())
         what = {"title": work.title, "load": str(load), "memory_mib": memory}
+        if floor:
+            what |= {"floor_ms": floor, "floors": found.p50_ms / floor}
         results.add(**facts, **what, **asdict(found))
 
 
@@ -113,14 +124,21 @@ def main() -> None:
     args = parse_arguments()
     results = begin(args, "compare")
     args.seconds = seconds_each(args)
+    run(args, results, {name: cases(args, name) for name in args.systems})
+
+
+def run(
+    args: argparse.Namespace, results: Results, plans: dict[str, list[tuple[Work, Load]]]
+) -> None:
+    """Measure each system's cases in every rotation, and report them."""
     results.head["seconds_each"] = round(args.seconds, 2)
-    steps = args.rotations * sum(len(cases(args, name)) for name in args.systems)
+    steps = args.rotations * sum(map(len, plans.values()))
     progress = Progress(steps, args.minutes * 60)
     for rotation, name in rotations(args):
         results.add(rotation=rotation, syncs_s=machine.syncs_per_second(args.dir))
         with cluster(name, args.dir) as system:
             system.start()
             warm_up(system)
-            measure_system(system, rotation, args, results, progress)
+            measure_system(system, plans[name], rotation, args, results, progress)
     progress.done()
     finish(args, results)

@@ -1,30 +1,37 @@
 """Machine probes: hardware, CPU and memory use of processes, background load.
 
-Everything is read from /proc, so the servers need not cooperate and all systems are measured alike.
+The kernel reports everything, so the servers need not cooperate and all systems are measured alike.
 """
 
 from __future__ import annotations
 
 import os
 import platform
+import tempfile
+import threading
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 CLOCK_TICKS = os.sysconf("SC_CLK_TCK")
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 PROBE_SECONDS = 0.25
+SLOW_SYNC_SECONDS = 0.010
 PROBE_FILE_BYTES = 1 << 20
 MEMORY_FILE_SYSTEMS = ("tmpfs", "ramfs")
 
 
 def cpu_seconds(pids: Iterable[int]) -> float:
     """User and system time of these processes so far, all threads together."""
-    ticks = 0
-    for pid in pids:
-        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-        ticks += int(fields[11]) + int(fields[12])
-    return ticks / CLOCK_TICKS
+    # Linux's clock_getcpuclockid(pid); /proc/PID/stat counts in steps of 10 ms.
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
+def main_thread_seconds(pid: int) -> float:
+    """User and system time of a process's first thread, which runs a node's event loop."""
+    fields = Path(f"/proc/{pid}/task/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / CLOCK_TICKS
 
 
 def resident_mib(pids: Iterable[int]) -> float:
@@ -68,6 +75,30 @@ def syncs_per_second(directory: Path) -> float:
     finally:
         os.close(file)
         path.unlink()
+
+
+@contextmanager
+def disk_pauses(directory: Path) -> Iterator[list[tuple[float, float]]]:
+    """Sync 128 bytes every 5 ms in a thread; collect begin and end of the syncs that were slow."""
+    pauses: list[tuple[float, float]] = []
+    is_over = threading.Event()
+
+    def probe(file: int) -> None:
+        while not is_over.wait(0.005):
+            begin = time.monotonic()
+            os.pwrite(file, bytes(128), 0)
+            os.fdatasync(file)
+            if (end := time.monotonic()) - begin > SLOW_SYNC_SECONDS:
+                pauses.append((begin, end))
+
+    with tempfile.TemporaryFile(dir=directory) as file:
+        thread = threading.Thread(target=probe, args=[file.fileno()])
+        thread.start()
+        try:
+            yield pauses
+        finally:
+            is_over.set()
+            thread.join()
 
 
 def file_system(directory: Path) -> str:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from results import Results, Row, median, ratios
+from summaries import SUMMARIES
 from systems import SYSTEMS
 
 NOISE_MAX = 0.10
@@ -95,12 +96,24 @@ WAYS = {
     "term": "SIGTERM, a planned stop",
     "transfer": "a transfer request",
 }
+COMPARISON = Layout(
+    "Medians; CPU and memory of the three nodes together",
+    {"title": "", "load": "", "system": ""},
+    (
+        *LOAD_COLUMNS[:2],
+        Column("floor ms", "floor_ms", ".3f"),
+        Column("x floor", "floors", ".1f"),
+        *LOAD_COLUMNS[2:],
+    ),
+    ("system", "quorate"),
+)
 LAYOUTS = {
-    "compare": Layout(
-        "Medians; CPU and memory of the three nodes together",
-        {"title": "", "load": "", "system": ""},
-        LOAD_COLUMNS,
-        ("system", "quorate"),
+    "compare": COMPARISON,
+    "goals": COMPARISON,
+    "cores": Layout(
+        "Measured; µs are CPU time per operation",
+        {"title": ""},
+        (Column("median", "value", ",.1f"),),
     ),
     "failover": Layout(
         "The longest time in which no client's write was acknowledged",
@@ -131,7 +144,11 @@ LAYOUTS = {
     "snapshot": Layout(
         "Writes to a tree of {znodes:,} znodes",
         {"when": "snapshot running"},
-        (*LOAD_COLUMNS[:4], Column("longest gap ms", "silence_ms", ".0f", max)),
+        (
+            *LOAD_COLUMNS[:4],
+            Column("longest gap ms", "silence_ms", ".0f", max),
+            Column("less the disk's", "own_ms", ".0f", max),
+        ),
     ),
     "reads": Layout(
         "getData with --reads", {"load": "", "mode": ""}, LOAD_COLUMNS, ("mode", "local")
@@ -160,12 +177,28 @@ def combinations(results: Results, names: Iterable[str]) -> list[dict[str, Any]]
 
 def tables(results: Results) -> list[Table]:
     """All tables of a run."""
-    title, names, columns, base = LAYOUTS[results.head["subject"]]
+    subject = results.head["subject"]
+    found = [measured(results, LAYOUTS[subject])] if subject in LAYOUTS else []
+    if subject in SUMMARIES:
+        found += [Table(*summary) for summary in SUMMARIES[subject](results)]
+    return found
+
+
+def cell(column: Column, rows: list[Row]) -> str:
+    """Aggregate a column; empty if these rows do not have it."""
+    found = [row[column.name] for row in rows if column.name in row]
+    return f"{column.how(found):{column.format}}" if found else ""
+
+
+def measured(results: Results, layout: Layout) -> Table:
+    """The table of the measurements themselves."""
+    title, names, columns, base = layout
+    columns = tuple(column for column in columns if results.values(column.name))
     rows = []
     for wanted in combinations(results, names):
         mine = results.where(**wanted)
         cells = [label(*pair) for pair in wanted.items()]
-        cells += [f"{c.how([row[c.name] for row in mine]):{c.format}}" for c in columns]
+        cells += [cell(column, mine) for column in columns]
         if base:
             cells.append(paired_ratio(results.where(**wanted | {base[0]: base[1]}), mine))
         rows.append(cells)
@@ -173,7 +206,7 @@ def tables(results: Results) -> list[Table]:
     if base and any(row[-1] for row in rows):
         head.append(f"{base[1]} / this (min-max)")
     rows = [row[: len(head)] for row in rows]
-    return [Table(title.format(**results.head), head, rows, len(names))]
+    return Table(title.format(**results.head), head, rows, len(names))
 
 
 def paired_ratio(ours: list[Row], theirs: list[Row]) -> str:

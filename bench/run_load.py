@@ -79,21 +79,32 @@ class Sample:
     """Share of the machine that went to neither the nodes nor the load generator."""
 
 
-@cache
 def loader() -> str:
-    """The load generator, compiled if its sources are newer."""
-    program, sources = BUILD / "load", sorted(SOURCES.glob("*.[ch]"))
+    """The load generator."""
+    return compiled("load", *sorted(SOURCES.glob("*.[ch]")))
+
+
+def floor_ms(directory: Path, operation: str, seconds: float = 0.5) -> float:
+    """The median latency of a lone "read" or "write" without any server: see ``floor.c``."""
+    program = compiled("floor", ROOT / "bench" / "floor.c")
+    return float(subprocess.check_output([program, directory, str(seconds), operation]))
+
+
+@cache
+def compiled(name: str, *sources: Path) -> str:
+    """A C program, compiled if its sources are newer."""
+    program = BUILD / name
     if program.exists() and program.stat().st_mtime > max(s.stat().st_mtime for s in sources):
         return str(program)
     compiler = os.environ.get("CC", "cc")
     if shutil.which(compiler) is None:
         raise SystemExit(f"the load generator is written in C: no {compiler} here (apt: gcc)")
-    fresh = scratch() / f"load.{os.getpid()}"
+    fresh = scratch() / f"{name}.{os.getpid()}"
     units = [str(source) for source in sources if source.suffix == ".c"]
     command = [compiler, "-std=gnu11", "-O2", "-Wall", "-Wextra", "-o", str(fresh), *units]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
-        raise SystemExit(f"{done.stderr}the load generator cannot be compiled")
+        raise SystemExit(f"{done.stderr}{name} cannot be compiled")
     fresh.replace(program)
     return str(program)
 
@@ -128,23 +139,35 @@ def measurements(
     warmup: float = 0.3,
     *flags: str,
     times: int = 1,
+    gaps: list[list[float]] | None = None,
 ) -> Iterator[Sample]:
     """Measure one load repeatedly on the same connections.
 
-    ``flags`` are extra load generator flags, such as a fixed rate.
+    ``flags`` are extra load generator flags, such as a fixed rate. ``gaps`` is set to each
+    sample's times without an answer, from 10 ms on: begin and end by ``time.monotonic``.
     """
     pids = system.pids
     length = ["-t", f"{seconds:.3f}", "-u", f"{warmup:.3f}", "-m", str(times)]
     with running(system, work, load, *length, *flags) as process:
         for _ in range(times):
-            read_line(process)  # "begin"
-            servers, everybody = machine.cpu_seconds(pids), machine.busy_seconds()
-            read_line(process)  # "end"
-            servers = machine.cpu_seconds(pids) - servers
-            everybody = machine.busy_seconds() - everybody
-            yield sample(json.loads(read_line(process)), servers, everybody)
+            yield sample_of(process, pids, gaps)
         if process.wait():  # 0 only if the requests still in flight succeeded too
             raise SystemExit("the load generator gave up")
+
+
+def sample_of(
+    process: subprocess.Popen[str], pids: list[int], gaps: list[list[float]] | None = None
+) -> Sample:
+    """Follow the load generator's next measurement."""
+    read_line(process)  # "begin"
+    servers, everybody = machine.cpu_seconds(pids), machine.busy_seconds()
+    read_line(process)  # "end"
+    servers = machine.cpu_seconds(pids) - servers
+    everybody = machine.busy_seconds() - everybody
+    report = json.loads(read_line(process))
+    if gaps is not None:
+        gaps[:] = report["gaps"]
+    return sample(report, servers, everybody)
 
 
 def measure(

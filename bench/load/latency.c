@@ -44,6 +44,10 @@ void count_answer(int64_t due_ns, int64_t now) {
         answers.longest_ns = took;
     if (now - answers.last_ns > answers.silence_ns)
         answers.silence_ns = now - answers.last_ns;
+    if (now - answers.last_ns >= GAP_NS && answers.gap_count < GAPS_MAX) {
+        answers.gaps[answers.gap_count][0] = answers.last_ns;
+        answers.gaps[answers.gap_count++][1] = now;
+    }
     answers.last_ns = now;
 }
 

@@ -2,7 +2,7 @@
  *
  *     load -p zookeeper|redis|etcd -s HOST:PORT,... -n connections -w outstanding on each
  *          -t seconds -u seconds of warm-up -m measurements in a row, each of -t seconds
- *          -S bytes per value -k keys per connection
+ *          -S bytes per value -k keys per connection -T session timeout in ms
  *          -o set|get|linear-get|create|ping   -R percent of gets among the sets
  *          -r operations per second in all (default: as fast as answers come)
  *
@@ -36,7 +36,8 @@
 
 enum { EVENTS_MAX = 256, READ_BYTES = 1 << 16, PATIENCE_SECONDS = 20 };
 
-struct options options = {.run = "00000000", .value_bytes = 128, .window = 1, .keys = 1};
+struct options options = {
+    .run = "00000000", .value_bytes = 128, .window = 1, .keys = 1, .timeout_ms = 30000};
 const uint8_t *value;
 
 static const struct protocol *protocol = &zookeeper;
@@ -320,6 +321,11 @@ static void measure(double seconds, double fill_seconds) {
     printf("\"p99_ms\": %.4f, \"p999_ms\": %.4f, ", percentile(0.99), percentile(0.999));
     printf("\"max_ms\": %.4f, ", answers.longest_ns / 1e6);
     printf("\"silence_ms\": %.4f, ", answers.silence_ns / 1e6);
+    printf("\"gaps\": [");
+    for (unsigned gap = 0; gap < answers.gap_count; gap++)
+        printf("%s[%.6f, %.6f]", gap ? ", " : "", answers.gaps[gap][0] / 1e9,
+               answers.gaps[gap][1] / 1e9);
+    printf("], ");
     printf("\"fill_seconds\": %.4f, \"client_cpu\": %.4f}\n", fill_seconds, cpu / spent);
     fflush(stdout);
 }
@@ -384,7 +390,7 @@ int main(int count, char **words) {
     double seconds = 5, warmup = 1;
     char *list = NULL, *servers[64], run_name[9];
     unsigned server_count = 0, measurements = 1;
-    for (int option; (option = getopt(count, words, "p:s:n:w:t:u:m:S:k:o:R:r:")) != -1;) {
+    for (int option; (option = getopt(count, words, "p:s:n:w:t:u:m:S:k:o:R:r:T:")) != -1;) {
         switch (option) {
         case 'p': choose_protocol(optarg); break;
         case 's': list = optarg; break;
@@ -397,6 +403,7 @@ int main(int count, char **words) {
         case 'k': options.keys = atoi(optarg); break;
         case 'o': choose_kind(optarg); break;
         case 'R': read_percent = atoi(optarg); break;
+        case 'T': options.timeout_ms = atoi(optarg); break;
         case 'r': rate = atof(optarg); break;
         default: fail("what it takes stands at the head of load.c");
         }

@@ -64,6 +64,7 @@ struct options {
     uint32_t value_bytes;
     uint32_t window;
     uint32_t keys;
+    uint32_t timeout_ms; /* of a session */
 };
 
 extern struct options options;
@@ -94,10 +95,13 @@ enum { ROOT_LENGTH = 14, PARENT_LENGTH = 21 };
 void key_name(uint8_t *to, uint32_t connection, uint32_t key);
 
 /* What was answered since `forget_answers` (latency.c). */
+enum { GAP_NS = 10000000, GAPS_MAX = 64 };
 struct answers {
     uint64_t count;
     int64_t longest_ns, last_ns; /* the longest latency; when the last answer came */
     int64_t silence_ns;          /* the longest time without any */
+    int64_t gaps[GAPS_MAX][2];   /* begin and end of the first such times of at least GAP_NS */
+    unsigned gap_count;
 };
 extern struct answers answers;
 void count_answer(int64_t due_ns, int64_t now);

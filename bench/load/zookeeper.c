@@ -9,7 +9,7 @@
 #include <string.h>
 
 enum { OP_CREATE = 1, OP_GET = 4, OP_SET = 5, OP_SYNC = 9, OP_PING = 11, OP_CLOSE = -11 };
-enum { XID_PING = -2, NODE_EXISTS = -110, SESSION_TIMEOUT_MS = 30000, PARENTS = 2 };
+enum { XID_PING = -2, NODE_EXISTS = -110, PARENTS = 2 };
 enum { HEAD = 20, STAT = 68 }; /* length, xid, zxid, error; and what describes a znode */
 enum { STAT_MZXID = 8, STAT_VERSION = 32, STAT_DATA_LENGTH = 52 };
 
@@ -52,7 +52,7 @@ static void create(struct connection *c, uint32_t xid, size_t path, uint32_t key
 static void greet(struct connection *c) {
     uint8_t hello[49] = {0}; /* protocol 0, nothing seen, no session yet, not read-only */
     put32(hello, 45);
-    put32(hello + 16, SESSION_TIMEOUT_MS);
+    put32(hello + 16, options.timeout_ms);
     put32(hello + 28, 16); /* an empty password */
     append(&c->out, hello, sizeof hello);
     create(c, 1, ROOT_LENGTH, 0, false);

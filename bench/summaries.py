@@ -1,0 +1,150 @@
+"""Tables that are computed from results: goals with their verdicts, and projections."""
+
+from __future__ import annotations
+
+import statistics
+from collections.abc import Callable
+from typing import NamedTuple
+
+from results import Results, median, ratios
+from systems import SYSTEMS
+
+Summary = tuple[str, list[str], list[list[str]], int]
+"""The fields of a ``report.Table``."""
+
+PAUSE_MS_MAX = 50
+INSTALLED_SHARE_MIN = 0.97
+IDLE_PERCENT_MAX = 15
+GROWTH_MAX = 1.1
+"""Repeated measurements differ by a tenth, so less is not counted as a rise."""
+PROJECTED_WRITES_S = 10_000
+
+
+class Goal(NamedTuple):
+    """A bound on quorate's figure divided by another's: upper for latency, else lower."""
+
+    work: str
+    load: str
+    other: str
+    bound: float
+    figure: str = "ops_s"
+
+
+GOALS = (
+    Goal("set", "1x1", "floor", 2, "p50_ms"),
+    Goal("set", "1x1", "redis", 1.1, "p50_ms"),
+    Goal("set", "256x1", "zookeeper", 3),
+    Goal("set", "256x1", "redis", 1),
+    Goal("set", "64x16", "zookeeper", 10),
+    Goal("set", "64x16", "redis", 1.2),
+    Goal("get", "1x1", "zookeeper", 3.5),
+    Goal("get", "1x1", "redis", 0.85),
+    Goal("get", "256x1", "zookeeper", 3.5),
+    Goal("get", "256x1", "redis", 1),
+    Goal("get", "64x16", "zookeeper", 3.5),
+    Goal("get", "64x16", "redis", 1),
+    Goal("mix", "64x16", "redis", 0.9),
+)
+
+
+def verdict(is_met: bool) -> str:
+    return "met" if is_met else "MISSED"
+
+
+def spread(found: list[float]) -> str:
+    return f"{statistics.median(found):.2f} x ({min(found):.2f}-{max(found):.2f})"
+
+
+def goals(results: Results) -> list[Summary]:
+    """A row for each goal whose systems were measured."""
+    rows = []
+    for work, load, other, bound, figure in GOALS:
+        ours = results.where(work=work, load=load, system="quorate")
+        if other == "floor":
+            found, name = [row["floors"] for row in ours], "the floor"
+        else:
+            found = ratios(ours, results.where(work=work, load=load, system=other), figure)
+            name = SYSTEMS[other].title
+        if found:
+            middle, is_rate = statistics.median(found), figure == "ops_s"
+            words = f"{'ops/s at least' if is_rate else 'p50 at most'} {bound:g} x {name}"
+            is_met = middle >= bound if is_rate else middle <= bound
+            rows.append([ours[0]["title"], load, words, spread(found), verdict(is_met)])
+    return [("Goals", ["", "", "goal", "median (min-max)", ""], rows, 3)]
+
+
+def pause(results: Results) -> list[Summary]:
+    """The longest pause that the disk does not explain."""
+    own = results.values("own_ms")
+    if not own:
+        return []
+    words = f"no gap over {PAUSE_MS_MAX} ms, less the disk's pauses"
+    over = sum(row["own_ms"] > PAUSE_MS_MAX for row in results.rows)
+    row = [words, f"{max(own):.0f}", f"{over} of {len(results.rows):,}", verdict(not over)]
+    title = "In {seconds:.0f} seconds with {snapshots} rounds of snapshots".format(**results.head)
+    return [(title, ["goal", "longest ms", "half seconds with such a gap", ""], [row], 1)]
+
+
+def installed(results: Results) -> list[Summary]:
+    """The median of the pairs within each rotation, then that of the rotations."""
+    rows = []
+    for load in results.values("load"):
+        pairs = [results.where(load=load, rotation=each) for each in results.values("rotation")]
+        speed, cpu = ([median(rows, name) for rows in pairs] for name in ("speed", "cpu"))
+        is_met = statistics.median(speed) >= INSTALLED_SHARE_MIN
+        rows.append([load, spread(speed), spread(cpu), verdict(is_met)])
+    title = "An installed node divided by a compiled checkout; median (min-max) of the rotations"
+    return [(title, ["setData", "ops/s", "CPU per write", "within 3 %"], rows, 1)]
+
+
+def tenfold(results: Results) -> list[Summary]:
+    """Each cost per item at both amounts, and the CPU of idle sessions."""
+    rows, idle = [], []
+    for what in results.values("what"):
+        mine = Results({}, results.where(what=what))
+        amounts = mine.values("amount")
+        label = f"{what}: {amounts[0]:,} and {amounts[1]:,}"
+        for name in mine.values("figure"):
+            few, many = (median(mine.where(figure=name, amount=n), "value") for n in amounts)
+            if name == "idle":
+                words = (
+                    f"{amounts[1]:,} idle sessions take less than {IDLE_PERCENT_MAX} % of a core"
+                )
+                idle.append([words, f"{many:.1f} %", verdict(many < IDLE_PERCENT_MAX)])
+            elif few > 0:
+                cells = [f"{few:,.1f}", f"{many:,.1f}", f"{many / few:.2f}"]
+                rows.append([label, name, *cells, verdict(many <= few * GROWTH_MAX)])
+    title = "Cost per item; CPU of all nodes together, memory of one"
+    found = [(title, ["", "", "few", "ten times", "ratio", "no rise"], rows, 2)]
+    if idle:
+        found.append(("With a timeout of 10 s", ["goal", "three nodes", ""], idle, 1))
+    return found
+
+
+def cores(results: Results) -> list[Summary]:
+    """What event loops with these costs can do if each has a core."""
+
+    def cost(name: str) -> float:
+        return median(results.where(name=name), "value") / 1e6
+
+    free = 1 - PROJECTED_WRITES_S * cost("apply")
+    per_learner = max(0.0, cost("lead more") - cost("lead")) / results.head["learners"]
+    rows = []
+    for count in (1, 2, 4, 8, 14):
+        rates = [count * free / cost(f"read {load}") for load in ("256x1", "64x16")]
+        rates.append(1 / (cost("lead") + count * per_learner))
+        rows.append([str(count), *(f"{float(f'{rate:.2g}'):,.0f}" for rate in rates)])
+    title = (
+        f"Computed upper bounds; reads are beside {PROJECTED_WRITES_S:,} batched writes a second"
+    )
+    head = ["learners", "reads/s, one at a time", "reads/s, pipelined", "writes/s without reads"]
+    return [(title, head, rows, 1)]
+
+
+SUMMARIES: dict[str, Callable[[Results], list[Summary]]] = {
+    "goals": goals,
+    "snapshot": pause,
+    "installed": installed,
+    "tenfold": tenfold,
+    "cores": cores,
+}
