@@ -44,6 +44,7 @@ from quorate.tree.znode import (
 # Xid, opcode, length of the path: unsigned, so that a negative one is too long.
 _HEAD: Final = Struct(">4xiiI").unpack_from
 _DATA_HEAD: Final = Struct(">iiqii").pack  # frame length, xid, zxid, error, length of the data
+_CACHED_HEAD: Final = Struct(">iiq").pack  # frame length, xid, zxid
 _STAT_PACK: Final = STAT.pack
 _STAT_REPLY_PACK: Final = STAT_REPLY.pack
 _GET_DATA: Final = int(OpCode.GET_DATA)
@@ -81,16 +82,19 @@ def read(
             znode = state.znodes.get(path)
             if znode is None or path_end >= len(frame):
                 raise _refuse_get_data(frame)
-            is_watch = frame[path_end] and watcher is not None
-            if isinstance(znode, bytes):
-                if is_watch:
-                    watches.add(watches.data, path, watcher)
-                return _encode_packed_data(xid, state.zxid, znode, _RECORD_SIZE + path_size)
-            if znode.acl is not OPEN_ACL:
+            if not isinstance(znode, bytes) and znode.acl is not OPEN_ACL:
                 require(znode.acl, _READ, session)
-            if is_watch:
+            if frame[path_end] and watcher is not None:
                 watches.add(watches.data, path, watcher)
-            return _encode_data(xid, state.zxid, znode)
+            body = state.replies.body(path, znode)
+            if body is not None:
+                return _CACHED_HEAD(12 + len(body), xid, state.zxid) + body
+            if isinstance(znode, bytes):
+                reply = _encode_packed_data(xid, state.zxid, znode, _RECORD_SIZE + path_size)
+            else:
+                reply = _encode_data(xid, state.zxid, znode)
+            state.replies.offer(path, znode, reply)
+            return reply
         handler = _HANDLERS.get(opcode)
         if handler is None:
             raise RemoteProtocolError(f"opcode {opcode} is not a read request")

@@ -30,6 +30,7 @@ from quorate.tree.digest import Digest
 from quorate.tree.paths import parent_of
 from quorate.tree.quotas import BELOW_QUOTA, QUOTA, Excess, Quotas
 from quorate.tree.refused import Refused
+from quorate.tree.reply_cache import ReplyCache
 from quorate.tree.sessions import Session
 from quorate.tree.snapshot import Capture
 from quorate.tree.watching import EventSink
@@ -56,6 +57,7 @@ class State:
         replaced: paths of objects that this transaction created, deleted or set.
         host: this node's classes; not state.
         acls: one object for equal ACLs; a cache, not state.
+        replies: encoded ``getData`` replies; a cache, not state.
         digest_notes: the digest, with the znodes and sessions to rehash.
         capture: the running snapshot, if any.
         excesses: exceeded quota limits; for logs, not state.
@@ -78,6 +80,7 @@ class State:
         "objects",
         "quotas",
         "replaced",
+        "replies",
         "sessions",
         "time_ms",
         "znodes",
@@ -114,6 +117,7 @@ class State:
         self.classes: dict[bytes, tuple[int, int]] = {}
         self.replaced: dict[bytes, None] = {}
         self.digest_notes = Digest()
+        self.replies = ReplyCache()
         self.quotas: Quotas | None = None
         self.needs_accounting = False
 
