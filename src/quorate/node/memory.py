@@ -8,7 +8,7 @@ freed by reference counting. So:
     before serving    all objects are frozen (moved to the permanent generation)
     while serving     young objects are collected often; survivors of a few collections are frozen
 
-A collection then visits at most ``LOT * LOTS`` objects, whatever the tree's size. The cost: a
+A collection then visits a few times ``LOT`` objects, whatever the tree's size. The cost: a
 frozen cycle is never freed. Cycles either die young (exceptions and their frames) or are broken
 explicitly (connections: ``tests/unit/node/test_memory.py``).
 
@@ -22,11 +22,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-LOT: Final = 10_000
+LOT: Final = 5_000
 """Net allocations between collections of the youngest generation, which take about 0.5 ms."""
 
-LOTS: Final = 5
-"""Young collections whose survivors are collected once more and then frozen: about 3 ms."""
+LOTS: Final = 1
+"""Threshold of young collections whose survivors are collected once more and then frozen.
+
+They are cold by then: in a tree of a million znodes, 70,000 of them take 27 ms.
+"""
 
 
 def begin_loading() -> None:

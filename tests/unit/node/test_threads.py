@@ -232,7 +232,9 @@ def test_the_loop_rests_from_a_snapshot_three_times_as_long_as_it_worked_on_it(
         walked: list[float] = []
 
         def chunks() -> Iterator[bytes]:
-            for seconds in (0.01, 10.0, 0.0):
+            for seconds in (0.01, 10.0, 0.02, 0.0):
+                if seconds == 0.02:  # a write to the log: commits get more of the time
+                    thread._measures.disk_write.observe(0.001)
                 walked.append(now[0])
                 now[0] += seconds
                 yield b"piece"
@@ -249,8 +251,8 @@ def test_the_loop_rests_from_a_snapshot_three_times_as_long_as_it_worked_on_it(
         thread.start()
         thread.save(SimpleNamespace(meta=META, chunks=chunks()))  # type: ignore[arg-type]
         await eventually(lambda: server.named("snapshot_saved"))
-        assert rests == [0.0, 0.03, 0.25, 0.0]
-        assert [round(at, 3) for at in walked] == [100.0, 100.04, 110.29]
+        assert rests == [0.0, 0.03, 0.25, 0.14, 0.0]
+        assert [round(at, 3) for at in walked] == [100.0, 100.04, 110.29, 110.45]
         assert thread.stop(5)
 
     run(story)

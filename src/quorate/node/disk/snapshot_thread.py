@@ -9,7 +9,8 @@ and writes the result:
 
 The thread gets large chunks: it takes the GIL a few times for each, and if it is descheduled while
 holding it, the loop waits. After each slice, serialisation pauses three times as long as the slice
-took, so it uses at most a quarter of the loop's time and slows down when CPU is short.
+took, so it uses at most a quarter of the loop's time and slows down when CPU is short. While this
+node writes to its log, the share is an eighth; compression slows down with it.
 
 Invariants:
     * at most one local snapshot is in progress, with at most two chunks in memory
@@ -41,6 +42,7 @@ from quorate.storage.store import Store
 
 PIECE_BYTES = 512 << 10
 REST_FACTOR = 3.0
+BUSY_REST_FACTOR = 7.0
 REST_SECONDS_MAX = 0.25
 _NICENESS = 10
 
@@ -79,6 +81,7 @@ class SnapshotThread:
     ) -> None:
         self._measures = measures or Measures()
         self._begun_seconds = 0.0
+        self._writes = 0  # to the log, as of the last slice
         self._store = store
         self._post = post
         self._server = server
@@ -149,7 +152,9 @@ class SnapshotThread:
         self._is_walking = False
         begin = monotonic()
         chunk = next(job.chunks, None)
-        rest = min(REST_SECONDS_MAX, REST_FACTOR * (monotonic() - begin))
+        writes, self._writes = self._writes, self._measures.disk_write.count
+        factor = REST_FACTOR if writes == self._writes else BUSY_REST_FACTOR
+        rest = min(REST_SECONDS_MAX, factor * (monotonic() - begin))
         if chunk is None:
             self._is_walked = True
         else:
