@@ -62,6 +62,7 @@ class ClientListener:
         self.server = server
         self.wake = wake
         self.wake_now = wake  # the driver replaces it
+        self.pinged: list[ClientConnection] = []  # may hold a ping that the server has not seen
         self._last_sender = 0
         self._chunks_in_a_row = 0
         self.bounds = bounds
@@ -119,6 +120,12 @@ class ClientListener:
         """Drop every connection at once."""
         for connection in list(self._connections.values()):
             connection.transport.abort()
+
+    def deliver_pings(self) -> None:
+        """Pass waiting pings to the server, before a tick or a turn: together they cost less."""
+        for connection in self.pinged:
+            connection.deliver_ping()
+        self.pinged.clear()
 
     def end_turn(self) -> None:
         """Close half-closed connections, whose replies have been written by now."""
@@ -180,6 +187,7 @@ class ClientConnection(asyncio.Protocol):
         "_congested",
         "_descriptor",
         "_has_hung_up",
+        "_has_ping",
         "_host",
         "_is_closed_here",
         "_is_new",
@@ -195,6 +203,7 @@ class ClientConnection(asyncio.Protocol):
         self._wake = listener.wake
         self._congested = False
         self._has_hung_up = self._is_closed_here = False
+        self._has_ping = False
         self._host = ""
         self._descriptor = -1
         self.conn = 0  # 0: not admitted
@@ -220,9 +229,19 @@ class ClientConnection(asyncio.Protocol):
         if self.conn:
             if self._is_new:
                 self._inspect_first(self.conn, data)
-            self._listener.server.client_received(self.conn, data)
-            if data != _PING:  # a ping can wait for the next tick; else pings cause most turns
+            self.deliver_ping()
+            if data == _PING:  # a ping can wait for the next tick; else pings cause most turns
+                self._has_ping = True
+                self._listener.pinged.append(self)
+            else:
+                self._listener.server.client_received(self.conn, data)
                 self._listener.heard(self.conn)
+
+    def deliver_ping(self) -> None:
+        """Pass a waiting ping to the server; it precedes all later input of this connection."""
+        if self._has_ping:
+            self._has_ping = False
+            self._listener.server.client_received(self.conn, _PING)
 
     def _inspect_first(self, conn: int, data: bytes) -> None:
         self._is_new = False
@@ -243,6 +262,7 @@ class ClientConnection(asyncio.Protocol):
         if isinstance(exc, _RESET):
             self._has_hung_up |= not self._is_closed_here
         if self.conn:
+            self.deliver_ping()
             self._listener.forget(self, self._host)
             self._listener.server.client_closed(self.conn, self._has_hung_up)
             self._wake()

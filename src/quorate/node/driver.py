@@ -174,6 +174,8 @@ class Driver:
     def _tick(self) -> None:
         now = monotonic()
         self._measures.loop_delay.observe(max(0.0, now - self._due_seconds))
+        if self._clients.pinged:
+            self._clients.deliver_pings()
         self._server.tick(self._clock.now_ms(), self._clock.wall_ms())
         if self._idle_ticks < IDLE_TICKS_MAX and self._server.is_idle():
             self._idle_ticks += 1  # skip the turn: it would dominate an idle node's CPU time
@@ -193,11 +195,26 @@ class Driver:
         self._begun_seconds = monotonic()
         self._is_turning = True
         try:
-            while self._carry_out(self._take()):
-                pass  # persisted inline: the next turn sends what waited for it
+            self._take_turns()
         except OSError as error:  # must not be taken for a socket error: half a turn is lost
             raise InvariantBroken("a turn was not carried out to its end") from error
         self._is_turning = False
+
+    def _take_turns(self) -> None:
+        if self._clients.pinged:
+            self._clients.deliver_pings()
+        may_go_on = False
+        while not self._stopped:
+            turn = self._take()
+            if self._carry_out(turn):
+                may_go_on = True  # persisted inline: the next turn sends what waited for it
+            elif not turn.again:
+                return
+            elif may_go_on:
+                may_go_on = False  # and one more applies, without a round of the loop
+            else:
+                self.wake()
+                return
 
     def _take(self) -> ServerTurn:
         if self._observes_clock:  # after all input, or a lease could be checked at a stale time
@@ -241,8 +258,6 @@ class Driver:
             round_seconds = self._measures.stages.round_seconds
             moment = min(max(MOMENT_SECONDS, round_seconds), MOMENT_SECONDS_MAX)
             self._loop.call_later(moment, self._end_commit_delay, turn.propose_soon)
-        if turn.again:
-            self.wake()
         return is_durable
 
     def _time(self, turn: ServerTurn) -> None:

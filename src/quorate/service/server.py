@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Final
 
 from quorate.consensus.change import Change
 from quorate.consensus.engine import (
@@ -48,6 +48,8 @@ from quorate.service.reconfigurations import ReconfigRequest
 from quorate.service.service import ClientService
 from quorate.service.settings import ServiceSettings
 from quorate.tree.quotas import Excess
+
+_NOTICE: Final = int(Channel.NOTICE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,7 +258,7 @@ class CoordinationServer:
         Raises:
             RemoteProtocolError: malformed; close that peer's connection.
         """
-        if channel == Channel.NOTICE and not is_for_timekeeper(payload):
+        if channel == _NOTICE and not is_for_timekeeper(payload):
             self.service.receive_notice(peer, payload, self._now_ms)
         elif self._objects is not None and channel == Channel.NOTICE and payload.startswith(OFFERS):
             self._objects.receive(peer, payload, self._now_ms)

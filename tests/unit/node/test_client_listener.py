@@ -57,11 +57,15 @@ def test_the_answer_to_a_lone_ping_waits_for_the_next_tick() -> None:
             await eventually(lambda: len(clients))
             before = len(wakes)
             writer.write(ping)
-            await eventually(lambda: server.named("client_received"))
+            await eventually(lambda: clients.pinged)
             assert len(wakes) == before
             writer.write(ping + ping)
             await eventually(lambda: len(server.named("client_received")) == 2)
             assert len(wakes) == before + 1
+            writer.write(ping)
+            await eventually(lambda: len(clients.pinged) == 2)
+            clients.deliver_pings()
+            assert [event[2] for event in server.named("client_received")] == [ping, ping * 2, ping]
 
     run(story)
 

@@ -39,8 +39,10 @@ def build(
     snapshots.is_saving = False
     disk = recorder.part("disk", "submit")
     disk.try_persist_now = lambda _: False
+    clients = recorder.part("clients", "write", "close", "pause", "resume", "end_turn")
+    clients.pinged = []
     driver.connect(
-        clients=recorder.part("clients", "write", "close", "pause", "resume", "end_turn"),
+        clients=clients,
         peers=recorder.part("peers", "send"),
         disk=disk,
         snapshots=snapshots,
@@ -352,5 +354,20 @@ def test_the_timer_of_an_earlier_commit_announces_no_fresh_one(monkeypatch) -> N
         assert server.named("announce") == []
         now[0] += 0.001
         await eventually(lambda: server.named("announce"))
+
+    run(story)
+
+
+def test_waiting_pings_are_heard_before_the_tick() -> None:
+    """The tick might expire their sessions."""
+
+    async def story() -> None:
+        server = FakeServer()
+        driver, _ = build(server, [])
+        driver._clients.pinged = [1]
+        driver._clients.deliver_pings = lambda: server.client_received(1, b"ping")
+        driver.start()
+        driver.stop()
+        assert [event[0] for event in server.events[:2]] == ["client_received", "tick"]
 
     run(story)

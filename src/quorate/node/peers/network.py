@@ -141,6 +141,12 @@ class PeerNetwork:
 
     def send(self, sends: list[tuple[int, int, bytes]]) -> None:
         """Ship a turn's messages, one write per peer."""
+        if len(sends) == 1:  # most often an acknowledgement
+            peer, channel, payload = sends[0]
+            assert HELLO_CHANNEL < channel < CONTROL_CHANNEL, channel
+            if (link := self._links.get(peer)) is not None:
+                link.send(encode_frame(channel, payload))
+            return
         frames: dict[int, list[bytes]] = {}
         previous: bytes | None = None
         previous_channel = -1
