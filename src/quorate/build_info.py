@@ -6,11 +6,12 @@ git's files without running git, so uncommitted changes do not show. Elsewhere i
 
 from __future__ import annotations
 
+import os
 import re
 from functools import cache
 from pathlib import Path
 
-from quorate.sources import is_compiled
+from quorate.sources import VARIABLE, is_compiled
 
 COMMIT_FILE = "commit.txt"
 """In the package's directory."""
@@ -78,3 +79,17 @@ def details() -> str:
     """The suffix of the version string: ``commit 0123456789, compiled``."""
     known = short_commit()
     return f"{f'commit {known}, ' if known else ''}{'' if is_compiled() else 'not '}compiled"
+
+
+def speed_advice(loop: str) -> list[str]:
+    """What slows a node on the event loop of this package, and the remedy."""
+    advice = []
+    if os.environ.get(VARIABLE):
+        advice.append(f"it runs the sources, because {VARIABLE} is set")
+    elif not is_compiled():
+        advice.append(
+            "it runs the sources (`quorate compile` and a restart save a third of the CPU)"
+        )
+    if loop != "uvloop":
+        advice.append("it runs without uvloop (pip install uvloop)")
+    return advice

@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from harness import SOURCE, Cluster
+from harness import SOURCE, Cluster, wait_until
 
 import quorate
 from quorate.sources import VARIABLE
@@ -111,3 +111,15 @@ def test_an_installed_package_finds_what_was_compiled_beside_it(tmp_path: Path) 
     assert run("-c", f"{machine}\n{WHERE}", pure="", source=site).strip().endswith(".so")
     run("-m", "quorate", "compile", "--remove", pure="", source=site)
     assert "not compiled" in run("-m", "quorate", "--version", pure="", source=site)
+
+
+@pytest.mark.process
+def test_a_node_says_how_to_be_faster(tmp_path: Path) -> None:
+    """Of two nodes, only the one that was installed as sources is told to compile."""
+    shutil.copytree(SOURCE, tmp_path / "site")
+    with Cluster(tmp_path, 2) as cluster:
+        installed, compiled = cluster.nodes.values()
+        installed.environ = {"PYTHONPATH": str(tmp_path / "site")}
+        cluster.start()
+        wait_until(lambda: "`quorate compile`" in installed.log, 20, "the advice is logged")
+        assert "`quorate compile`" not in compiled.log

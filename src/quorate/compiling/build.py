@@ -29,8 +29,11 @@ RESULT_NAME = "result"
 OPTIMISATION = "1"
 """C optimisation level. Level 2 compiles 50 % longer, and its code is larger and no faster."""
 
-_C_FLAGS = ("-fvisibility=hidden", "-fno-plt")
-"""Calls and constants are reached without the dynamic linker's tables."""
+_C_FLAGS = ("-fno-plt",)
+"""Calls into the interpreter take one jump less."""
+
+_MODULES_PER_UNIT = 5
+"""Modules that one run of the C compiler takes; it reads the headers of all modules each time."""
 
 _MYPY_FLAGS = (
     *("--config-file=", "--no-site-packages"),
@@ -82,6 +85,7 @@ def build(place: Path) -> Path:
             target_dir=str(place / "c"),
             group_name="quorate",
         )
+    extensions[0].sources = _joined(extensions[0].sources)
     _compile_c(extensions, place / "o", result)
     (result / "quorate" / MANIFEST).write_text(manifest(package), encoding="utf-8")
     return result
@@ -96,6 +100,18 @@ def _quiet_unless_failing() -> Iterator[None]:
         except BaseException:
             say(printed.getvalue())
             raise
+
+
+def _joined(files: list[str]) -> list[str]:
+    """Replace the C files of modules by fewer files that include them."""
+    parts = [file for file in files if Path(file).name.startswith("__native_quorate___")]
+    units = []
+    for first in range(0, len(parts), _MODULES_PER_UNIT):
+        names = [Path(part).name for part in parts[first : first + _MODULES_PER_UNIT]]
+        unit = Path(parts[first]).with_name(f"unit{first}.c")
+        unit.write_text("".join(f'#include "{name}"\n' for name in names))
+        units.append(str(unit))
+    return units + [file for file in files if file not in parts]
 
 
 def _compile_c(extensions: list[Any], scratch: Path, result: Path) -> None:
@@ -113,16 +129,15 @@ def _compile_c(extensions: list[Any], scratch: Path, result: Path) -> None:
         )
 
     objects: dict[str, list[str]] = {}
+    weights = {unit: 40 if Path(unit).name.startswith("unit") else 1 for unit in jobs}
+    step, shown = 1 if sys.stderr.isatty() else 20, 0
     with ThreadPoolExecutor(os.cpu_count()) as workers:
         for unit, made in zip(jobs, workers.map(compile_one, jobs), strict=True):
             objects[unit] = made
-            words = f"compiled {len(objects)} of {len(jobs)} C files"
-            if len(objects) == len(jobs):
-                say(words)
-            elif sys.stderr.isatty():
-                say(words, end="\r")
-            elif len(objects) % 50 == 0:
-                say(words)
+            percent = 100 * sum(weights[done] for done in objects) // sum(weights.values())
+            if percent // step > shown // step:
+                shown = percent
+                say(f"compiling C: {percent} %", end="\r" if step == 1 and percent < 100 else "\n")
     for extension in extensions:
         library = result / (extension.name.replace(".", "/") + EXTENSION_SUFFIXES[0])
         parts = [part for unit in extension.sources for part in objects[unit]]

@@ -56,6 +56,12 @@ NODE_STARTED = Event(
     "loop {loop}",
     "the node listens; it serves as soon as a leader is known",
 )
+COULD_BE_FASTER = Event(
+    "could_be_faster",
+    INFO,
+    "this node could be faster: {advice}",
+    "at the start: modules are not compiled, or uvloop is not in use",
+)
 LISTEN_WAITS = Event(
     "listen_waits",
     WARNING,

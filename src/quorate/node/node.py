@@ -461,6 +461,7 @@ class Node:
 
     def _log_start(self) -> None:
         settings = self._settings
+        loop = type(self._loop).__module__.partition(".")[0]
         events.NODE_STARTED.say(
             version=__version__,
             build=build_info.details(),
@@ -471,8 +472,10 @@ class Node:
             admin_listen=settings.admin_listen or "none",
             incarnation=start_of(self._store.identity.incarnation),
             entries=self._recovered_entries,
-            loop=type(self._loop).__module__.partition(".")[0],
+            loop=loop,
         )
+        if advice := build_info.speed_advice(loop):
+            events.COULD_BE_FASTER.say(advice="; ".join(advice))
         in_force = describe(settings)
         words = ", ".join(f"{key} {value}" for key, value in in_force.items())
         events.SETTINGS_IN_FORCE.say(settings=words, in_force=in_force)
