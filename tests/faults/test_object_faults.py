@@ -1,0 +1,62 @@
+"""A short run of object_faults.py, its judge, and members in programs that compute."""
+
+import signal
+import time
+
+import pytest
+from harness import wait_until
+from object_faults import KINDS, judge, running
+from tally import BUSY_SECONDS, WRITERS
+
+
+@pytest.mark.process
+@pytest.mark.parametrize("kind", KINDS)
+def test_each_member_is_killed_in_turn(tmp_path, kind):
+    """No acknowledged command is lost or repeated, and parked calls are served once."""
+    with running(tmp_path, kind, rate=100) as run:
+        for node in run.cluster.nodes.values():
+            run.kill(node)
+        assert run.finish() == []
+    assert run.served >= 40
+
+
+@pytest.mark.process
+def test_the_cluster_goes_on_while_its_leaders_program_computes(tmp_path):
+    """Python code costs a transfer, a C call an election; the member catches up after both."""
+    with running(tmp_path, "embedded", rate=30) as run:
+        for number in (signal.SIGUSR1, signal.SIGUSR2):
+            busy, waiters = run.cluster.leader(), run.answers("waiter")
+            busy.send(number)
+            time.sleep(0.5)
+            before = run.answers("writer")
+
+            def only_others_went_on(before=before):
+                gains = sorted(now - before[each] for each, now in run.answers("writer").items())
+                return gains[WRITERS - 1] <= 1 < gains[WRITERS]
+
+            wait_until(only_others_went_on, BUSY_SECONDS, "the other programs are answered")
+            run.open_gate()
+            run.wait_served(waiters)
+            run.wait_for_progress()
+            if number is signal.SIGUSR1:
+                assert "keep delaying this member" in busy.log
+            assert "stepped down" in busy.log
+        assert run.finish() == []
+
+
+@pytest.mark.parametrize(
+    ("told", "count", "words"),
+    [
+        ("1 2 end", 2, ""),
+        ("1 2", 3, ""),
+        ("1 2", 1, "are lost"),
+        ("1 1 end", 2, "call 2 was answered with 1"),
+        ("1 3", 3, "call 2 was answered with 3"),
+        ("1 2 end", 3, "more were applied"),
+        ("1 2", 4, "more were applied"),
+    ],
+)
+def test_the_judge_allows_only_a_killed_callers_last_call(told, count, words):
+    """Lost and repeated commands show in the answers or in the final count."""
+    problems = judge({"caller": told.split()}, {"caller": count})
+    assert [words in problem for problem in problems] == ([True] if words else [])
