@@ -1,11 +1,11 @@
-"""One Chromium for all tests of pages. An error in its console fails the test."""
+"""One Chromium for each file of tests. An error in its console fails the test."""
 
 import pytest
 
 from browser import CHROMIUM, Browser
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def chromium():
     if CHROMIUM is None:
         pytest.skip("Chromium is missing: run `make browser`")

@@ -35,7 +35,9 @@ def words(browser, selector):
 
 def test_a_violation_opens_with_its_claim_cause_node_and_entry(browser, show):
     """The page loads nothing else, and the cause is one click away."""
+    browser.emulate(1280, 520)
     path = show(violation()[1])
+    assert browser.evaluate("$('stage').scrollTop") > 0  # to node 3
     assert [url for url in browser.requests if not url.startswith("data:")] == [path.as_uri()]
     assert browser.text("#headline") == "Violated: leader completeness"
     assert "An entry committed in a term is in the logs" in browser.text("#reason")

@@ -74,10 +74,14 @@ class Panels {
   show() {
     const { run, view } = this, states = run.ids.map(id => run.state(id, view.line));
     const { nodes = [], entries = [] } = view.step ?? {};
-    if (this.position !== view.position) this.showStep();
+    const isNewStep = this.position !== view.position;
+    if (isNewStep) this.showStep();
     this.showNodes(states, nodes);
     this.showLogs(states, nodes, entries);
     this.showTransport();
+    if (isNewStep && !view.isPlaying) {
+      $("nodes").querySelector(".named")?.scrollIntoView({ block: "nearest" });
+    }
   }
 
   showStep() {
@@ -110,7 +114,7 @@ class Panels {
       const state = states[lane], { isUp, role, epoch, vote } = state;
       const classes = { node: true, down: !isUp, leader: role === "L", named: named.includes(id),
         focus: id === view.focus };
-      const voted = vote && role === "F" ? ` · ${run.vocabulary["vote noun"]}: ${vote}` : "";
+      const voted = vote && role === "F" ? ` · ${run.vocabulary["vote noun"]}:\u00a0${vote}` : "";
       return {
         id, epoch, role: roleName(id, state), votes: this.votesOf(id, state),
         detail: isUp ? `${run.vocabulary.epoch} ${epoch}${voted}` : "",
