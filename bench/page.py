@@ -1,4 +1,4 @@
-"""Updates docs/performance.md from ``bench/results``: plots, tables and test conditions.
+"""Updates docs/performance.md and cores.md from ``bench/results``: plots, tables and conditions.
 
     python bench page
 
@@ -19,7 +19,7 @@ import report
 from results import DIRECTORY, Results, median
 from systems import ROOT, SYSTEMS
 
-PAGE = ROOT / "docs" / "performance.md"
+PAGES = (ROOT / "docs" / "performance.md", ROOT / "docs" / "cores.md")
 IMAGES = ROOT / "docs" / "images"
 NOT_YET = "Not measured yet."
 COLUMNS = 3
@@ -116,10 +116,11 @@ def filled(text: str) -> str:
     return re.sub(pattern, fill, text, flags=re.DOTALL)
 
 
-def write(path: Path = PAGE) -> None:
-    """Regenerate the page in place."""
-    path.write_text(filled(path.read_text(encoding="utf-8")), encoding="utf-8")
-    print(f"wrote {path}", file=sys.stderr)
+def write() -> None:
+    """Regenerate the pages in place."""
+    for path in PAGES:
+        path.write_text(filled(path.read_text(encoding="utf-8")), encoding="utf-8")
+        print(f"wrote {path}", file=sys.stderr)
 
 
 def main() -> int:

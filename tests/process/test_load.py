@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import shutil
 import subprocess
+import time
 from pathlib import Path
 from typing import Any
 
@@ -112,3 +113,20 @@ def test_every_system_answers_every_kind_of_request_rightly(name: str, tmp_path:
             work = Work(operation, operation, operation, keys=10)
             found = run_load.measure(system, work, Load(8, 4), 0.3, 0.1)
             assert found.ops_s > 0, operation
+
+
+def test_gaps_are_reported_on_the_clock_of_this_process() -> None:
+    """So they can be compared with the pauses of the disk."""
+    before = time.monotonic()
+    with ScriptedServer(lambda *_: 0.1) as server:
+        gaps = report(server, "-t", "1")["gaps"]
+    assert gaps
+    assert all(before < begin <= end - 0.09 < time.monotonic() for begin, end in gaps)
+
+
+def test_the_floor_is_measured_and_leaves_no_file(tmp_path: Path) -> None:
+    """A directory that cannot be used is an error, not a fast disk."""
+    assert run_load.floor_ms(tmp_path, "write", 0.1) > 0
+    assert not list(tmp_path.iterdir())
+    with pytest.raises(subprocess.CalledProcessError):
+        run_load.floor_ms(tmp_path / "missing", "write")
