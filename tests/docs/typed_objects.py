@@ -66,7 +66,8 @@ async def awaited(client: quorate.Client) -> None:
     plain = client.object("/plain", Plain)
     assert_type(await plain.call(Plain.add, amount=1), str)
     await plain.call(Plain.add, "one")  # type: ignore[arg-type]
-    await plain.call(Stock.total)  # type: ignore[arg-type]
+    await plain.call(str.isupper)  # type: ignore[arg-type]
+    await client.object("/stock", Stock).call(Stock.take, 1)  # type: ignore[arg-type]
 
 
 def blocking(client: quorate.SyncClient) -> None:

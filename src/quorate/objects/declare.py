@@ -12,7 +12,6 @@ P = ParamSpec("P")
 R = TypeVar("R")
 R_co = TypeVar("R_co", covariant=True)
 S = TypeVar("S")
-S_contra = TypeVar("S_contra", contravariant=True)
 
 IS_QUERY: Final = "__quorate_is_query__"
 PREVIOUS: Final = "__quorate_previous__"
@@ -28,25 +27,25 @@ class Shared:
     __slots__ = ()
 
 
-class Declared(Protocol[S_contra, P, R_co]):
+class Declared(Protocol[P, R_co]):
     """A command or query as type checkers see it: awaitable on a ``Shared``, otherwise plain."""
 
     @overload
-    def __get__(self, it: None, owner: Any, /) -> Callable[Concatenate[S_contra, P], R_co]: ...
+    def __get__(self, it: None, owner: type[S], /) -> Callable[Concatenate[S, P], R_co]: ...
     @overload
     def __get__(self, it: Shared, owner: Any, /) -> Callable[P, Coroutine[Any, Any, R_co]]: ...
     @overload
-    def __get__(self, it: S_contra, owner: Any, /) -> Callable[P, R_co]: ...
+    def __get__(self, it: object, owner: Any, /) -> Callable[P, R_co]: ...
 
 
-def command(method: Callable[Concatenate[S, P], R]) -> Declared[S, P, R]:
+def command(method: Callable[Concatenate[Any, P], R]) -> Declared[P, R]:
     """Declare a method that changes the object. Every node runs it, in log order."""
-    return cast("Declared[S, P, R]", _mark(method, is_query=False))
+    return cast("Declared[P, R]", _mark(method, is_query=False))
 
 
-def query(method: Callable[Concatenate[S, P], R]) -> Declared[S, P, R]:
+def query(method: Callable[Concatenate[Any, P], R]) -> Declared[P, R]:
     """Declare a method that only reads. The caller's node runs it, without a log entry."""
-    return cast("Declared[S, P, R]", _mark(method, is_query=True))
+    return cast("Declared[P, R]", _mark(method, is_query=True))
 
 
 def _mark(method: object, *, is_query: bool) -> object:

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Copy", "Instance", "pack_call", "unpack_call"]
 
-SMALL_BYTES: Final = 1024
+SMALL_BYTES: Final = 512
 """A smaller object gets a new base after every command, so the one that spoils it is refused."""
 
 BYTES_PER_CALL: Final = 64
@@ -273,11 +273,12 @@ class Instance:
             if decoded is None or size > len(self.data() or base):
                 self.refused_bytes = size
                 return _too_large(size)
-        # Check again before growth at the recent rate could use half of the space that is left.
-        done = len(calls) + 1
-        until_full = (size_max - size) * done // max(1, 2 * (size - len(old)))
-        affordable = size // BYTES_PER_CALL if size >= SMALL_BYTES else 1
-        self._calls_max = max(1, min(2 * done, until_full, affordable))
+        self._calls_max = 1
+        if size >= SMALL_BYTES:
+            # Check again before growth at the recent rate could use half of the remaining space.
+            done = len(calls) + 1
+            until_full = (size_max - size) * done // max(1, 2 * (size - len(old)))
+            self._calls_max = max(1, min(2 * done, until_full, size // BYTES_PER_CALL))
         self.pair, self._it, self._data, self._calls_bytes = (kind, base, []), decoded, base, 0
         return ""
 

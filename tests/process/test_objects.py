@@ -1,0 +1,362 @@
+"""Replicated objects on real nodes, through both clients and the shell."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import json
+import re
+import signal
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+import plain_counter
+import pytest
+import shop
+from harness import HOST, Cluster, Node, run_quorate, wait_until
+from plain_counter import Counter, Tables, TenCounter
+from shop import Awkward, SharedStock, SoldOut, Stock, StockV2
+
+import quorate
+from quorate.objects import blocking
+from quorate.objects.shipped import Semaphore
+
+pytestmark = pytest.mark.process
+
+V1, V2 = (["--objects", f"{shop.__file__}:{name}"] for name in ("Stock", "StockV2"))
+ALL = [
+    "--objects",
+    (
+        f"{shop.__file__}:Stock,Awkward,{plain_counter.__file__}:Counter,TenCounter,Tables,"
+        "quorate.objects.blocking:Lock,RLock,BoundedSemaphore,Condition,Barrier,"
+        "quorate.objects.shipped:Semaphore"
+    ),
+]
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with Cluster(tmp_path_factory.mktemp("objects"), 3, ALL) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def cluster(nodes: Cluster) -> Cluster:
+    nodes.start(60)
+    return nodes
+
+
+@pytest.fixture
+def client(cluster: Cluster) -> Iterator[quorate.SyncClient]:
+    with quorate.connect_sync(cluster.servers, session_timeout_ms=30_000) as client:
+        yield client
+
+
+def status(node: Node) -> dict:
+    return wait_until(node.status, 30, "the node answers")
+
+
+def wait_parked(client: quorate.SyncClient, path: str, count: int) -> None:
+    wait_until(lambda: len(client.children(path)) == count, 30, f"{count} calls wait at {path}")
+
+
+@contextmanager
+def frozen(*nodes: Node) -> Iterator[None]:
+    for node in nodes:
+        node.send(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for node in nodes:
+            node.send(signal.SIGCONT)
+
+
+@contextmanager
+def counting(servers: str, path: str) -> Iterator[list[int]]:
+    """Call a command throughout the block; every call must happen once, in order."""
+    done, seen = threading.Event(), []
+
+    def count() -> None:
+        while not done.wait(0.05):
+            seen.append(stock.put("apple"))
+
+    with (
+        quorate.connect_sync(servers, session_timeout_ms=30_000) as client,
+        ThreadPoolExecutor(1) as pool,
+    ):
+        stock = client.object(path, Stock)
+        seen.append(stock.put("apple"))
+        work = pool.submit(count)
+        try:
+            yield seen
+        finally:
+            done.set()
+        work.result()
+        assert [*seen, stock.put("apple")] == list(range(1, len(seen) + 2))
+
+
+def test_or_1_an_unmodified_class_is_served_by_three_processes(client: quorate.SyncClient) -> None:
+    """Its handle has the same methods with the same signatures."""
+    one, ten = client.object("/counters/one", Counter), client.object("/counters/ten", TenCounter)
+    for counter in (one, ten):
+        counter.increment()
+        counter.call(Counter.increment)
+        counter.decrement()
+    assert (one.getvalue(), ten.getvalue()) == (1, 19)
+    assert inspect.signature(client.object("/t", Tables).put) == inspect.signature(Tables().put)
+    with pytest.raises(AttributeError, match="with a query"):
+        _ = one.value
+    with pytest.raises(AttributeError, match="only a command"):
+        one.value = 5
+    with pytest.raises(quorate.CallFailed, match="is a Counter"):
+        client.object("/counters/one", Stock).put("apple")
+    with pytest.raises(quorate.CallFailed, match="add it to --objects"):
+        client.object("/other", type("Other", (Counter,), {})).increment()
+
+
+def test_awaited_calls_wait_time_out_and_are_cancelled(cluster: Cluster) -> None:
+    """Below a chroot; a call that its caller gave up never happens."""
+
+    async def main() -> None:
+        async with quorate.connect(cluster.servers + "/root") as client:
+            stock = client.object("/stock", SharedStock)
+            async with client.watch("/stock") as events:
+                await stock.put("apple", 0)
+                kinds = [(await events.next(timeout_ms=30_000)).kind for _ in range(2)]
+                assert kinds == [quorate.EventKind.CREATED, quorate.EventKind.CHANGED]
+            with pytest.raises(SoldOut):
+                await stock.take("pear")
+            with pytest.raises(quorate.TimedOut):
+                await client.object("/stock", SharedStock, timeout_ms=300).take("apple")
+            for seconds in (0, 0.001, 0.2):  # before it is sent, in flight, parked
+                with pytest.raises(TimeoutError):
+                    await asyncio.wait_for(stock.take("apple"), seconds)
+            await client.sync()
+            takers = asyncio.gather(*(stock.take("apple") for _ in range(3)))
+            await asyncio.sleep(0.1)
+            await stock.put("apple", 10)
+            assert (await takers, await stock.total()) == ([9, 8, 7], 7)
+            awkward = client.object("/awkward", Awkward)
+            due_ms = (await awkward.call(Awkward.draw))[2] + 300
+            assert await awkward.call(Awkward.until, due_ms) >= due_ms
+            blobs = await asyncio.gather(*(awkward.blob(60_000) for _ in range(30)))
+            assert blobs == [bytes(60_000)] * 30  # more than the session may keep at once
+            assert await client.children("/stock") == []
+
+    asyncio.run(main())
+
+
+def test_a_cancelled_call_that_has_happened_keeps_its_result(
+    cluster: Cluster, client: quorate.SyncClient
+) -> None:
+    """The cancellation strikes at the next await, unless it was a timeout."""
+    other, taken = client.object("/race", Stock), []
+    other.put("apple", 0)
+
+    async def work(stock: SharedStock, limit: asyncio.Timeout) -> None:
+        async with limit:
+            taken.append(await stock.take("apple"))
+        await asyncio.sleep(0.05)
+
+    async def main(*, is_timeout: bool) -> bool:
+        async with quorate.connect(cluster.servers) as own:
+            limit = asyncio.timeout(None)
+            task = asyncio.create_task(work(own.object("/race", SharedStock), limit))
+            while not own._engine.core.participants:
+                await asyncio.sleep(0.01)
+            other.put("apple")  # blocks this loop, so the waiter has not heard of it yet
+            limit.reschedule(0) if is_timeout else task.cancel()
+            await asyncio.wait([task])
+            return task.cancelled()
+
+    assert [asyncio.run(main(is_timeout=each)) for each in (False, True)] == [True, False]
+    assert taken == [0, 0]
+
+
+def test_or_3_blocked_callers_are_released_after_their_node_and_leader_died(
+    cluster: Cluster, client: quorate.SyncClient
+) -> None:
+    """Lock, RLock, Semaphore, BoundedSemaphore, Condition and Barrier."""
+    classes = [blocking.Lock, blocking.RLock, blocking.BoundedSemaphore, blocking.Condition]
+    classes += [blocking.Barrier, Semaphore]
+    handles = lambda client: [client.object(f"/{cls.__name__}", cls) for cls in classes]
+    lock, rlock, bounded, condition, barrier, semaphore = handles(client)
+    for each in (lock, rlock, rlock):
+        each.acquire("first")
+    bounded.acquire()
+    condition.acquire("second")
+    condition.sleep("second")
+    permit = semaphore.acquire(600_000)
+    arguments = [("acquire", "second"), ("acquire", "second"), ("acquire",), ("wait", "second")]
+    arguments += [("wait", barrier.arrive(2)), ("acquire", 600_000)]
+    leader = cluster.leader()
+    with (
+        ThreadPoolExecutor(6) as pool,
+        quorate.connect_sync(leader.server, session_timeout_ms=60_000) as waiter,
+    ):
+        pairs = zip(handles(waiter), arguments, strict=True)
+        waits = [pool.submit(getattr(each, name), *args) for each, (name, *args) in pairs]
+        for cls in classes:
+            wait_parked(client, f"/{cls.__name__}", 1)
+        leader.kill()
+        rlock.release("first")
+        lock.release("first")  # while its waiter is away
+        cluster.start(60)
+        waits[0].result(30)
+        assert not any(each.done() for each in waits[1:])
+        rlock.release("first")
+        bounded.release()
+        condition.acquire("first")
+        condition.notify("first")
+        condition.release("first")
+        barrier.arrive(2)
+        semaphore.release(permit)
+        for each in waits:
+            each.result(30)
+    for each in (lock, rlock, condition):
+        each.release("second")
+    bounded.release()
+    with pytest.raises(blocking.NotAcquired):
+        bounded.release()
+
+
+def test_or_8_any_replica_answers_local_queries_without_the_log(cluster: Cluster) -> None:
+    """Even while the other two are frozen."""
+    for node in cluster.nodes.values():
+        with quorate.connect_sync(node.server, session_timeout_ms=30_000) as client:
+            total = client.object("/local", Stock).put("apple")
+            with frozen(*(other for other in cluster.nodes.values() if other is not node)):
+                assert client.object("/local", Stock, reads="local").total() == total
+
+
+def test_or_9_a_caller_without_the_objects_credentials_is_refused(
+    cluster: Cluster, client: quorate.SyncClient
+) -> None:
+    """Commands need WRITE, and queries READ."""
+    with quorate.connect_sync(cluster.servers, auth=("shop", "token")) as owner:
+        owner.object("/guarded", Stock, acl=quorate.CREATOR_ACL).put("apple")
+        stranger = client.object("/guarded", Stock)
+        with pytest.raises(quorate.NoAuth):
+            stranger.total()
+        owner.set_acl("/guarded", [*quorate.CREATOR_ACL, *quorate.READ_ACL])
+        with pytest.raises(quorate.NoAuth):
+            stranger.take("apple")
+        assert stranger.total() == 1
+
+
+def test_or_10_or_2_crash_comeback_isolation_and_timeout(cluster: Cluster) -> None:
+    """A majority goes on, retries through other nodes happen once, and a minority times out."""
+    with counting(cluster.servers, "/faults") as seen:
+        for node in cluster.nodes.values():
+            node.kill()
+            goal = len(seen) + 5
+            wait_until(lambda goal=goal: len(seen) > goal, 60, "calls go on")
+            cluster.start(60)
+    alone, others = cluster.leader(), cluster.followers()
+    with quorate.connect_sync(alone.server, session_timeout_ms=30_000) as client:
+        impatient = client.object("/faults", Stock, timeout_ms=300)
+        with frozen(*others):
+            for call in (impatient.total, lambda: impatient.put("pear", 0)):
+                with pytest.raises(quorate.TimedOut):
+                    call()
+        with frozen(alone), quorate.connect_sync([node.server for node in others]) as majority:
+            total = majority.object("/faults", Stock).put("apple")
+        assert client.object("/faults", Stock).total() == total == len(seen) + 2
+
+
+def test_rf_8_text_commands_and_transactions_through_a_follower(cluster: Cluster) -> None:
+    """The follower forwards them, and the shell needs no class."""
+    server = cluster.followers()[0].server
+    shell = lambda *words: run_quorate("shell", "--servers", server, *words, seconds=60)
+    assert shell("call", "/tables", "Tables.new", "table=t").returncode == 0
+    assert shell("call", "/tables", "put", "t", "k", "-1").returncode == 0
+    refused = shell("call", "/tables", "put_all", '[["t", "a", 1], ["missing", "b", 2]]')
+    assert (refused.returncode, "KeyError('missing')" in refused.stderr) == (1, True)
+    assert json.loads(shell("get", "/tables").stdout) == {"tables": {"t": {"k": -1}}}
+    assert shell("call", "/absent", "Stock.total").stdout == "0\n"
+
+
+def test_or_5_or_7_rf_8_the_log_is_compacted_and_every_node_replaced(tmp_path: Path) -> None:
+    """The new nodes get the object from snapshots, while numbered calls go on."""
+    with Cluster(tmp_path, 3, [*V1, "--snapshot-every", "4MiB"]) as cluster:
+        cluster.start(60)
+        old = list(cluster.nodes.values())
+        with quorate.connect_sync(cluster.servers) as client:
+            stock, total = client.object("/early", Stock), 0
+            while any(status(node)["first_index"] <= 10 for node in old):
+                total = [stock.put("x" * 500_000) for _ in range(10)][-1]
+        new = [cluster.newcomer(number) for number in (4, 5, 6)]
+        with counting(cluster.servers, "/stock"):
+            for leaving, joining in zip(old, new, strict=True):
+                joining.start()
+                cluster.wait_member(joining, seconds=60)
+                assert cluster.quorate("remove", str(leaving.node_id)).returncode == 0
+                leaving.wait(60)
+        assert all(status(node)["snapshots_installed"] for node in new)
+        with quorate.connect_sync(new[0].server) as client:
+            assert client.object("/early", Stock).total() == total > 0
+
+
+def test_a_rolling_upgrade_switches_at_the_end_and_cannot_be_undone(tmp_path: Path) -> None:
+    """Old clients go on calling, and a parked call is served by the new version."""
+    with Cluster(tmp_path, 3, V1) as cluster, ThreadPoolExecutor(1) as pool:
+        cluster.start(60)
+        with (
+            quorate.connect_sync(cluster.servers, session_timeout_ms=30_000) as client,
+            counting(cluster.servers, "/busy"),
+        ):
+            stock = client.object("/stock", StockV2)
+            stock.put("gift", 0)
+            stock.put("apple", 7)
+            gift = pool.submit(stock.take, "gift")
+            for node in cluster.nodes.values():
+                with pytest.raises(quorate.CallFailed, match="version 1"):
+                    stock.total_before()
+                node.terminate(60)
+                node.options = V2
+                cluster.start(60)
+            assert (gift.result(60), stock.total_before()) == (0, 7)
+        wait_until(lambda: status(node)["snapshots_saved"], 30, "the switch is in a snapshot")
+        assert status(node)["objects"][0]["version"] == 2
+        node.terminate(60)
+        for old in (node, cluster.newcomer(4)):  # from its snapshot, and from the log
+            old.options = V1
+            old.start()
+            assert old.wait(60) == 2
+            assert "cannot be downgraded" in old.log
+            assert "Traceback" not in old.log
+
+
+def test_a_command_that_never_returns_is_named_and_skipped(tmp_path: Path) -> None:
+    """Its caller is told; a backup taken afterwards restores without the setting."""
+    options = ["--objects", f"{shop.__file__}:Awkward"]
+    backup = str(tmp_path / "backup")
+    with Cluster(tmp_path, 1, options) as cluster, ThreadPoolExecutor(1) as pool:
+        cluster.start(60)
+        node = cluster.nodes[1]
+        with quorate.connect_sync(node.server, session_timeout_ms=60_000) as client:
+            awkward = client.object("/o", Awkward)
+            awkward.grow(5)
+            with pytest.raises(ZeroDivisionError):
+                awkward.divide(0)
+            spinning = pool.submit(awkward.spin)
+            pattern = r"Awkward.spin on /o .*shop.py:\d+.* (--skip-calls \w+)"
+            advice = wait_until(lambda: re.search(pattern, node.log), 30, "the call is named")[1]
+            assert "self.number /= by" in node.log
+            node.kill()
+            node.options = [*options, *advice.split()]
+            cluster.start(60)
+            with pytest.raises(quorate.CallFailed, match="skipped"):
+                spinning.result(60)
+        saved = run_quorate("snapshot", "save", backup, "--admin", f"{HOST}:{node.admin_port}")
+        assert saved.returncode == 0, saved.stderr
+    with Cluster(tmp_path / "restored", 1, options) as cluster:
+        place = ("--data", str(cluster.nodes[1].data), "--id", "1", "--cluster", cluster.members)
+        restored = run_quorate("snapshot", "restore", backup, *place)
+        assert restored.returncode == 0, restored.stderr
+        cluster.start(60)
+        with quorate.connect_sync(cluster.servers) as client:
+            assert client.object("/o", Awkward).grow(1) == 6
