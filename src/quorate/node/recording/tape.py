@@ -1,6 +1,10 @@
 """The records of a recording, and the buffer that collects them on the event loop.
 
-    record    kind u8 | time_us i64 | first i64 | second i64 | length u32 | data
+    block    count i64 | head of each record | data of each record
+    head     (256 * length + kind) i64 | time_us i64 | first i64 | second i64
+
+Heads are packed all at once, which is several times cheaper than one by one. A time of 0 repeats
+the previous one: the clock is not read for clients' bytes and for checksums.
 
 An input is recorded before the server gets it, so an input that raises is in the recording.
 
@@ -10,7 +14,7 @@ Invariant: the buffer is bounded. When it overflows, it drops everything and swi
 from __future__ import annotations
 
 from collections.abc import Iterator
-from struct import Struct
+from struct import Struct, pack
 from time import monotonic_ns
 from typing import Final, NamedTuple
 from zlib import crc32
@@ -34,10 +38,10 @@ END: Final = 14  # applied index; an image of the state digest and the reason
 FOLD: Final = 15  # monitoring asks for the digest, which brings its running sum up to date
 
 BUFFER_BYTES_MAX: Final = 64 << 20
-_CHECKED_BYTES_MAX: Final = 256  # of a message or reply; keeps large reads cheap
-_HEAD: Final = Struct("<BqqqI")
-_HEAD_BYTES: Final = 29
-_pack: Final = _HEAD.pack
+_CHECKED_BYTES_MAX: Final = 128  # of a message or reply; keeps large reads cheap
+_HEAD: Final = Struct("<qqqq")
+_HEAD_BYTES: Final = 32
+_COUNT_BYTES: Final = 8
 
 
 class Record(NamedTuple):
@@ -55,14 +59,19 @@ class Tape:
 
     def __init__(self) -> None:
         self.is_on = False
+        self._heads: list[int] = []
         self._parts: list[bytes] = []
         self._size_bytes = 0
 
     def add(self, kind: int, first: int = 0, second: int = 0, data: bytes = b"") -> None:
-        """Append a record with the monotonic time."""
+        """Append a record."""
         if self.is_on:
-            size = len(data)
-            self._parts.append(_pack(kind, monotonic_ns() // 1000, first, second, size))
+            heads, size = self._heads, len(data)
+            time_us = 0 if kind in (CLIENT, OUTPUT) and heads else monotonic_ns() // 1000
+            heads.append(256 * size + kind)
+            heads.append(time_us)
+            heads.append(first)
+            heads.append(second)
             if size:
                 self._parts.append(data)
             self._size_bytes += _HEAD_BYTES + size
@@ -70,30 +79,35 @@ class Tape:
                 self.switch_off()
 
     def take(self) -> bytes:
-        """Remove and return the records. Call between inputs, so that each is complete."""
-        parts, self._parts, self._size_bytes = self._parts, [], 0
+        """Remove the records and return their block. Call between inputs, not during one."""
+        heads, parts = self._heads, self._parts
+        if heads:
+            parts.insert(0, pack(f"<q{len(heads)}q", len(heads) // 4, *heads))
+        self._heads, self._parts, self._size_bytes = [], [], 0
         return b"".join(parts)
 
     def switch_off(self) -> None:
         """Drop the records, and ignore further ones."""
-        self.is_on, self._parts, self._size_bytes = False, [], 0
+        self.is_on, self._heads, self._parts, self._size_bytes = False, [], [], 0
 
 
 def read_records(block: bytes, offset_us: int = 0) -> Iterator[Record]:
-    """The records of one ``Tape.take``, with ``offset_us`` added to their times."""
-    position = 0
-    while position < len(block):
-        kind, time_us, first, second, size = _HEAD.unpack_from(block, position)
-        start = position + _HEAD_BYTES
-        position = start + size
-        yield Record(kind, time_us + offset_us, first, second, block[start:position])
+    """The records of a block, with ``offset_us`` added to their monotonic times."""
+    position = _COUNT_BYTES + _HEAD_BYTES * int.from_bytes(block[:_COUNT_BYTES], "little")
+    now_us = 0
+    for both, time_us, first, second in _HEAD.iter_unpack(block[_COUNT_BYTES:position]):
+        start, position, now_us = position, position + both // 256, time_us or now_us
+        yield Record(both % 256, now_us + offset_us, first, second, block[start:position])
 
 
 def output_checksum(turn: ServerTurn) -> int:
     """A checksum of the receiver, the length and the beginning of each message and reply."""
-    checksum: int = len(turn.persists) + 256 * len(turn.closings)
+    checksum = len(turn.persists) + 256 * len(turn.closings)
+    beginnings: list[bytes] = []
     for peer, _, data in turn.sends:
-        checksum = crc32(data[:_CHECKED_BYTES_MAX], checksum + peer + len(data))
+        checksum = (31 * checksum + 257 * peer + len(data)) & 0xFFFFFFFF
+        beginnings.append(data if len(data) <= _CHECKED_BYTES_MAX else data[:_CHECKED_BYTES_MAX])
     for connection, data in turn.writes:
-        checksum = crc32(data[:_CHECKED_BYTES_MAX], checksum + connection + len(data))
-    return checksum
+        checksum = (31 * checksum + 257 * connection + len(data)) & 0xFFFFFFFF
+        beginnings.append(data if len(data) <= _CHECKED_BYTES_MAX else data[:_CHECKED_BYTES_MAX])
+    return crc32(b"".join(beginnings), checksum) if beginnings else checksum
