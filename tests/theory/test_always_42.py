@@ -6,45 +6,19 @@ So the judges of the simulator are put before such a system, and must refuse it.
 
 import pytest
 
+from quorate.simulation.learn.experiments.judges import Workload42
 from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Kind, Violation
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
-from quorate.simulation.workloads.cells import Cells, CellsWorkload
+from quorate.simulation.workloads.cells import CellsWorkload
 
 CALM = ScenarioOptions(workload="cells", nodes=3, duration_us=5_000_000, faults=())
 FAULTY = ScenarioOptions(workload="cells", nodes=3, duration_us=10_000_000)
 
 
-class Always42(Cells):
-    """A state machine that does nothing, alike on every node, and answers 42."""
-
-    def apply(self, payload, context):
-        return 42
-
-    def snapshot(self):
-        return iter([b"42"])
-
-    def restore(self, chunks):
-        for _ in chunks:
-            pass
-
-    def digest(self):
-        return 42
-
-
-class Workload42(CellsWorkload):
-    """The usual clients and judges, before the emptiest system."""
-
-    def machine(self):
-        return Always42()
-
-    def read(self, machine, words):
-        return "42"
-
-
 class Unjudged42(Workload42):
-    """The same, asked for convergence alone."""
+    """The emptiest system, asked for convergence alone."""
 
     def judge(self):
         self.replicas_come_to_agree()

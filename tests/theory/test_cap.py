@@ -208,7 +208,7 @@ def given_up(writing_side, kind_of_read, *, is_cut=True):
 
 @pytest.mark.parametrize(("side", "kind"), DOCUMENTED)
 def test_exactly_one_is_given_up_and_it_is_the_documented_one_th_6(side, kind):
-    """Each operation gives up availability or atomicity, never both, as docs/theory.md says."""
+    """Each operation gives up availability or atomicity, never both, as documented."""
     lost = given_up(side, kind)
     assert lost == DOCUMENTED[side, kind]
     assert len(lost) == 1

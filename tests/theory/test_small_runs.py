@@ -19,48 +19,16 @@ from store_story import Node, random_step
 import quorate.errors
 from quorate.errors import DiskFailed, QuorateError
 from quorate.simulation.disk import VirtualDisk
-from quorate.simulation.mutants.catalogue import mutants
-from quorate.simulation.mutants.hunt import Caught, hunt
-from quorate.simulation.plan import ScenarioOptions
+from quorate.simulation.learn.experiments.judges import SMALL_RUNS
 
 TESTS = Path(__file__).parents[1]
-PLANTED = (
-    "wins-with-less-than-a-majority",
-    "votes-for-everybody",
-    "votes-for-outdated-logs",
-    "loses-the-vote-on-restart",
-    "truncates-without-a-conflict",
-    "keeps-conflicting-entries",
-    "commits-with-less-than-a-majority",
-    "delivers-what-is-only-verified",
-    "delivers-twice",
-    "skips-the-no-op",
-    "reads-whatever-is-here",
-    "names-snapshots-after-the-next-entry",
-    "applies-resent-batches-again",
-    "applies-differently-on-one-node",
-    "confirms-before-the-fsync",
-    "writes-the-log-without-fsync",
-    "never-writes-the-hard-state",
-    "starts-again-under-the-same-incarnation",
-    "leaves-ephemerals-behind",
-    "answers-reads-ahead-of-writes",
-)
-SEEDS_MAX = 10
-SMALL_US = 4_000_000
 STEPS = 60
 
 
 def test_th_14_small_runs_find_what_was_planted():
     """Three nodes, two clients, four seconds, ten seeds at most: nine of ten mutants show."""
-    found = {}
-    for mutant in mutants():
-        if mutant.name in PLANTED:
-            wishes = ScenarioOptions(mutant.workload, nodes=3, clients=2, duration_us=SMALL_US)
-            found[mutant.name] = hunt(mutant, wishes, 1, SEEDS_MAX)
-    assert sorted(found) == sorted(PLANTED)
-    missed = [name for name, verdict in found.items() if not isinstance(verdict, Caught)]
-    assert len(missed) * 10 <= len(PLANTED), missed
+    (runs,) = SMALL_RUNS.run(lambda _: None).figures
+    assert sum(bar.tone == "good" for bar in runs.bars) >= 18
 
 
 class Saboteur:

@@ -56,6 +56,7 @@ _COMMANDS = {
         "quorate.cli.simulate.group",
         "Run clusters under faults, in virtual time, from seeds.",
     ),
+    "learn": ("quorate.cli.learn.command", "Learn how consensus works, from narrated runs."),
 }
 
 
@@ -90,6 +91,7 @@ quorate cluster add 4=HOST:PORT        change membership without downtime
 quorate serve --id 1 --data DIR ...    one node of a real cluster
 quorate check history.jsonl            check a history for linearizability
 quorate simulate run --seeds 100       test quorate under faults, in virtual time
+quorate learn election                 see how a leader is elected, step by step
 """
 
 
