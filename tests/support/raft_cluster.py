@@ -53,7 +53,9 @@ from quorate.consensus.membership import Configuration
 from quorate.consensus.raft.engine import RaftEngine
 from quorate.consensus.raft.messages import RaftMessage
 from quorate.consensus.raft.state import RaftState, Role
+from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
+from quorate.consensus.study.history import History
 from quorate.storage.space import need_of, next_write
 
 
@@ -168,6 +170,10 @@ def describe_message(message: RaftMessage) -> str:
         value = getattr(message, name)
         if isinstance(value, SnapshotMeta):
             parts.append(f"snapshot={value.index}:t{value.epoch}")
+        elif isinstance(value, History):
+            parts.append("history=" + ",".join(f"{end}:t{epoch}" for end, epoch in value.ends))
+        elif name == "acceptances":
+            parts.append("accepted=" + ",".join(f"b{ballot}:{slot}" for ballot, slot in value))
         elif isinstance(value, list):
             parts.append("[" + " ".join(f"{e.index}:t{e.epoch}" for e in value) + "]")
         elif name == "identity":
@@ -243,7 +249,9 @@ class RaftCluster:
         settings: EngineSettings | None = None,
         instant_disk: bool = True,
         configuration: Configuration | None = None,
+        engine: str = "raft",
     ) -> None:
+        self.engine_name = engine
         if configuration is None:
             ids = range(1, voters + 1)
             configuration = Configuration.of(ids, range(voters + 1, voters + learners + 1))
@@ -279,7 +287,8 @@ class RaftCluster:
         self.starts += 1
         generator = Generator(self.seed * 1000 + node_id * 100 + self.starts)
         recovered = node.disk.recovered()
-        node.engine = RaftEngine(
+        node.engine = create_engine(
+            self.engine_name,
             node_id=node_id,
             configuration=node.configuration,
             recovered=recovered,

@@ -37,6 +37,7 @@ class Schedule:
         lease_reads: bool = False,
         log_memory_bytes: int = 64 << 20,
         no_space_percent: int = 0,
+        engine: str = "raft",
     ) -> None:
         self.random = Generator(seed)
         draw = self.random.draw
@@ -48,6 +49,7 @@ class Schedule:
                 self.random, lease_reads=lease_reads, log_memory_bytes=log_memory_bytes
             ),
             instant_disk=False,
+            engine=engine,
         )
         self.loss_percent = (0, 5, 20)[draw(3)]
         self.crash_percent = (0, 1, 3)[draw(3)]

@@ -3,13 +3,14 @@
 Format: lines that start with ``#`` are comments; commands follow; ``----`` ends a block of
 commands; the lines up to the next empty line are what happened. Commands:
 
-    cluster [voters=3] [learners=0] [seed=1] [disk=manual] [setting=value ...]
+    cluster [voters=3] [learners=0] [seed=1] [disk=manual] [engine=raft] [setting=value ...]
     prepare n1 1 1 4 [term=7]     restart n1 with a log of these terms
     campaign n1                   n1's election timer runs out, nothing is delivered
     elect n1                      the same, and everything is delivered
     advance 300 [n1 ...]          time passes, nothing is delivered
     run 300                       time passes, everything is delivered
     settle                        deliver everything
+    follow                        the same, showing each message but heartbeats
     deliver n1>n2 [Kind]          deliver the oldest such message
     repeat n1>n2 [Kind]           the same, and keep a copy on the network
     drop n1>n2 [Kind]             lose all such messages (n*: any node)
@@ -63,11 +64,13 @@ class Story:
     def do_cluster(self, words: list[str]) -> None:
         options = dict(word.split("=") for word in words)
         disk = options.pop("disk", "instant")
+        engine = options.pop("engine", "raft")
         numbers = {name: int(value) for name, value in options.items()}
         self.cluster = RaftCluster(
             numbers.pop("voters", 3),
             learners=numbers.pop("learners", 0),
             seed=numbers.pop("seed", 1),
+            engine=engine,
             instant_disk=disk == "instant",
             settings=EngineSettings(**numbers),
         )
@@ -96,6 +99,15 @@ class Story:
 
     def do_settle(self, _: list[str]) -> None:
         self.cluster.settle()
+
+    def do_follow(self, _: list[str]) -> None:
+        cluster = self.cluster
+        while cluster.network:
+            letter = cluster.network[0]
+            is_cut = (letter.sender, letter.to) in cluster.blocked
+            if not is_cut and "Heartbeat" not in type(letter.message).__name__:
+                cluster.notes.append(f"  {letter}")
+            cluster.deliver_one()
 
     def _matching(self, words: list[str]) -> Callable[[Letter], bool]:
         sender, to = words[0].split(">")

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 from raft_story import compare
 
-STORIES = sorted((Path(__file__).parent / "raft").glob("*.txt"))
+STORIES = sorted(Path(__file__).parent.glob("*/*.txt"))
 
 
-@pytest.mark.parametrize("path", STORIES, ids=lambda path: path.stem)
+@pytest.mark.parametrize("path", STORIES, ids=lambda path: f"{path.parent.name}/{path.stem}")
 def test_story(path: Path, request: pytest.FixtureRequest) -> None:
     """A story's transcript is what the engines do."""
     compare(path, rewrite=request.config.getoption("--rewrite-traces"))

@@ -1,0 +1,69 @@
+"""Real nodes with the engines for study."""
+
+import signal
+
+import pytest
+from harness import Cluster, wait_until
+from workloads import client
+
+from quorate.node.exit_codes import EXIT_DIRECTORY
+
+pytestmark = pytest.mark.process
+SECONDS = 60
+
+
+@pytest.mark.parametrize("engine", ["paxos", "zab"])
+def test_pl_10_writes_survive_a_crash_a_silence_and_a_transfer(tmp_path, engine):
+    """The leader is killed, stopped and deposed; a change of members is refused."""
+    with Cluster(tmp_path, options=["--engine", engine, "--reads", "lease"]) as cluster:
+        cluster.start(SECONDS)
+        assert cluster.nodes[1].status()["engine"] == engine
+        assert "is for study" in cluster.nodes[1].log
+
+        def write(path, without=None):
+            nodes = [node for node in cluster.nodes.values() if node is not without]
+            wait_until(
+                lambda: any((node.status() or {}).get("role") == "leader" for node in nodes),
+                SECONDS,
+                "a leader",
+            )
+            with client(",".join(node.server for node in nodes)) as kazoo:
+                kazoo.retry(kazoo.ensure_path, path)
+
+        write("/all/first")
+        leader = cluster.leader(SECONDS)
+        leader.kill()
+        write("/all/killed", leader)
+        cluster.start(SECONDS)
+        leader = cluster.leader(SECONDS)
+        leader.send(signal.SIGSTOP)
+        write("/all/stopped", leader)
+        leader.send(signal.SIGCONT)
+        wait_until(lambda: cluster.quorate("transfer").returncode == 0, SECONDS, "a transfer")
+        wait_until(
+            lambda: "has fixed membership" in cluster.quorate("remove", "3").stderr,
+            SECONDS,
+            "the refusal",
+        )
+        for node in cluster.nodes.values():
+            with client(node.server) as kazoo:
+                found = kazoo.retry(kazoo.get_children, "/all")
+                assert sorted(found) == ["first", "killed", "stopped"]
+
+
+def test_a_peer_and_a_directory_of_another_engine_are_refused(tmp_path):
+    """A founder with the wrong engine is told so and can be corrected; later its data is bound."""
+    with Cluster(tmp_path, options=["--engine", "zab"]) as cluster:
+        odd = cluster.nodes[3]
+        odd.options = []
+        for node in cluster.nodes.values():
+            node.start()
+        wait_until(lambda: "give all nodes the same --engine" in odd.log, SECONDS, "the refusal")
+        odd.kill()
+        odd.options = cluster.options
+        cluster.start(SECONDS)
+        assert odd.terminate(SECONDS) == 0
+        odd.options = []
+        odd.start()
+        assert odd.wait(SECONDS) == EXIT_DIRECTORY
+        assert "start with --engine zab" in odd.log
