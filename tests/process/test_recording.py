@@ -266,3 +266,15 @@ def test_up_records_and_opens_the_page(tmp_path):
             up.terminate()
     assert address == f"http://127.0.0.1:{port + 200}/#ports={port + 200}\n"
     assert spans_of(tmp_path / "node-1" / "recording")[0]["is_digest_compared"]
+
+
+@pytest.mark.parametrize(
+    ("name", "words"), [("log", "writable directory"), ("data/r", "in --data")]
+)
+def test_unusable_directory(tmp_path, name, words):
+    """A node that cannot record where it was told does not start."""
+    with Cluster(tmp_path, 1, ["--record", str(tmp_path / "node-1" / name)]) as cluster:
+        node = cluster.nodes[1]
+        node.start()
+        assert node.wait(60) == 2
+        assert words in node.log

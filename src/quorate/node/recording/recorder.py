@@ -2,7 +2,7 @@
 
 Twenty times a second the event loop hands the tape to a thread that writes it. A forked child
 writes each checkpoint from its copy of the memory, so the loop pauses only for the fork. A segment
-holds 16 times its checkpoint's size in inputs where the ring allows, which amortises that work.
+holds 64 times its checkpoint's size in inputs where the ring allows, which amortises that work.
 
 Invariant: the node never waits for its recording, and never fails because of it. After an error or
 an overflow the recording pauses, and resumes with a new checkpoint.
@@ -43,7 +43,7 @@ _FLUSH_SECONDS = 0.05
 _RETRY_SECONDS_MAX = 600
 _CHECKPOINT_SECONDS_MAX = 600
 _SEGMENT_BYTES_MIN = 32 << 20
-_SEGMENT_FACTOR = 16
+_SEGMENT_FACTOR = 64
 _REASON_BYTES_MAX = 1000
 
 

@@ -172,6 +172,7 @@ class Replay(Player):
             super().__init__(b"".join(read_blocks(first.checkpoint)), classes)
         except ImageError as error:
             reason = f"cannot load this checkpoint of quorate {first.header.release!r}: {error}"
+            reason = reason.encode("unicode_escape").decode()  # it may quote the file
             raise BadInput(str(first.checkpoint), 0, reason) from None
 
     def __iter__(self) -> Iterator[Step]:
