@@ -14,6 +14,7 @@ from shop import Awkward, SharedStock, Stock
 
 import quorate
 from quorate.errors import SettingsError
+from quorate.objects import blocking
 from quorate.objects.classes import ObjectClass, register
 from quorate.objects.context import Random
 from quorate.objects.instance import Instance, pack_call
@@ -274,3 +275,15 @@ def test_random_numbers_never_change() -> None:
     rng.shuffle(items)
     drawn = items, rng.randint(1, 100), rng.sample("abcdef", 2), rng.random(), rng.uuid().hex[:8]
     assert drawn == ([1, 0, 3, 4, 2], 34, ["b", "f"], 0.03029321281864028, "f2a9b1a7")
+
+
+def test_the_blocking_classes_keep_their_fingerprints() -> None:
+    """Clusters have stored them: a change needs a new version of the class."""
+    pinned = {
+        "Lock": 8908902432584110726,
+        "RLock": 8271097577372362634,
+        "Condition": 1029557361376829696,
+        "BoundedSemaphore": 6787789914701780939,
+        "Barrier": 2272151026183828366,
+    }
+    assert {name: register(getattr(blocking, name)).fingerprint for name in pinned} == pinned

@@ -87,7 +87,7 @@ class ObjectLink:
                 if left(due_ms) == 0:
                     raise TimedOutBefore(f"call {self.path}: still waiting after timeout_ms")
             elif tag == INACTIVE:
-                await self._await_class(name, due_ms)
+                await self._wait_for_class(name, due_ms)
             elif tag != calls.ANSWERS_FULL:
                 return answer
 
@@ -96,7 +96,7 @@ class ObjectLink:
         self._check_service()
         due_ms = due(self._timeout_ms)
         while (answer := await self._ask(name, asked, due_ms))[:1] == INACTIVE:
-            await self._await_class(name, due_ms)
+            await self._wait_for_class(name, due_ms)
         return answer
 
     async def _ask(self, name: bytes, asked: bytes, due_ms: int | None) -> bytes:
@@ -112,7 +112,7 @@ class ObjectLink:
                 raise answer
         return cast("bytes", answers[1])
 
-    async def _await_class(self, name: bytes, due_ms: int | None) -> None:
+    async def _wait_for_class(self, name: bytes, due_ms: int | None) -> None:
         until_ms = now_ms() + ACTIVATION_MS
         while (answer := await self._ask(name, DESCRIBE, due_ms))[:1] != RESULT:
             reason = answer[1:].decode(errors="replace")

@@ -617,7 +617,7 @@ class Client:
 
         Args:
             path: of the object; its first command creates it, with missing parents.
-            cls: the class, or for typed asyncio calls its subclass with ``quorate.Shared``.
+            cls: the class; its subclass with ``quorate.Shared`` types the methods as coroutines.
             reads: ``"local"`` answers queries without asking the leader, so they may be stale.
             acl: of the znodes that the first command creates.
             timeout_ms: for each call; by default a parked call waits for ever.

@@ -88,7 +88,7 @@ class ObjectLink:
                 if left(due_ms) == 0:
                     raise TimedOutBefore(f"call {self.path}: still waiting after timeout_ms")
             elif tag == INACTIVE:
-                self._await_class(name, due_ms)
+                self._wait_for_class(name, due_ms)
             elif tag != calls.ANSWERS_FULL:
                 return answer
 
@@ -97,7 +97,7 @@ class ObjectLink:
         self._check_service()
         due_ms = due(self._timeout_ms)
         while (answer := self._ask(name, asked, due_ms))[:1] == INACTIVE:
-            self._await_class(name, due_ms)
+            self._wait_for_class(name, due_ms)
         return answer
 
     def _ask(self, name: bytes, asked: bytes, due_ms: int | None) -> bytes:
@@ -113,7 +113,7 @@ class ObjectLink:
                 raise answer
         return cast("bytes", answers[1])
 
-    def _await_class(self, name: bytes, due_ms: int | None) -> None:
+    def _wait_for_class(self, name: bytes, due_ms: int | None) -> None:
         until_ms = now_ms() + ACTIVATION_MS
         while (answer := self._ask(name, DESCRIBE, due_ms))[:1] != RESULT:
             reason = answer[1:].decode(errors="replace")
