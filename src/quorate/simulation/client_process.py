@@ -104,7 +104,7 @@ class ClientProcess:
             self._paused_until_us = None
             # Event loops differ in whether input or timers come first.
             for backlog in self.route.rng.some((self._late_input, self._late_timers), 2):
-                while backlog:
+                while backlog and not self.is_paused:
                     self._run(backlog.pop(0), backlog)
 
     # ---- events and effects --------------------------------------------------------------------
