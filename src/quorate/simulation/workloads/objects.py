@@ -242,14 +242,14 @@ class ObjectsWorkload:
         elif answer == INACTIVE and not self._is_over:
             process.after(RETRY_US, partial(self._send, call))
         else:
-            self._finish(call, WITHDRAWN if error or answer == INACTIVE else answer)
+            self._finish(call, WITHDRAWN if error else answer)
 
     def _wait(self, call: Call, answer: bytes) -> None:
         parked = self._parked[call] = calls.ParkedCall(call.path.decode(), call.token, answer)
 
         def observe() -> None:
             if (parked.answer or parked.stage is CallStage.OUT) and self._parked.pop(call, None):
-                self._counts["woken"] += parked.answer not in (b"", WITHDRAWN)
+                self._counts["woken"] += parked.answer not in (b"", WITHDRAWN, INACTIVE)
                 self._finish(call, parked.answer)
 
         parked.observers.append(observe)
@@ -265,7 +265,7 @@ class ObjectsWorkload:
     def _finish(self, call: Call, answer: bytes) -> None:
         """The caller has its final answer; empty if the outcome is unknown."""
         process, told = self._open.pop(call), "unknown"
-        if answer == WITHDRAWN:
+        if answer in (WITHDRAWN, INACTIVE):
             self._counts["withdrawn"] += 1
             call.is_denied, told = True, "did not happen"
             self._judge.denied_calls_never_happen(call)
