@@ -32,7 +32,7 @@ COMMANDS = {
     "client-cpu": "1 min     CPU of a read in the client's process, ours and kazoo's",
     "server-cpu": "10 s      CPU of a write on three nodes, and in which functions",
     "election-downtime": "5 min     elections beside the Raft paper's, in virtual time",
-    "theory-figures": "2 min     the figures of docs/theory.md",
+    "theory-figures": "2 min     the figures of docs/theory-measurements.md",
 }
 NOTES = """\
 Measure on an idle machine; comparisons say if it was not. `make bench-peers` installs ZooKeeper,

@@ -28,7 +28,7 @@ class EngineSettings:
             for experiments.
         election_retries: how often a failed election is retried with a short random backoff before
             waiting whole timeouts, as in the paper. 0: no fast retries. Shortens the outage after a
-            split vote (docs/theory.md).
+            split vote (docs/theory-measurements.md).
         heartbeat_ms: interval between heartbeats; at most a third of the election timeout.
         append_bytes_max: maximum payload bytes in one replication message, so that a catch-up never
             starves heartbeats (dissertation §10.2.2).
