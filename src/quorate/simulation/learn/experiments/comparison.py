@@ -43,7 +43,9 @@ def _engines(progress: Progress) -> Result:
         "quorate simulate compare gives medians.",
         [
             Table("Totals of all nodes", ("situation", "engine", *_COLUMNS), rows),
-            Table("Messages seen only when the leader is killed", ("engine", "kinds"), extra),
+            Table(
+                "Additional kinds of message when the leader is killed", ("engine", "kinds"), extra
+            ),
         ],
         confirm(
             all(max(cost) < 1.2 * min(cost) for cost in costs)

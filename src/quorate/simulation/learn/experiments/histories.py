@@ -135,7 +135,7 @@ def _models(_: Progress) -> Result:
     ]
     return Result(
         "A model says what one copy of an object would answer to one operation at a time. Each "
-        "model gets a history with the mistake that it exists to find.",
+        "model here gets a history with the mistake that it exists to find.",
         [figure for figure, _ in checked],
         confirm(
             [is_accepted for _, is_accepted in checked] == [False] * 8 + [True],
@@ -203,4 +203,4 @@ def _checker(progress: Progress) -> Result:
 
 CHECKER = Experiment("checker", "What it costs to check linearizability", _checker, "TH-7")
 ANOMALIES = Experiment("anomalies", "Four histories that are not linearizable", _anomalies, "TH-8")
-MODELS = Experiment("models", "What each of the checker's models rejects", _models, "TH-9")
+MODELS = Experiment("models", "What the checker's models reject", _models, "TH-9")

@@ -100,11 +100,11 @@ def _prepare_only(run: ScriptedRun, proposer: int, ballot: int) -> None:
 
 def _duel(run: ScriptedRun) -> Script:
     one, two, three = run.start({1: FIRST_MS, 3: SECOND_MS})
-    run.hold((1, 3), (3, 1))
+    run.partition([1], [3])
     run.wait(100)
     write = run.ask(1, "write x 1")
     yield Step(
-        "A client waits for a write, and the link between nodes 1 and 3 is very slow.",
+        "A client waits for a write, and nodes 1 and 3 cannot hear each other.",
         "Both will propose, and each needs node 2 for a majority.",
         lambda: write.is_waiting and not run.in_role("leader"),
     )
@@ -142,8 +142,8 @@ def _duel(run: ScriptedRun) -> Script:
     run.release((1, 2))
     yield Step(
         "Node 3 prepares ballot 6, and node 1 is refused again.",
-        "This can go on forever, without a crash or a lost message.",
-        lambda: one.epoch == 6 and not run.lost(),
+        "This can go on forever, although both proposers reach a majority.",
+        lambda: one.epoch == 6 and two.log == [],
     )
     run.wait(100)
     yield Step(
@@ -156,9 +156,9 @@ def _duel(run: ScriptedRun) -> Script:
         "Random timeouts, much longer than both phases, make this the usual case.",
         lambda: run.leads(1, epoch=7) and two.log == one.log,
     )
-    run.release()
+    run.act("heal")
     yield Step(
-        "Node 3 follows node 1, and x=1 is chosen.",
+        "The network heals, node 3 follows node 1, and x=1 is chosen.",
         "From now on, heartbeats keep the others from proposing.",
         lambda: write.answer == "ok" and three.leader == 1 and three.log == one.log,
     )

@@ -88,9 +88,9 @@ def _appends_anywhere(run: ScriptedRun) -> Script:
     )
     yield Breach(
         "Node 1 appends entry 5 after its own entries 3 and 4.",
-        "The logs end alike but differ inside: node 1 would apply x=3 and never see y=1.",
+        "The logs end alike but differ inside: node 1 takes x=3 for committed and lacks y=1.",
         "log matching",
-        lambda: run.nodes[1].log == [1, 1, 1, 1, 3],
+        lambda: run.nodes[1].log == [1, 1, 1, 1, 3] and run.nodes[1].commit == 4,
     )
 
 
