@@ -1,6 +1,7 @@
 """Messages that Multi-Paxos and ZAB share: the leader oracle, and fetching a history.
 
-The first field of every message is its sender's epoch.
+The first field of every message is its sender's epoch. A canvass does not make its receiver promise
+that epoch.
 """
 
 from __future__ import annotations
