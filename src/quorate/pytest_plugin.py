@@ -1,7 +1,7 @@
 """The pytest plugin: the fixtures ``quorate_server`` and ``quorate_cluster``.
 
 ``quorate_server`` is a real node for the tests of applications (``testing/``). ``quorate_cluster``
-puts a user's own state machine under simulated faults:
+puts a user's own class or state machine under simulated faults:
 
     def test_money_is_neither_made_nor_lost(quorate_cluster):
         quorate_cluster.check(Bank, commands=transfer, invariant=money_is_constant, seeds=50)
@@ -13,8 +13,10 @@ simulator and the server are imported lazily, so tests without the fixtures do n
 from __future__ import annotations
 
 import re
+import shlex
+import sys
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -23,16 +25,16 @@ import pytest
 from quorate.errors import QuorateError, UsageError
 
 if TYPE_CHECKING:
+    from quorate.simulation.isolated import IsolatedRuns
     from quorate.simulation.run import Outcome
-    from quorate.simulation.scenario import Scenario
     from quorate.simulation.trial import Failure
     from quorate.simulation.workloads.machines import MachineTest
     from quorate.testing import QuorateServer
 
 SEEDS = 50
-SHRINK_RUNS_MAX = 300
-TIMELINE_LINES_MAX = 30
+SHRINK_TIME = "30s"
 DIRECTORY = "quorate-failures"
+_NOTE = "quorate_cluster"
 _SERVER: pytest.StashKey[QuorateServer] = pytest.StashKey()
 
 
@@ -52,7 +54,19 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--quorate-out",
         metavar="DIR",
         default=DIRECTORY,
-        help="where scenarios of failures are written (default: %(default)s)",
+        help="where scenarios and run pages of failures are written (default: %(default)s)",
+    )
+    group.addoption(
+        "--quorate-jobs",
+        type=int,
+        metavar="N",
+        help="run N seeds at a time (default: one for each core); 0 runs them in pytest's own "
+        "process, for breakpoints and coverage",
+    )
+    group.addoption(
+        "--quorate-shrink-time",
+        metavar="DURATION",
+        help=f"maximum time to spend on shrinking one failure (default: {SHRINK_TIME})",
     )
 
 
@@ -68,6 +82,14 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     """Add the node's log to the report of a failed test."""
     if call.excinfo is not None and _SERVER in item.stash:
         item.add_report_section(call.when, "quorate_server", item.stash[_SERVER].log)
+
+
+def pytest_terminal_summary(terminalreporter: Any) -> None:
+    """List the checks that were left out. A warning would fail tests that run with ``-W error``."""
+    for report in terminalreporter.stats.get("passed", ()):
+        for name, text in getattr(report, "user_properties", ()):
+            if name == _NOTE:
+                terminalreporter.write_line(f"{report.nodeid}: {text}", yellow=True)
 
 
 @pytest.fixture
@@ -91,14 +113,29 @@ def quorate_server(request: pytest.FixtureRequest) -> Iterator[QuorateServer]:
 
 @pytest.fixture
 def quorate_cluster(request: pytest.FixtureRequest) -> QuorateCluster:
-    """Simulated clusters that replicate a state machine of yours, under faults."""
+    """Simulated clusters that replicate a class or state machine of yours, under faults."""
     option = request.config.getoption
     return QuorateCluster(
         name=request.node.nodeid,
         seeds=option("--quorate-seeds"),
         only_seed=option("--quorate-seed"),
         out=Path(option("--quorate-out")),
+        jobs=_jobs(request.config),
+        shrink_time=option("--quorate-shrink-time"),
+        note=lambda text: request.node.user_properties.append((_NOTE, text)),
     )
+
+
+def _jobs(config: pytest.Config) -> int:
+    from quorate.simulation.farm import cores  # noqa: PLC0415 - lazy, see the module head
+
+    jobs: int | None = config.getoption("--quorate-jobs")
+    if jobs is not None:
+        return jobs
+    if sys.gettrace() or config.getoption("usepdb", None) or config.getoption("cov_source", None):
+        return 0  # debuggers and coverage do not see into forks
+    workers: int = getattr(config, "workerinput", {}).get("workercount", 1)
+    return max(1, cores() // workers)
 
 
 class QuorateCluster:
@@ -109,13 +146,29 @@ class QuorateCluster:
         seeds: overrides the test's number of seeds.
         only_seed: run only this seed.
         out: where scenarios of failures go.
+        jobs: how many seeds run at a time; 0: in this process.
+        shrink_time: overrides the test's time for shrinking.
+        note: called with a sentence if a check has to be left out.
     """
 
-    def __init__(self, name: str, seeds: int | None, only_seed: int | None, out: Path) -> None:
+    def __init__(
+        self,
+        name: str,
+        seeds: int | None,
+        only_seed: int | None,
+        out: Path,
+        *,
+        jobs: int = 1,
+        shrink_time: str | None = None,
+        note: Callable[[str], None] = print,
+    ) -> None:
         self._name = name
         self._seeds = seeds
         self._only_seed = only_seed
         self._out = out
+        self._jobs = jobs
+        self._shrink_time = shrink_time
+        self._note = note
 
     def check(
         self,
@@ -127,49 +180,56 @@ class QuorateCluster:
         nodes: int = 0,
         clients: int = 4,
         faults: str = "all",
+        shrink_time: str = SHRINK_TIME,
         **test: Any,
     ) -> list[Outcome]:
         """Try seeds; the test fails at the first in which a property does not hold.
 
         Args:
-            machine: your state machine's class, or a ``MachineTest``.
+            machine: a replicated class, a state machine's class, or a ``MachineTest``.
             seeds: how many runs.
             first_seed: the first of them.
             duration: virtual time in which faults strike, in each run.
             nodes: how many; 0: 3 or 5, drawn.
             clients: number of concurrent clients.
             faults: as for ``quorate simulate run --faults``.
+            shrink_time: maximum real time to spend on shrinking a failure.
             **test: ``commands`` and what else a ``MachineTest`` takes: ``invariant``,
-                ``questions`` and ``read``, ``operation`` and ``model``.
+                ``questions`` and ``read``, ``operation`` and ``model``. A replicated class needs
+                none of them, and also takes ``raises``.
 
         Returns:
             The statistics of each run.
         """
         __tracebackhide__ = True
-        from quorate.simulation.farm import Job  # noqa: PLC0415 - lazy, see the module head
-        from quorate.simulation.plan import ScenarioOptions, parse_kinds  # noqa: PLC0415
-        from quorate.simulation.trial import Failure, attempt, workload_of_machine  # noqa: PLC0415
-        from quorate.simulation.units import parse_duration_us  # noqa: PLC0415
+        from quorate.simulation.isolated import IsolatedRuns  # noqa: PLC0415 - see the module head
+        from quorate.simulation.plan import ScenarioOptions, draw_scenario, parse_kinds  # noqa: PLC0415
+        from quorate.simulation.trial import Failure  # noqa: PLC0415
+        from quorate.simulation.workloads.machines import machine_test_of  # noqa: PLC0415
 
         with _usage_errors_are_short():
-            tested = _machine_test(machine, test)
+            tested = machine_test_of(machine, **test)
             wishes = ScenarioOptions(
-                tested.name, nodes, clients, _duration(parse_duration_us, duration),
-                parse_kinds(faults),
-            )  # fmt: skip
-            workload_of = workload_of_machine(tested)
+                tested.name, nodes, clients, _duration_us("duration", duration), parse_kinds(faults)
+            )
+            shrink_us = _duration_us("shrink_time", self._shrink_time or shrink_time)
+            runs = IsolatedRuns(tested)
+            chosen = self._chosen(first_seed, seeds)
+            scenarios = (draw_scenario(seed, wishes, runs.workload_of) for seed in chosen)
             outcomes: list[Outcome] = []
-            for seed in self._chosen(first_seed, seeds):
-                scenario = Job(wishes).scenario(seed, workload_of)
-                verdict = attempt(scenario, workload_of=workload_of)
-                if isinstance(verdict, Failure):
-                    self._fail(tested, verdict)
-                outcomes.append(verdict)
+            with closing(runs.verdicts(scenarios, self._jobs)) as verdicts:
+                for verdict in verdicts:
+                    if isinstance(verdict, Failure):
+                        verdicts.close()
+                        self._fail(runs, verdict, shrink_us / 1e6)
+                    outcomes.append(verdict)
         if not any(outcome.figures["acknowledged"] for outcome in outcomes):
             pytest.fail(
                 f"no command was ever carried out in {len(outcomes)} runs: nothing was tested",
                 pytrace=False,
             )
+        if gap := runs.gap(outcomes):
+            self._note(gap)
         return outcomes
 
     def replay(
@@ -185,17 +245,21 @@ class QuorateCluster:
             **test: as for ``check``.
         """
         __tracebackhide__ = True
-        from quorate.simulation.scenario import parse_scenario  # noqa: PLC0415 - see check
-        from quorate.simulation.trial import Failure, attempt, workload_of_machine  # noqa: PLC0415
+        from quorate.simulation.isolated import IsolatedRuns  # noqa: PLC0415 - see check
+        from quorate.simulation.machines.report import report_replay  # noqa: PLC0415
+        from quorate.simulation.scenario import parse_scenario  # noqa: PLC0415
+        from quorate.simulation.trial import Failure  # noqa: PLC0415
+        from quorate.simulation.workloads.machines import machine_test_of  # noqa: PLC0415
 
         with _usage_errors_are_short():
-            tested = _machine_test(machine, test)
-            text = Path(file).read_text(encoding="utf-8")
-            scenario = parse_scenario(text, str(file))
-            verdict = attempt(scenario, workload_of=workload_of_machine(tested))
-        if isinstance(verdict, Failure):
-            story = "\n".join(_timeline(scenario, tested))
-            pytest.fail(f"{verdict.describe()}\n\nwhat happens:\n\n{story}\n", pytrace=False)
+            runs = IsolatedRuns(machine_test_of(machine, **test))
+            scenario = parse_scenario(Path(file).read_text(encoding="utf-8-sig"), str(file))
+            (verdict,) = runs.verdicts([scenario], self._jobs)
+            if isinstance(verdict, Failure):
+                again = f"pytest {_quoted(self._name)}"
+                pytest.fail(report_replay(runs, verdict, self._path(verdict), again), pytrace=False)
+        if gap := runs.gap([verdict]):
+            self._note(gap)
         return verdict
 
     def _chosen(self, first_seed: int, seeds: int) -> Iterator[int]:
@@ -204,38 +268,15 @@ class QuorateCluster:
         else:
             yield from range(first_seed, first_seed + (self._seeds or seeds))
 
-    def _fail(self, tested: MachineTest, failure: Failure) -> NoReturn:
-        from quorate.simulation.shrink import shrink  # noqa: PLC0415 - see check
-        from quorate.simulation.trial import Failure, attempt, workload_of_machine  # noqa: PLC0415
+    def _fail(self, runs: IsolatedRuns, failure: Failure, shrink_s: float) -> NoReturn:
+        from quorate.simulation.machines.report import report  # noqa: PLC0415 - see check
 
         __tracebackhide__ = True
-        workload_of = workload_of_machine(tested)
+        again = f"pytest {_quoted(self._name)} --quorate-seed {failure.seed}"
+        pytest.fail(report(runs, failure, self._path(failure), again, shrink_s), pytrace=False)
 
-        def fails(scenario: Scenario) -> Failure | None:
-            verdict = attempt(scenario, workload_of=workload_of)
-            return verdict if isinstance(verdict, Failure) else None
-
-        small = shrink(failure.scenario, fails, runs_max=SHRINK_RUNS_MAX)
-        again = f"pytest '{self._name}' --quorate-seed {failure.seed}"
-        path = self._out / f"{_file_name(self._name)}-{failure.seed}.scenario"
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(small.failure.to_file(again), encoding="utf-8")
-        story = _timeline(small.scenario, tested)
-        before = f"{len(failure.scenario.actions)} actions, {len(failure.scenario.steps)} steps"
-        lines = [
-            small.failure.describe(),
-            f"  again    {again}",
-            f"  replay   quorate_cluster.replay({str(path)!r}, {tested.name}, ...)",
-            "",
-            f"The smallest scenario found in {small.runs} runs (before: {before}):",
-            "",
-            *[f"    {line}" for line in _essence(small.scenario)],
-            "",
-            "What happens in it:",
-            "",
-            *story,
-        ]
-        pytest.fail("\n".join(lines), pytrace=False)
+    def _path(self, failure: Failure) -> Path:
+        return self._out / f"{_file_name(self._name)}-{failure.seed}.scenario"
 
 
 @contextmanager
@@ -245,64 +286,25 @@ def _usage_errors_are_short() -> Iterator[None]:
     wrong = ""
     try:
         yield
-    except (UsageError, OSError) as error:
+    except (QuorateError, OSError, UnicodeDecodeError) as error:
         wrong = str(error)
     if wrong:
         pytest.fail(f"quorate_cluster: {wrong}", pytrace=False)
 
 
-def _machine_test(machine: Any, test: dict[str, Any]) -> MachineTest:
-    from quorate.simulation.workloads.machines import MachineTest  # noqa: PLC0415 - see check
+def _duration_us(name: str, text: str) -> int:
+    from quorate.simulation.units import parse_duration_us  # noqa: PLC0415 - see check
 
-    if isinstance(machine, MachineTest):
-        if test:
-            raise UsageError(f"a MachineTest is complete: leave {', '.join(sorted(test))} out")
-        return machine
-    if "commands" not in test:
-        raise UsageError("commands=... is missing: give a function from an Rng to command bytes")
     try:
-        return MachineTest(machine, **test)
-    except TypeError as error:
-        raise UsageError(str(error)) from error
-
-
-def _duration(parse: Callable[[str], int], text: str) -> int:
-    try:
-        return parse(text)
+        return parse_duration_us(str(text))
     except ValueError as error:
-        raise UsageError(f"duration: {error}") from error
+        raise UsageError(f"{name}: {error}") from error
 
 
-def _essence(scenario: Scenario) -> list[str]:
-    """The scenario without its settings, which are in the file."""
-    from quorate.simulation.scenario import format_scenario  # noqa: PLC0415 - see check
-
-    lines = format_scenario(scenario).splitlines()[1:]
-    return [line for line in lines if line and not line.startswith("set ")]
-
-
-def _timeline(scenario: Scenario, tested: MachineTest) -> list[str]:
-    """The trace of a scenario; only its end if it is long."""
-    from quorate.simulation.timeline import Timeline, TraceLine  # noqa: PLC0415 - see check
-    from quorate.simulation.trial import attempt, workload_of_machine  # noqa: PLC0415
-
-    happenings: list[TraceLine] = []
-    attempt(
-        scenario,
-        workload_of=workload_of_machine(tested),
-        watch=lambda run: _listen(Timeline, run, happenings),
-    )
-    lines = [f"    {happening}" for happening in happenings]
-    left_out = len(lines) - TIMELINE_LINES_MAX
-    if left_out > 0:
-        lines = [f"    ... {left_out} lines before", *lines[left_out:]]
-    return lines
-
-
-def _listen(timeline: Any, run: Any, happenings: list[Any]) -> None:
-    timeline(run, happenings.append)
+def _quoted(name: str) -> str:
+    return shlex.quote(name) if "'" in name else f"'{name}'"
 
 
 def _file_name(name: str) -> str:
     """Turn a test's name into a file name."""
-    return re.sub(r"[^\w.-]+", "-", name.rpartition("::")[2]).strip("-")
+    return re.sub(r"[^\w.-]+", "-", name.rpartition("::")[2]).strip("-")[:100]

@@ -73,7 +73,8 @@ class Job:
         """
         if not self.machine:
             return workload_named
-        return workload_of_machine(load_machine_test(self.machine))
+        test = load_machine_test(self.machine)
+        return workload_of_machine(test, test.processes())
 
     def scenario(self, seed: int, workload_of: WorkloadOf) -> Scenario:
         """Generate the scenario of a seed."""

@@ -3,9 +3,11 @@
 Delta debugging (Zeller & Hildebrandt 2002) over faults and requests, then simpler values. Large
 cuts come first, because they speed up every later attempt:
 
-    1. everything after the failure; shorter runs; earlier snapshots; whole clients and fault kinds
+    1. everything after the failure; one node and one client; shorter runs; earlier snapshots;
+       whole clients and fault kinds
     2. actions together with what undoes them, then single actions, then requests
-    3. fewer nodes, default settings, better links, rounder times
+    3. fewer nodes, better links, rounder times
+    4. default settings: last, because a default may need many requests to reach a bug
 
 This works because random streams are named (``world.py``): the remaining parts draw the same values
 as before. The caller supplies the function that runs a scenario.
@@ -36,6 +38,8 @@ GAPS_US = (100_000, 500_000, 1_000_000)
 CALM_US = 5_000_000  # bounds attempts that never recover; matters only to liveness
 EAGER_BYTES = (1, 200)
 PROVOKED_ROUNDS = 3
+STEPS_FEW = 5
+SEQUENCE_US = 10_000
 ROUNDED_MAX = 12
 MARGIN_US = 1_000
 _T = TypeVar("_T")
@@ -64,11 +68,13 @@ class Shrunk(NamedTuple):
         scenario: the smallest that failed so far.
         failure: how it fails.
         runs: scenarios tried so far.
+        is_finished: nothing is left to try.
     """
 
     scenario: Scenario
     failure: Failure
     runs: int
+    is_finished: bool = False
 
 
 Fails = Callable[[Scenario], Failure | None]
@@ -85,7 +91,7 @@ def shrink(
 
     Args:
         scenario: must fail.
-        fails: runs a scenario; None when all is well.
+        fails: runs a scenario; None when all is well. It may raise ``BudgetSpent``.
         runs_max: bound on the runs; the smallest found by then is the result.
         progress: called after each run.
 
@@ -96,13 +102,14 @@ def shrink(
     if failure is None:
         raise UsageError("this scenario does not fail: there is nothing to shrink")
     shrinker = _Shrinker(Shrunk(scenario, failure, 1), fails, runs_max, progress)
-    with suppress(_BudgetSpent):
+    with suppress(BudgetSpent):
         shrinker.work()
+        return shrinker.state._replace(is_finished=True)
     return shrinker.state
 
 
-class _BudgetSpent(Exception):
-    """All runs are used up."""
+class BudgetSpent(Exception):
+    """The runs or the time are used up."""
 
 
 class _Shrinker:
@@ -120,6 +127,7 @@ class _Shrinker:
         self._runs_max = runs_max
         self._progress = progress
         self._tried = {state.scenario}
+        self._failures = {state.scenario: state}
 
     @property
     def _best(self) -> Scenario:
@@ -127,17 +135,21 @@ class _Shrinker:
 
     def work(self) -> None:
         """Make everything smaller until nothing gets smaller any more."""
-        self._cut_time()
+        self._until(self.state.failure.at_us + MARGIN_US)
         for round_number in count():
             before = self._best
+            if self._without_cluster():
+                return
+            self._cut_time()
             if round_number < PROVOKED_ROUNDS:
                 self._provoke()
-            self._cut_time()
+                self._cut_time()
             self._cut_groups()
             self._cut_actions()
             self._cut_steps()
             self._simplify()
             if self._best == before:
+                self._reset_settings()
                 return
 
     def _try(self, scenario: Scenario) -> bool:
@@ -145,7 +157,7 @@ class _Shrinker:
         if scenario in self._tried:
             return False
         if self.state.runs >= self._runs_max:
-            raise _BudgetSpent
+            raise BudgetSpent
         self._tried.add(scenario)
         try:
             found = self._fails(scenario)
@@ -153,7 +165,7 @@ class _Shrinker:
             found = None
         is_same = found is not None and found.broken.name == self.state.failure.broken.name
         if found is not None and is_same:
-            self.state = Shrunk(scenario, found, self.state.runs + 1)
+            self.state = self._failures[scenario] = Shrunk(scenario, found, self.state.runs + 1)
         else:
             self.state = self.state._replace(runs=self.state.runs + 1)
         if self._progress is not None:
@@ -163,12 +175,35 @@ class _Shrinker:
     def _with(self, **changes: Any) -> bool:
         return self._try(replace(self._best, **changes))
 
+    def _without_cluster(self) -> bool:
+        """Try one node and no faults, as most bugs of a state machine need; True if that is all."""
+        alone = replace(self._best, nodes=1, spares=0, actions=(), settings=RunSettings())
+        if not self._try(_in_sequence(alone)):
+            self._try(alone)
+            return False
+        self._cut_steps()
+        self._try(_in_sequence(self._best))
+        return True
+
     def _provoke(self) -> None:
-        """Lower the snapshot threshold, so that fewer requests trigger a snapshot."""
-        usual = self._best.settings.snapshot_bytes_min
-        for size in (*EAGER_BYTES, max(1, usual // 4), max(1, usual // 2)):
-            if self._with(settings=replace(self._best.settings, snapshot_bytes_min=size)):
-                return
+        """Snapshot sooner and keep no log behind it, so that fewer requests reach the bug.
+
+        Other settings also change the timing, which can lose the failure. So each is tried with
+        the faults as they are, and with one restart of all nodes in their place.
+        """
+        best = self._best
+        if not best.actions and len(best.steps) <= STEPS_FEW:
+            return
+        now = best.settings.snapshot_bytes_min
+        for size in sorted({min(now, max(1, size)) for size in (*EAGER_BYTES, now // 4, now // 2)}):
+            for keep in (0, best.settings.log_keep_entries):
+                settings = replace(best.settings, snapshot_bytes_min=size, log_keep_entries=keep)
+                if settings == best.settings or self._with(settings=settings):
+                    return
+                if len(best.steps) > ROUNDED_MAX and self._with(
+                    settings=settings, actions=_restart_of_all(best)
+                ):
+                    return
 
     # ---- removal ---------------------------------------------------------------------------------
 
@@ -247,15 +282,19 @@ class _Shrinker:
         for nodes in range(1, self._best.nodes if not self._best.spares else 1):
             if self._try(_with_nodes(self._best, nodes)):
                 break
-        usual = RunSettings()
-        if not self._with(settings=usual):
-            for field in fields(RunSettings):
-                value = getattr(usual, field.name)
-                self._with(settings=replace(self._best.settings, **{field.name: value}))
         for position in range(len(self._best.actions)):
             self._simplify_action(position)
         self._close_gaps()
         self._round_all()
+
+    def _reset_settings(self) -> None:
+        usual = RunSettings()
+        if (known := self._failures.get(replace(self._best, settings=usual))) is not None:
+            self.state = known._replace(runs=self.state.runs)
+        elif not self._with(settings=usual):
+            for field in fields(RunSettings):
+                value = getattr(usual, field.name)
+                self._with(settings=replace(self._best.settings, **{field.name: value}))
 
     def _simplify_action(self, position: int) -> None:
         done = False
@@ -289,6 +328,19 @@ class _Shrinker:
                 steps[position] = step._replace(at_us=at_us)
                 if self._try_steps(steps):
                     break
+
+
+def _in_sequence(scenario: Scenario) -> Scenario:
+    """The same requests from one client, one after the other."""
+    steps = tuple(Step(n * SEQUENCE_US, 1, step.words) for n, step in enumerate(scenario.steps, 1))
+    return replace(scenario, clients=1, steps=steps, duration_us=(len(steps) + 1) * SEQUENCE_US)
+
+
+def _restart_of_all(scenario: Scenario) -> tuple[Action, ...]:
+    """Kill and restart every node halfway through the requests."""
+    at_us = scenario.steps[len(scenario.steps) // 2].at_us
+    nodes = range(1, scenario.nodes + 1)
+    return tuple(Action(at_us, name, (node,)) for name in ("kill", "restart") for node in nodes)
 
 
 def _pairs(actions: Iterable[Action]) -> list[tuple[Action, ...]]:

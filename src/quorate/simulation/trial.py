@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from quorate.simulation.host import WrapEngine
+from quorate.simulation.machines.processes import Processes
 from quorate.simulation.properties import Kind, Property, Violation, liveness
 from quorate.simulation.run import Outcome, Run
 from quorate.simulation.scenario import Scenario, format_scenario, parse_scenario
@@ -75,7 +76,7 @@ class Failure:
     def moment(self) -> str:
         """The time of the violation, as text."""
         late_us = self.at_us - self.scenario.duration_us
-        if late_us < 0:
+        if late_us < 0 or not self.scenario.actions:
             return f"after {format_duration(self.at_us)}"
         return (
             f"{format_duration(late_us)} after the faults had stopped" if late_us else "at the end"
@@ -194,6 +195,6 @@ def never_began(scenario: Scenario, error: Overdue) -> Failure:
     raise AssertionError("the judge has only one answer")
 
 
-def workload_of_machine(test: MachineTest) -> WorkloadOf:
+def workload_of_machine(test: MachineTest, processes: Processes | None = None) -> WorkloadOf:
     """Make workloads of a user's machine, whatever the scenario calls it."""
-    return lambda _: MachineWorkload(test)
+    return lambda _: MachineWorkload(test, processes)

@@ -180,7 +180,7 @@ def test_states_that_differ_between_nodes_are_found():
             return "done"
 
     name, _ = broken(MachineTest(Dirty, a_word))
-    assert name in ("replicas agree with themselves", "replicas come to agree")
+    assert name == "states are the same everywhere"
 
 
 class Cell:

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 # Imported here so that the inner test runs, which restore sys.modules, import them only once.
-import quorate.simulation.farm
-import quorate.simulation.shrink
-import quorate.simulation.timeline  # noqa: F401
+import quorate.simulation.machines.report  # noqa: F401
 from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.recording import record
+from quorate.simulation.scenario import Scenario
 from quorate.simulation.trial import Failure, attempt, workload_of_machine
 from quorate.simulation.workloads.machines import load_machine_test
 
@@ -41,6 +41,12 @@ COUNTER = """
     def small(counter):
         return None if counter.total < 20 else f"{counter.total} is too much"
 """
+
+
+@pytest.fixture(scope="module", autouse=True)
+def engine_is_imported():
+    """Engines are imported on first use, which must not be in an inner test run either."""
+    record(Scenario(0, "cells", duration_us=0))
 
 
 @pytest.fixture

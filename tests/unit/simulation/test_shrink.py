@@ -218,3 +218,18 @@ def test_candidates_that_make_no_scenario_are_skipped():
         return when(lambda one: len(one.actions) > 1)(candidate)
 
     assert len(shrink(drawn(), picky).scenario.actions) == 2
+
+
+def test_settings_do_not_hide_a_short_case():
+    """The bug needs a restore: by luck after 100 requests, or after two with eager snapshots."""
+    scenario = replace(drawn(), settings=RunSettings(), actions=(Action(1, "isolate", (1,)),))
+
+    def restores(one):
+        if one.settings.snapshot_bytes_min == 1:
+            return "kill" in names(one) and len(one.steps) >= 2
+        return one.settings == RunSettings() and "isolate" in names(one) and len(one.steps) >= 100
+
+    small = shrink(scenario, when(restores))
+    assert (names(small.scenario), len(small.scenario.steps)) == (["kill"], 2)
+    assert small.scenario.settings == RunSettings(snapshot_bytes_min=1)
+    assert small.is_finished

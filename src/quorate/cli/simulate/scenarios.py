@@ -21,11 +21,13 @@ from quorate.cli.simulate.report import (
 )
 from quorate.errors import UsageError
 from quorate.simulation import shrink as shrinking
+from quorate.simulation.isolated import IsolatedRuns
 from quorate.simulation.recording import record
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import Scenario, format_scenario
 from quorate.simulation.timeline import Timeline, TraceLine
 from quorate.simulation.trial import Failure, attempt
+from quorate.simulation.workloads.machines import load_machine_test
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
@@ -124,12 +126,14 @@ def _show(verdict: Any) -> None:
     show_default=True,
     help="Maximum number of scenarios to try.",
 )
+@click.option("--time", "time_us", type=given.Duration(), help="Maximum real time [default: none].")
 @given.as_json
 def shrink(
     file: Path | None,
     seed: int | None,
     out: Path | None,
     runs: int,
+    time_us: int | None,
     as_json: bool,
     **options: Any,
 ) -> None:
@@ -138,31 +142,33 @@ def shrink(
     Takes FILE, or the scenario that `quorate simulate run` generates from --seed and these options.
     """
     machine = options["machine"]
-    workload_of = given.workload_of(machine)
+    given.add_cwd_to_path()
     scenario = _scenario(file, seed, options)
+    isolated = IsolatedRuns(load_machine_test(machine) if machine else None)
     small_file = out or (
         Path(f"quorate-{seed}-small.scenario")
         if file is None
         else file.with_name(f"{file.stem}-small.scenario")
     )
-
-    def fails(candidate: Scenario) -> Failure | None:
-        verdict = attempt(candidate, workload_of=workload_of)
-        return verdict if isinstance(verdict, Failure) else None
-
+    (verdict,) = isolated.verdicts([scenario], 1)
+    if not isinstance(verdict, Failure):
+        raise UsageError("this scenario does not fail: there is nothing to shrink")
     with Line(quiet=as_json) as line:
 
         def show(state: shrinking.Shrunk) -> None:
             line.say(f"run {state.runs}: {counts(state.scenario)}")
 
-        small = shrinking.shrink(scenario, fails, runs_max=runs, progress=show)
+        small, doubt = isolated.minimise(verdict, time_us and time_us / 1e6, runs, show)
+    if doubt:
+        click.echo(doubt, err=True)
     identity = Identity(["replay", str(small_file), *_machine_arguments(machine)])
     path = write_scenario(small_file, small.failure, identity)
-    page = pages.page_beside(small_file, small.failure, workload_of, identity.command)
+    page = pages.page_beside(small_file, small.failure, isolated.workload_of, identity.command)
     if as_json:
         found = {
             **identity.as_dict(),
             "runs": small.runs,
+            "finished": small.is_finished,
             "before": _size(scenario),
             "after": _size(small.scenario),
             "file": path,
@@ -172,7 +178,8 @@ def shrink(
         return
     failure = small.failure
     click.echo(f"before: {counts(scenario)}")
-    click.echo(f"after:  {counts(small.scenario)} ({small.runs} runs)\n")
+    more = "" if small.is_finished else "; more --runs or --time may find a smaller one"
+    click.echo(f"after:  {counts(small.scenario)} ({small.runs} runs){more}\n")
     click.echo(f"{format_scenario(small.scenario)}")
     click.echo(failure.describe())
     click.echo(f"  replay   {identity.command}\n{page}")

@@ -9,8 +9,7 @@ What clients can do, as scenario files write it:
 
 A command is written as text when it is plain text of single words, otherwise in hexadecimal.
 
-Besides what the user asks for, what every state machine must do is judged: a snapshot holds the
-whole state as of its beginning, a command has the same result everywhere, nothing raises.
+``judges/machine.py`` makes every call of the user's machine, and checks it.
 
 Invariant: the user's ``apply`` sees exactly the bytes that ``commands`` drew; the number that
 goes in front of them on the wire is taken off before.
@@ -19,35 +18,41 @@ goes in front of them on the wire is taken off before.
 from __future__ import annotations
 
 import importlib
-import importlib.util
 import re
 import struct
-import sys
-import traceback
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import chain
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from quorate.checking.history import History, Operation
 from quorate.checking.model import Model
 from quorate.checking.models.catalogue import model_named
+from quorate.consensus.entry import Recovered
 from quorate.errors import UsageError
+from quorate.objects.declare import IS_QUERY
+from quorate.replication.replica import Replica
 from quorate.replication.state_machine import ApplyContext, StateMachine
-from quorate.simulation.properties import Violation, safety
+from quorate.simulation.host import Host, MakeEngine
+from quorate.simulation.judges.machine import MachineJudge
+from quorate.simulation.machines.fields import clip
+from quorate.simulation.machines.processes import Processes
+from quorate.simulation.machines.references import import_file
+from quorate.simulation.machines.user_code import subject_of, where
+from quorate.simulation.properties import safety
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.workloads.replicas import ReplicaWorkload, bursts
+from quorate.simulation.workloads.workload import Stage
 from quorate.simulation.world import Rng
+from quorate.storage.store import Store
 
-PIECE_BYTES = 61
 SHARE_OF_QUESTIONS = 0.3
-FRAMES_SHOWN = 3
 COMMAND_BYTES_MAX = 100_000
 _NUMBER = struct.Struct(">Q")
 _COUNT = struct.Struct(">I")
 _PLAIN = re.compile(r"[!\"$-~]+(?: [!\"$-~]+)*")  # printable, single blanks, no #
 _METHODS = ("apply", "snapshot", "restore", "digest")
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True)
@@ -95,9 +100,71 @@ class MachineTest:
         """Name of the machine, for scenarios and reports."""
         return getattr(self.machine, "__name__", type(self.machine).__name__)
 
+    def show(self, request: bytes) -> str:
+        """A request for messages: as text if it is text."""
+        return repr(clip(" ".join(words_of("do", request)[1:])))
+
+    def advice(self) -> dict[str, str]:
+        """What messages recommend in place of clocks and random numbers."""
+        return {
+            "clock": "context.date_ms or context.time_ms",
+            "random": "pass the value in the command",
+        }
+
+    def why_invalid(self, request: bytes, *, is_question: bool) -> str | None:  # noqa: ARG002
+        """What is wrong with a request in a scenario file; a state machine takes any bytes."""
+        return None
+
+    def for_replay(self) -> MachineTest:
+        """The test without its generators, which a scenario does not need."""
+        return replace(self, commands=_no_request, questions=self.questions and _no_request)
+
+    def processes(self) -> Processes:
+        """Runs the machine with other hash seeds, clocks and ids."""
+        return Processes(self.machine, type(subject_of(self.machine())).__module__)
+
+
+def _no_request(_: Rng) -> bytes:
+    return b""
+
+
+def machine_test_of(machine: Any, **test: Any) -> MachineTest:
+    """The test of a state machine or a replicated class, from the arguments of ``check``.
+
+    Raises:
+        UsageError: the arguments do not fit.
+    """
+    if isinstance(machine, MachineTest):
+        if test:
+            raise UsageError(f"a MachineTest is complete: leave {', '.join(sorted(test))} out")
+        return machine
+    if not callable(machine):
+        raise UsageError(f"pass the class {type(machine).__name__}, not an instance of it")
+    try:
+        if _is_replicated_class(machine):
+            # Imported late because it loads msgspec, and builds on this module.
+            from quorate.simulation.machines.classes import class_test  # noqa: PLC0415
+
+            return class_test(machine, **test)
+        if "commands" not in test:
+            raise UsageError(
+                "commands=... is missing: give a function from an Rng to command bytes"
+            )
+        return MachineTest(machine, **test)
+    except TypeError as error:
+        raise UsageError(str(error)) from error
+
+
+def _is_replicated_class(machine: Any) -> bool:
+    """A class with several methods of a state machine is meant as one, unless it has commands."""
+    if not isinstance(machine, type) or machine.__module__ == "builtins":
+        return False
+    is_declared = any(hasattr(getattr(machine, name, None), IS_QUERY) for name in dir(machine))
+    return is_declared or sum(hasattr(machine, name) for name in _METHODS) < 2
+
 
 def load_machine_test(where: str) -> MachineTest:
-    """Find a MachineTest by ``module:NAME`` or ``path/to/file.py:NAME``.
+    """Find a MachineTest or a replicated class by ``module:NAME`` or ``path/to/file.py:NAME``.
 
     Raises:
         UsageError: there is none; the message says what was looked for.
@@ -112,6 +179,8 @@ def load_machine_test(where: str) -> MachineTest:
             f"{where!r}: cannot import {module_name}: {type(error).__name__}: {error}"
         ) from error
     found = getattr(module, name, None)
+    if _is_replicated_class(found):
+        return machine_test_of(found)
     if not isinstance(found, MachineTest):
         known = sorted(key for key, value in vars(module).items() if isinstance(value, MachineTest))
         there = f"it has {', '.join(known)}" if known else "it has none: NAME = MachineTest(...)"
@@ -120,16 +189,11 @@ def load_machine_test(where: str) -> MachineTest:
 
 
 def _import(name: str) -> Any:
-    if not name.endswith(".py"):
-        return importlib.import_module(name)
-    path = Path(name)
-    spec = importlib.util.spec_from_file_location(path.stem, path)
-    assert spec is not None
-    assert spec.loader is not None
-    module = importlib.util.module_from_spec(spec)
-    sys.modules[path.stem] = module
-    spec.loader.exec_module(module)
-    return module
+    return (
+        import_file(Path(name).stem, name)
+        if name.endswith(".py")
+        else importlib.import_module(name)
+    )
 
 
 # ---- bytes in scenario files --------------------------------------------------------------------
@@ -154,89 +218,76 @@ def request_of(words: tuple[str, ...]) -> bytes:
     return " ".join(words[1:]).encode()
 
 
-def show(request: bytes) -> str:
-    """A request for messages: as text if it is text."""
-    return repr(" ".join(words_of("do", request)[1:]))
-
-
-def _where(error: Exception) -> str:
-    """The lines of the user's code that led to an error."""
-    frames = traceback.extract_tb(error.__traceback__)
-    theirs = [frame for frame in frames if frame.filename != __file__][-FRAMES_SHOWN:]
-    path = " > ".join(f"{Path(frame.filename).name}:{frame.lineno}" for frame in theirs)
-    return f" ({path})" if path else ""
-
-
 # ---- the machine as it runs ----------------------------------------------------------------------
 
 
 class NumberedMachine:
-    """Wraps the user's machine, to track commands by number and check properties.
+    """Wraps the user's machine on one node, to track commands by number.
 
     Attributes:
-        inner: the user's machine.
+        instance: the user's machine.
         identities: numbers of all commands that took effect, in order.
     """
 
-    def __init__(self, test: MachineTest, judge: MachineWorkload) -> None:
-        self.inner = judge.guarded("starting", test.machine)
+    def __init__(self, judge: MachineJudge, node: int) -> None:
+        self.instance = judge.start(node)
         self.identities: list[int] = []
-        self._test = test
         self._judge = judge
 
     def apply(self, payload: bytes, context: ApplyContext) -> Any:
         """Strip the command number and apply the rest."""
-        (identity,) = _NUMBER.unpack_from(payload)
-        command = payload[_NUMBER.size :]
-        self.identities.append(identity)
-        result = self._judge.guarded("apply", lambda: self.inner.apply(command, context))
-        self._judge.results_are_the_same_everywhere(identity, command, result)
-        self._judge.your_invariant_holds(self.inner, command)
-        return result
+        self.identities += _NUMBER.unpack_from(payload)
+        return self._judge.apply(self.instance, payload[_NUMBER.size :], context)
 
     def snapshot(self) -> Iterator[bytes]:
-        """Yield the command numbers, then the user's snapshot; verify it by a restore."""
-        digest = self.digest()
+        """Yield the command numbers, then the user's snapshot."""
         numbers = b"".join(_NUMBER.pack(identity) for identity in self.identities)
-        head = _COUNT.pack(len(self.identities)) + numbers
-        pieces = self._judge.guarded("snapshot", self.inner.snapshot)
-        return self._pieces(head, pieces, digest)
-
-    def _pieces(self, head: bytes, pieces: Iterator[bytes], digest: int) -> Iterator[bytes]:
-        yield head
-        taken: list[bytes] = []
-        while True:
-            piece = self._judge.guarded("snapshot", lambda: next(pieces, None))
-            if piece is None:
-                break
-            taken.append(bytes(piece))
-            yield taken[-1]
-        twin = NumberedMachine(self._test, self._judge)
-        twin.restore([head, *taken])
-        self._judge.snapshots_hold_the_whole_state(digest, twin.digest())
+        return chain(
+            [_COUNT.pack(len(self.identities)) + numbers], self._judge.snapshot(self.instance)
+        )
 
     def restore(self, chunks: Iterable[bytes]) -> None:
-        """Take the numbers off and restore the user's machine, from pieces of another size."""
+        """Take the numbers off and restore the user's machine."""
         data = b"".join(chunks)
         (count,) = _COUNT.unpack_from(data)
         start = _COUNT.size + count * _NUMBER.size
         self.identities = [number for (number,) in _NUMBER.iter_unpack(data[_COUNT.size : start])]
-        pieces = (data[at : at + PIECE_BYTES] for at in range(start, len(data), PIECE_BYTES))
-        self._judge.guarded("restore", lambda: self.inner.restore(pieces))
-        self._judge.your_invariant_holds(self.inner, None)
+        self._judge.restore(self.instance, data[start:], count)
 
     def digest(self) -> int:
         """The user's digest."""
-        return int(self._judge.guarded("digest", self.inner.digest))
+        return self._judge.digest(self.instance)
 
 
 class MachineWorkload(ReplicaWorkload):
-    """Clients of a user's state machine."""
+    """Clients of a user's state machine; with ``processes``, those apply each run's log too."""
 
-    def __init__(self, test: MachineTest) -> None:
+    def __init__(self, test: MachineTest, processes: Processes | None = None) -> None:
         super().__init__()
         self._test = test
-        self._results: dict[int, tuple[Any, str]] = {}
+        self._processes = processes
+        self._starting = 0
+
+    def enter(self, stage: Stage) -> None:
+        """Set up clients and the judge."""
+        super().enter(stage)
+        self._judge = MachineJudge(self._test, stage.scenario.seed, self._processes)
+
+    def build(
+        self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
+    ) -> Replica:
+        """Make a node's replica."""
+        self._starting = host.node_id
+        return super().build(host, store, recovered, make_engine)
+
+    def judge(self) -> None:
+        """Judge the whole run."""
+        self._judge.processes_agree()
+        super().judge()
+
+    def counters(self) -> dict[str, int]:
+        """Counters of the run."""
+        return super().counters() | {"compared": self._judge.compared}
 
     def plan(self, rng: Rng, scenario: Scenario) -> list[Step]:
         """Draw what the clients do."""
@@ -252,9 +303,11 @@ class MachineWorkload(ReplicaWorkload):
     def _drawn(self, what: str, draw: Callable[[Rng], Any], rng: Rng) -> bytes:
         try:
             request = draw(rng)
+        except UsageError:
+            raise
         except Exception as error:
             raise UsageError(
-                f"{what} raised {type(error).__name__}: {error}{_where(error)}"
+                f"{what} raised {type(error).__name__}: {error}{where(error)}"
             ) from error
         if not isinstance(request, bytes):
             raise UsageError(f"{what} must return bytes, not {type(request).__name__}")
@@ -272,16 +325,16 @@ class MachineWorkload(ReplicaWorkload):
         if verb == "ask" and self._test.read is None:
             return "this test answers no questions: it has no `read`"
         try:
-            request_of(step.words)
+            request = request_of(step.words)
         except ValueError:
             return "-hex takes pairs of hexadecimal digits"
-        return None
+        return self._test.why_invalid(request, is_question=verb == "ask")
 
     # ---- the state machine ---------------------------------------------------------------------
 
     def machine(self) -> NumberedMachine:
         """Make an empty machine."""
-        return NumberedMachine(self._test, self)
+        return NumberedMachine(self._judge, self._starting)
 
     def encode(self, identity: int, words: tuple[str, ...]) -> bytes | None:
         """Prefix the user's command with its number; None for a query."""
@@ -295,9 +348,7 @@ class MachineWorkload(ReplicaWorkload):
 
     def read(self, machine: NumberedMachine, words: tuple[str, ...]) -> Any:
         """Answer a question."""
-        read = self._test.read
-        assert read is not None
-        return self.guarded("read", lambda: read(machine.inner, request_of(words)))
+        return self._judge.read(machine.instance, request_of(words))
 
     def position(self, machine: NumberedMachine) -> int:
         """How many commands took effect."""
@@ -307,16 +358,6 @@ class MachineWorkload(ReplicaWorkload):
         """All commands that took effect."""
         return machine.identities
 
-    def guarded(self, what: str, action: Callable[[], _T]) -> _T:
-        """Call the user's code; any exception is a violation."""
-        try:
-            return action()
-        except Violation:
-            raise
-        except Exception as error:
-            self.your_machine_raises_nothing(what, error)
-            raise
-
     # ---- the history ---------------------------------------------------------------------------
 
     def operation(self, call: Any, result: Any, returned: int) -> Operation | None:
@@ -324,7 +365,7 @@ class MachineWorkload(ReplicaWorkload):
         translate = self._test.operation
         if translate is None:
             return None
-        line = self.guarded("operation", lambda: translate(request_of(call.words), result))
+        line = self._judge.guarded("operation", lambda: translate(request_of(call.words), result))
         if line is None:
             return None
         function, key, argument, told = line
@@ -339,52 +380,6 @@ class MachineWorkload(ReplicaWorkload):
             )
 
     # ---- properties ----------------------------------------------------------------------------
-
-    @safety("the user's test")
-    def your_invariant_holds(self, machine: Any, command: bytes | None) -> str | None:
-        """The test's invariant holds on every node after every state change."""
-        invariant = self._test.invariant
-        if invariant is None:
-            return None
-        try:
-            said = invariant(machine)
-        except AssertionError as error:
-            said = str(error) or "an assertion of it failed"
-        except Exception as error:
-            self.your_machine_raises_nothing("invariant", error)
-            raise
-        if said is None or said is True:
-            return None
-        name = getattr(invariant, "__name__", "the invariant")
-        wrong = "does not hold" if said is False else said
-        when = "restoring a snapshot" if command is None else show(command)
-        return f"{name}: {wrong} (after {when})"
-
-    @safety("the state machine contract")
-    def your_machine_raises_nothing(self, what: str, error: Exception) -> str | None:
-        """The machine returns errors as results; an exception would stop the node."""
-        return f"{what} raised {type(error).__name__}: {error}{_where(error)}"
-
-    @safety("the state machine contract")
-    def snapshots_hold_the_whole_state(self, taken_from: int, restored: int) -> str | None:
-        """Restoring a snapshot gives the state as of the moment the snapshot began."""
-        if taken_from == restored:
-            return None
-        return (
-            f"the digest was {taken_from:016x} when the snapshot began, and is {restored:016x} in "
-            "a machine restored from it: something is left out, or crept in while it was written"
-        )
-
-    @safety("Schneider 1990")
-    def results_are_the_same_everywhere(
-        self, identity: int, command: bytes, result: Any
-    ) -> str | None:
-        """A command has the same result on every node and every time it is replayed."""
-        now = (result, repr(result))
-        known = self._results.setdefault(identity, now)
-        if known[1] == now[1] or known[0] == now[0] or " at 0x" in now[1]:
-            return None
-        return f"{show(command)} gave {known[1]} and later {now[1]}"
 
     @safety("Herlihy & Wing 1990")
     def answers_fit_your_model(self, history: History, model: Model) -> str | None:

@@ -1,0 +1,1 @@
+"""Tools that find and explain bugs in a user's state machine. See docs/testing.md."""

@@ -1,0 +1,166 @@
+"""Tests of replicated classes: which calls are drawn, how they are written, and how they wait."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from decimal import Decimal
+from enum import Enum
+from typing import Annotated, Literal, NamedTuple, NewType, TypedDict
+from uuid import UUID
+
+import msgspec
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from planted_classes import SoldOut, Stock, TakesUnknownItem
+
+from quorate.errors import NotYet, UsageError
+from quorate.objects import monotonic_ms
+from quorate.objects.interface import interface_of
+from quorate.replication.state_machine import ApplyContext
+from quorate.simulation.machines.calls import format_call, parse_call
+from quorate.simulation.workloads.machines import machine_test_of, words_of
+from quorate.simulation.world import Rng
+
+Code = NewType("Code", str)
+st.register_type_strategy(Code, st.just("registered"))
+Large = Annotated[int, st.integers(1000, 1999)]
+
+
+class Colour(Enum):
+    RED = "red"
+
+
+@dataclass
+class Order:
+    colour: Colour
+    parts: list[Order]
+
+
+class Point(NamedTuple):
+    x: float
+
+
+class Row(TypedDict):
+    tags: frozenset[str]
+
+
+class Shop:
+    def records(
+        self, order: Order, point: Point, row: Row, *, by: dict[int, tuple[bytes, ...]]
+    ): ...
+    def values(self, a: UUID, b: Decimal, c: datetime, d: timedelta | None, e: Literal["x"]): ...
+    def chosen(self, large: Large, code: Code, bounded: Annotated[int, msgspec.Meta(gt=70)]): ...
+    def anything(self, value): ...
+    def mail(self, to: Annotated[str, msgspec.Meta(pattern="@")]): ...
+
+
+def drawn(cls, commands=None):
+    test, rng = machine_test_of(cls, commands=commands), Rng(0, "test")
+    return {test.commands(rng).decode() for _ in range(100)}
+
+
+def arguments(text):
+    method, asked = parse_call(interface_of(Shop), text)
+    return method.arguments(asked.partition(b" ")[2])
+
+
+@pytest.mark.parametrize("name", ["records", "values", "anything"])
+def test_arguments_follow_annotations(name):
+    """Every drawn call decodes to values that are written as the same call."""
+    calls = drawn(Shop, [name])
+    assert len(calls) > 5
+    for call in map(str.encode, calls):
+        assert format_call(interface_of(Shop).methods[name], arguments(call)) == call
+
+
+def test_strategies_and_bounds_are_used():
+    """From Annotated, from register_type_strategy and from msgspec.Meta."""
+    for call in drawn(Shop, Shop.chosen):
+        large, code, bounded = arguments(call.encode()).values()
+        assert (large // 1000, code, bounded) == (1, "registered", 71)
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [
+        {Stock.put: {"item": ["fig"], "count": range(7, 9)}},
+        {"put": {"item": lambda rng: "fig", "count": st.integers(7, 8)}},
+        lambda rng: (Stock.put, "fig", 7 + rng.draw(2)),
+        st.tuples(st.just(Stock.put), st.just("fig"), st.integers(7, 8)),
+    ],
+)
+def test_commands_choose_calls(commands):
+    """Values by parameter, or whole calls."""
+    assert drawn(Stock, commands) == {"put('fig', count=7)", "put('fig', count=8)"}
+
+
+@given(st.text() | st.text(" #'\\") | st.binary() | st.floats() | st.tuples(st.none()))
+def test_a_call_is_text_in_a_scenario(value):
+    """No argument makes it hexadecimal, and each comes back."""
+    call = format_call(interface_of(Shop).methods["anything"], {"value": value})
+    assert words_of("do", call)[0] == "do"
+    assert repr(arguments(call)["value"]) == repr(value)
+
+
+@pytest.mark.parametrize(
+    ("cls", "commands", "words"),
+    [
+        (Stock(), None, "not an instance"),
+        (Stock, ["sell"], "it has put, take, worth"),
+        (Stock, [Stock.worth], "no command of Stock"),
+        (Stock, 5, "must be a list"),
+        (Stock, {Stock.put: {"thing": [1]}}, r"Stock.put\(item, count\)"),
+        (Stock, {Stock.put: {"item": "fig"}}, "give a list of values"),
+        (Stock, {Stock.put: {"item": [1]}}, "Expected `str`"),
+        (Stock, lambda rng: b"put", "return a tuple"),
+        (Shop, [Shop.mail], "commands={Shop.mail: {'to': "),
+    ],
+)
+def test_wrong_commands_are_refused(cls, commands, words):
+    """The message says what to write."""
+    with pytest.raises(UsageError, match=words):
+        drawn(cls, commands)
+
+
+@pytest.mark.parametrize("text", [b"put(", b"put", b"put()", b"put(str(1))", b"sell('a')"])
+def test_a_scenario_holds_only_calls_with_literals(text):
+    """Anything else is refused before the run."""
+    assert machine_test_of(Stock).why_invalid(text, is_question=False)
+
+
+def test_a_parked_call_survives_a_snapshot_and_runs_once():
+    """Refusals and NotYet are results."""
+    first, second = (machine_test_of(Stock).machine() for _ in range(2))
+    calls = (b"take('a')", b"put('a')", b"take('a', 3)")
+    assert [type(first.apply(call, ApplyContext())) for call in calls] == [SoldOut, tuple, NotYet]
+    second.restore(first.snapshot())
+    second.apply(b"put('a', 9)", ApplyContext())
+    assert second.quorate_subject().left == {"a": 7}
+
+
+@dataclass
+class Alarm:
+    rung: int = 0
+
+    def ring(self) -> None:
+        if monotonic_ms() < 100:
+            raise NotYet(retry_ms=100)
+        self.rung += 1
+
+    def count(self) -> int:
+        return self.rung
+
+
+def test_a_parked_call_that_is_due_runs_before_the_next_command():
+    """It needs no change of the object."""
+    machine = machine_test_of(Alarm).machine()
+    machine.apply(b"ring()", ApplyContext())
+    assert machine.apply(b"count()", ApplyContext(time_ms=100)) == 1
+
+
+def test_raises_makes_an_error_an_answer():
+    """Without it, an error that the class did not raise itself is a bug."""
+    machine = machine_test_of(TakesUnknownItem, raises=KeyError).machine()
+    assert isinstance(machine.apply(b"take('a')", ApplyContext()), KeyError)
