@@ -16,6 +16,7 @@ LINT_IMPORTS = Path(sys.executable).with_name("lint-imports")
 PLANTED = {
     "client": "import quorate.tree",
     "consensus": "import quorate.storage",
+    "consensus/zab": "import quorate.consensus.raft",
     "node": "import quorate.consensus.raft",
     "protocol": "import quorate.consensus.entry",
     "replication": "import click\nimport quorate.consensus.raft",

@@ -157,7 +157,7 @@ def test_unknown_engines_are_refused() -> None:
     """The registry says which engines there are."""
     with pytest.raises(SettingsError, match="raft"):
         create_engine(
-            "zab",
+            "viewstamped",
             node_id=1,
             configuration=THREE,
             recovered=Recovered(),
