@@ -77,6 +77,20 @@ def test_a_good_machine_passes():
     assert sum(outcome.crashes for outcome in outcomes) > 0
 
 
+def test_fields_that_cannot_be_shown_fail_no_run():
+    """Cycles, a number too large for repr, and a repr that raises."""
+
+    class Odd(Counters):
+        def __init__(self):
+            super().__init__()
+            self.others = [self, 1 << 20_000, {self: 1}]
+
+        def __repr__(self):
+            raise RuntimeError
+
+    assert isinstance(tried(MachineTest(Odd, a_word), seeds=[1], duration_us=500_000), list)
+
+
 def test_th_10_a_run_of_ones_own_machine_repeats_bit_for_bit():
     """The same seed, the same digest."""
     test = MachineTest(Counters, a_word)

@@ -43,7 +43,7 @@ class Duration(click.ParamType[int]):
 machine = click.option(
     "--machine",
     metavar="MODULE:NAME",
-    help="A state machine of your own: a MachineTest in a module, or FILE.py:NAME.",
+    help="Your replicated class or MachineTest, in a module or as FILE.py:NAME.",
 )
 as_json = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 _run_options = [

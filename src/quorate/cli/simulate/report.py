@@ -44,6 +44,7 @@ WORKLOAD_COUNTERS = {
     "unknown": "requests with unknown outcome",
     "installs": "snapshots installed",
     "undecided": "histories left undecided by the checker",
+    "compared": "commands repeated with other hash seeds and clocks",
     "attempts": "attempts to get a lock, a permit or a leadership",
     "grants": "holds granted",
     "lost": "holds lost",

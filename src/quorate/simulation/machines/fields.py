@@ -53,6 +53,13 @@ def attributes_of(value: Any) -> dict[str, Any]:
 
 def text_of(value: Any, around: tuple[int, ...] = ()) -> str:
     """Like ``repr``, with sets and dicts sorted and without addresses."""
+    try:
+        return _text(value, around)
+    except Exception:  # a repr that raises, as that of a very large int does
+        return hex(value) if isinstance(value, int) else f"<{type(value).__name__}>"
+
+
+def _text(value: Any, around: tuple[int, ...]) -> str:
     if isinstance(value, _SCALARS):
         return repr(value)
     if id(value) in around or len(around) > DEPTH_MAX:
@@ -101,7 +108,10 @@ def fields_of(machine: Any) -> Fields:
 
 def leaves_of(name: str, value: Any, around: tuple[int, ...] = ()) -> Fields:
     """Everything that one variable holds."""
-    return dict(islice(_leaves(name, value, around), FIELDS_MAX))
+    try:
+        return dict(islice(_leaves(name, value, around), FIELDS_MAX))
+    except Exception:  # a proxy, or an object that is still being built
+        return {name: f"<{type(value).__name__}>"}
 
 
 def _leaves(path: str, value: Any, around: tuple[int, ...]) -> Iterator[tuple[str, str]]:

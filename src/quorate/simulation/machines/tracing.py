@@ -81,10 +81,7 @@ class Tracer:
 
 
 def _checksum(value: Any) -> int:
-    try:
-        return crc32(ascii(leaves_of("", value)).encode())
-    except Exception:  # the repr of an object that is still being built
-        return 0
+    return crc32(ascii(leaves_of("", value)).encode())
 
 
 def blame(one: list[list[Any]], other: list[list[Any]], advice: dict[str, str]) -> list[str]:
