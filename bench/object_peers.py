@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import logging
 import sys
 import threading
 import time
@@ -43,6 +44,7 @@ def check_counted(answers: list[int]) -> None:
 
 
 async def run_quorate(number: int, directory: str, addresses: list[str]) -> None:
+    logging.basicConfig(level=logging.ERROR)  # peers that start later cause warnings
     peers = dict(enumerate(addresses, 1))
     async with quorate.member(number, directory, peers=peers, objects=[Counter]) as member:
         add = member.client.object("/counter", SharedCounter).add

@@ -67,7 +67,9 @@ def embedded(system: str, title: str, directory: Path) -> Iterator[Loads]:
     def ask(callers: int, seconds: float) -> list[float]:
         for node in nodes:
             print([callers, seconds], file=node.stdin, flush=True)
-        return max((json.loads(node.stdout.readline()) for node in nodes), key=len)
+            if latencies := json.loads(node.stdout.readline()):
+                return latencies
+        return []
 
     addresses, nodes = [f"{HOST}:{port}" for port in free_ports(3)], []
     with tempfile.TemporaryDirectory(dir=directory) as place, ExitStack() as stack:
