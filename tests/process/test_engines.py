@@ -6,7 +6,7 @@ import pytest
 from harness import Cluster, wait_until
 from workloads import client
 
-from quorate.node.exit_codes import EXIT_DIRECTORY
+from quorate.node.exit_codes import EXIT_DIRECTORY, EXIT_SETTINGS
 
 pytestmark = pytest.mark.process
 SECONDS = 60
@@ -14,7 +14,7 @@ SECONDS = 60
 
 @pytest.mark.parametrize("engine", ["paxos", "zab"])
 def test_pl_10_writes_survive_a_crash_a_silence_and_a_transfer(tmp_path, engine):
-    """The leader is killed, stopped and deposed; a change of members is refused."""
+    """The leader is killed, stopped and deposed, and the others go on."""
     with Cluster(tmp_path, options=["--engine", engine, "--reads", "lease"]) as cluster:
         cluster.start(SECONDS)
         assert cluster.nodes[1].status()["engine"] == engine
@@ -40,18 +40,13 @@ def test_pl_10_writes_survive_a_crash_a_silence_and_a_transfer(tmp_path, engine)
         write("/all/stopped", leader)
         leader.send(signal.SIGCONT)
         wait_until(lambda: cluster.quorate("transfer").returncode == 0, SECONDS, "a transfer")
-        wait_until(
-            lambda: "has fixed membership" in cluster.quorate("remove", "3").stderr,
-            SECONDS,
-            "the refusal",
-        )
         for node in cluster.nodes.values():
             with client(node.server) as kazoo:
                 found = kazoo.retry(kazoo.get_children, "/all")
                 assert sorted(found) == ["first", "killed", "stopped"]
 
 
-def test_a_peer_and_a_directory_of_another_engine_are_refused(tmp_path):
+def test_another_engine_and_other_members_are_refused(tmp_path):
     """A founder with the wrong engine is told so and can be corrected; later its data is bound."""
     with Cluster(tmp_path, options=["--engine", "zab"]) as cluster:
         odd = cluster.nodes[3]
@@ -62,6 +57,11 @@ def test_a_peer_and_a_directory_of_another_engine_are_refused(tmp_path):
         odd.kill()
         odd.options = cluster.options
         cluster.start(SECONDS)
+        assert "has fixed membership" in cluster.quorate("remove", "3").stderr
+        newcomer = cluster.newcomer(4)
+        newcomer.start()
+        assert newcomer.wait(SECONDS) == EXIT_SETTINGS
+        assert "has fixed membership" in newcomer.log
         assert odd.terminate(SECONDS) == 0
         odd.options = []
         odd.start()

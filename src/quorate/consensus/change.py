@@ -249,3 +249,8 @@ def _settings(
         tuple(sorted([*priorities, *new.priorities])),
         tuple(sorted([*addresses, *new.addresses])),
     )
+
+
+def fixed_membership(engine: str) -> str:
+    """Why an engine for study refuses every change."""
+    return f"the {engine} engine has fixed membership; only raft can change it"

@@ -22,6 +22,7 @@ from collections.abc import Callable, Collection
 from typing import Any, ClassVar, NamedTuple
 
 from quorate.consensus import engine as events
+from quorate.consensus.change import fixed_membership
 from quorate.consensus.common import (
     follower,
     log_paging,
@@ -195,7 +196,7 @@ class StudyEngine(ABC):
             case events.TransferLeadership():
                 transfer.on_transfer(state, event.to)
             case events.ChangeMembership():
-                reason = f"the {self.name} engine has fixed membership; only raft can change it"
+                reason = fixed_membership(self.name)
                 refused = events.ChangeOutcome.REFUSED
                 state.out.membership += (events.MembershipAnswer(event.token, refused, 0, reason),)
             case events.DiskSpace():

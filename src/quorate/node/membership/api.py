@@ -33,9 +33,10 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any, Protocol
 
-from quorate.consensus.change import Change, ChangeRefused, requested
+from quorate.consensus.change import Change, ChangeRefused, fixed_membership, requested
 from quorate.consensus.engine import ChangeOutcome, MembershipAnswer
 from quorate.consensus.membership import Configuration
+from quorate.consensus.registry import DEFAULT_ENGINE
 from quorate.errors import OutcomeUnknown, QuorateError, SettingsError
 from quorate.identity.incarnations import INCARNATION_MAX, era_of, first_incarnation
 from quorate.identity.node_ids import Claim, MemberRows, is_free, judge_claim
@@ -197,6 +198,9 @@ class MembershipApi:
                 return _response(400, "a malformed request")
             if not isinstance(operation, str) or operation not in _OPERATIONS:
                 return _response(400, "an unknown request")
+            engine = self._own.engine
+            if engine != DEFAULT_ENGINE and operation in ("change", "reconfigure", "join"):
+                return _response(409, fixed_membership(engine))  # final, unlike an engine's refusal
             leader = int(self._server.status()["leader"])
             if leader == self._own.node_id:
                 return await _OPERATIONS[operation](self, request)
