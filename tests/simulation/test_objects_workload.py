@@ -59,6 +59,11 @@ def test_random_runs_pass():
     assert all(totals[name] >= 3 for name in names), totals
 
 
+def test_a_downgraded_node_may_be_the_first_to_reach_the_switch():
+    """It stops within the batch, and the judge follows the next node."""
+    assert passed(draw_scenario(132, OPTIONS, workload_named)).figures["lacked_code"]
+
+
 def test_a_run_repeats_from_its_file():
     """A scenario that is written and read back gives the same run."""
     drawn = draw_scenario(7, OPTIONS, workload_named)

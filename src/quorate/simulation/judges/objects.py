@@ -82,20 +82,25 @@ class ObjectJudge:
         self._looks = {StockV1().look(), Stock().look()}
         self._seen_changes: dict[bytes, int] = {}
         self._endings: dict[tuple[int, int, int], object] = {}
+        self._batch = (0, 0, 0)
         self._is_first = False
+        self._tries = self._judged_tries = 0  # within that batch
 
     # ---- nodes ---------------------------------------------------------------------------------
 
-    def on_first(self, _payload: bytes, _context: ApplyContext) -> None:
-        """The next batch is applied for the first time."""
-        self._is_first = True
+    def on_batch(self, context: ApplyContext) -> None:
+        """A node begins a batch. If it lacks a class, it stops halfway, and the next is first."""
+        self._batch = (context.node, context.incarnation, context.number)
+        self._is_first, self._tries = self._batch not in self._endings, 0
 
     def on_tried(
         self, tree: Tree, path: bytes, packed: bytes, answer: bytes, session_id: int, token: int
     ) -> None:
         """A node has tried a command."""
-        if not self._is_first:
+        self._tries += 1
+        if not self._is_first or self._tries <= self._judged_tries:
             return
+        self._judged_tries = self._tries
         self._follow(tree)
         call = self.calls[token]
         self.commands_happen_once(call)
@@ -114,20 +119,20 @@ class ObjectJudge:
             self._keep(path, after)
         self.denied_calls_never_happen(call)
 
-    def on_applied(self, node: int, tree: Tree, context: ApplyContext) -> None:
+    def on_applied(self, node: int, tree: Tree) -> None:
         """A node has applied a batch."""
         living = {path: each.living() for path, each in tree.host.instances.items()}
         looks = {path: it.look() for path, it in living.items()}
         if self._is_first:
-            self._is_first = False
+            self._judged_tries = 0
             self._follow(tree)
             expected = {path: it.look() for path, it in self.plain.items()}
             self.objects_behave_like_plain_ones(f"node {node} has", looks, expected)
             self.no_parked_call_could_run()
         aliases = {path: list(it.alias) for path, it in living.items()}
         ending = (tree.class_version(NAME), looks, aliases)
-        batch = (context.node, context.incarnation, context.number)
-        self.replicas_have_equal_objects(node, ending, self._endings.setdefault(batch, ending))
+        first = self._endings.setdefault(self._batch, ending)
+        self.replicas_have_equal_objects(node, ending, first)
 
     def _try(self, call: Call) -> tuple[int | str, StockV1]:
         before = self.plain.get(call.path) or (Stock if self.version == 2 else StockV1)()

@@ -70,7 +70,6 @@ class ObjectsWorkload:
             return
         self._sockets = Sockets(stage.world, stage.cluster.hosts)
         self._judge = ObjectJudge(stage.scenario.nodes)
-        self._checkers.application.on_first = self._judge.on_first
         self._processes: dict[int, ClientProcess] = {}
         self._open: dict[Call, ClientProcess] = {}
         self._parked: dict[Call, calls.ParkedCall] = {}
@@ -125,8 +124,9 @@ class ObjectsWorkload:
         self._counts["restored"] += bool(tree.host.instances)
 
         def judged(payload: bytes, context: ApplyContext) -> Any:
+            judge.on_batch(context)
             result = apply(payload, context)
-            judge.on_applied(host.node_id, tree, context)
+            judge.on_applied(host.node_id, tree)
             return result
 
         machine.apply, tree.host.observer = judged, partial(judge.on_tried, tree)
