@@ -19,8 +19,8 @@ from __future__ import annotations
 
 from typing import Final
 
-ROUND_BYTES_MAX: Final = 16 << 10
-"""Rounds larger than this are not delayed. About a hundred small writes."""
+ROUND_BYTES_MAX: Final = 64 << 10
+"""Rounds larger than this are not delayed. About three hundred small writes."""
 
 ROUNDS_MIN: Final = 16
 ROUNDS_MAX: Final = 256
