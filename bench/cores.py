@@ -85,7 +85,7 @@ def tls(certificates: Path) -> Iterator[Figure]:
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER),
         ssl.create_default_context(cafile=certificates / "ca.pem"),
     )
-    serving.load_cert_chain(certificates / "node-1.pem", certificates / "node-1.key")
+    serving.load_cert_chain(certificates / "node-1.pem", certificates / "node-1-key.pem")
     up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
     server = serving.wrap_bio(up, down, server_side=True)
     client = dialling.wrap_bio(down, up, server_hostname="localhost")

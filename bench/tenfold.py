@@ -125,6 +125,8 @@ def main() -> None:
         progress.step(f"rotation {rotation}: {amount:,} {what}")
         with cluster("quorate", args.dir, amount if what == "members" else 3) as system:
             system.start()
+            # Use up what the start left free on the heap, or the first items would seem free.
+            measure(system, Work("", "", keys=5_000), Load(1, 1), 0.05, 0)
             for figure, value in KINDS[what][0](system, amount).items():
                 results.add(rotation=rotation, what=what, amount=amount, figure=figure, value=value)
     progress.done()
