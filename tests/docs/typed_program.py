@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import assert_type
 
 import quorate
+from quorate.objects.shipped import Job, Queue, SharedQueue
 
 
 async def with_asyncio() -> None:
@@ -31,3 +32,11 @@ def blocking(client: quorate.SyncClient) -> int:
     with client.lock("/l", timeout_ms=5) as hold:
         assert_type(hold, quorate.SyncHold)
         return client.counter("/n").add(1)
+
+
+async def embedded() -> None:
+    async with quorate.member(1, "data", objects=[Queue], election_timeout="1s") as member:
+        assert_type(await member.client.object("/q", SharedQueue).take(), Job)
+        assert_type(member.local("/q", Queue), Queue)
+    with quorate.member(1, "data", peers={1: "a:1"}) as blocking_member:
+        assert_type(blocking_member.client.object("/q", Queue).take(), Job)

@@ -248,7 +248,8 @@ class ObjectsWorkload:
         parked = self._parked[call] = calls.ParkedCall(call.path.decode(), call.token, answer)
 
         def observe() -> None:
-            if (parked.answer or parked.stage is CallStage.OUT) and self._parked.pop(call, None):
+            if (parked.answer or parked.stage is CallStage.OUT) and call in self._parked:
+                del self._parked[call]
                 self._counts["woken"] += parked.answer not in (b"", WITHDRAWN, INACTIVE)
                 self._finish(call, parked.answer)
 
