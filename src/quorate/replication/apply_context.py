@@ -1,6 +1,7 @@
 """What a state machine is told about the batch that it applies.
 
 It is apart from ``state_machine.py`` so that it can be compiled: every batch fills it in.
+Programs import it from there.
 """
 
 from __future__ import annotations
