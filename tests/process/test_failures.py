@@ -198,3 +198,19 @@ def test_a_second_signal_quits_at_once(tmp_path: Path) -> None:
         assert leader.wait(5) in (0, 1)
         if leader.process is not None and leader.process.returncode == 1:
             assert "quitting at once" in leader.log
+
+
+def test_a_stopping_leader_passes_over_a_peer_that_has_just_stopped(tmp_path: Path) -> None:
+    """That peer has the whole log and the lowest id, and answered within the election timeout."""
+    with Cluster(tmp_path, options=LONG_TIMEOUT) as cluster:
+        cluster.start()
+        leader = cluster.leader()
+        stopped, remaining = cluster.followers()
+        wait_until(
+            lambda: all(n.status()["feature_level"] for n in (stopped, remaining)),
+            30,
+            "a quiet log",
+        )
+        assert stopped.terminate() == 0
+        assert leader.terminate() == 0
+        assert "transferred leadership to node" in leader.log

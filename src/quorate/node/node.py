@@ -570,14 +570,23 @@ class Node:
             listener.close()
         voters = set(self._server.configuration().voters)
         if voters - {self._settings.node_id} and self._server.progress()["role"] == "leader":
-            self._server.transfer_leadership()
-            self._driver.wake()
-            await self._wait_until(self._has_successor, deadline)
+            await self._transfer(voters - {self._settings.node_id}, deadline)
         self._clients.pause_all()
         await self._wait_until(self._is_answered, deadline)
         self._clients.close_all()
         await self._wait_until(lambda: not len(self._clients), deadline)
         self._clients.abort_all()
+
+    async def _transfer(self, others: set[int], deadline: float) -> None:
+        """Transfer leadership; two attempts, because each stops writes for up to a timeout."""
+        # The engine would choose the longest log, even that of a voter that has just stopped.
+        if others.issubset(self._peers.linked()) or not self.transfer_to_next():
+            self._server.transfer_leadership()
+            self._driver.wake()
+        retry = self._loop.time() + 2 * self._settings.election_timeout_ms / 1000
+        if not await self._wait_until(self._has_successor, min(retry, deadline)):
+            self.transfer_to_next()
+            await self._wait_until(self._has_successor, deadline)
 
     def _has_successor(self) -> bool:
         """Whether another node is known to lead, or no quorum is left to elect one."""
