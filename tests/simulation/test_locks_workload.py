@@ -267,5 +267,6 @@ def test_invalid_steps_are_refused(step, message):
     ],
 )
 def test_seeds_with_rare_coincidences(seed):
+    """No property is violated, and locks are granted."""
     options = ScenarioOptions(workload="locks", clients=20, duration_us=10_000_000)
     assert run_seed(seed, options).figures["grants"]

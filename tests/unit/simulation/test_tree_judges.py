@@ -92,6 +92,7 @@ def test_silence_is_counted_while_a_node_leads_and_listens():
 
 
 def test_running_time_follows_a_fast_clock_but_not_a_pause():
+    """A late tick counts like a punctual one."""
     activity = SessionActivity()
     for now_ms in (10, 21, 32, 5_000):
         activity.tick(now_ms)
