@@ -114,3 +114,8 @@ def test_seeds_with_rare_coincidences(seed):
 def test_a_node_that_has_lost_its_log_dials_the_nodes_in_its_settings():
     """All machines have moved, and the only corrected list is on a node that knows no members."""
     assert run_seed(3041, ScenarioOptions(duration_us=20 * SECOND)).elections
+
+
+def test_a_founder_that_missed_the_beginning_may_return_with_corrected_addresses():
+    """Node 2 is killed after it has accepted the cluster id, and then node 1 moves."""
+    assert run_seed(868, ScenarioOptions(duration_us=8 * SECOND, engine="zab")).elections

@@ -12,7 +12,6 @@ import os
 import secrets
 import sys
 from collections.abc import Callable, Coroutine, Iterator
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
@@ -38,10 +37,10 @@ from quorate.node.settings.node_settings import NodeSettings, cluster_text
 from quorate.node.tls.security import Security
 from quorate.storage.disk import Disk
 from quorate.storage.identity import (
-    NOT_BEGUN,
     Identity,
     forget_founder,
     load_identity,
+    prepare_founder,
     refuse_foreign,
     save_identity,
 )
@@ -181,23 +180,7 @@ def _begin(
         return identity
     founders = founders_of(settings, identity)
     text = cluster_text(founders)
-    if (
-        identity is not None
-        and is_empty
-        and (identity.founding, identity.node_id)
-        != (
-            text,
-            settings.node_id,
-        )
-    ):
-        forget_founder(disk)  # whatever it promised was for another list
-        identity = None
-    if identity is None:
-        identity = Identity(NOT_BEGUN, settings.node_id, secrets.token_bytes(16), founding=text)
-        save_identity(disk, identity)
-    elif identity.founding != text:
-        identity = replace(identity, founding=text)
-        save_identity(disk, identity)
+    identity = prepare_founder(disk, identity, settings.node_id, text, secrets.token_bytes)
     work = partial(found, disk, identity, founders, begin_again(settings, identity), peers)
     return _run_loop(lambda: _waiting(work, owner, settings, security))
 

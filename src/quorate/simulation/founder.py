@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
-from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
@@ -19,11 +18,11 @@ from quorate.identity.founding import Founding, Message, Votes
 from quorate.identity.peer_checks import Refusal
 from quorate.protocol.peer import Hello
 from quorate.storage.identity import (
-    NOT_BEGUN,
     VOTES_NAME,
     Identity,
     forget_founder,
     load_identity,
+    prepare_founder,
     save_identity,
 )
 from quorate.storage.notes import check_not_retired
@@ -103,15 +102,7 @@ class Founder:
         host, disk = self._host, self._host.disk
         founders = dict(sorted(host.listed.items()))
         text = ",".join(f"{node}={address}" for node, address in founders.items())
-        if identity is not None and not identity.is_made and identity.founding != text:
-            forget_founder(disk)
-            identity = None
-        if identity is None:
-            identity = Identity(NOT_BEGUN, host.node_id, host.rng.bytes(16), founding=text)
-            save_identity(disk, identity)
-        elif identity.founding != text:
-            identity = replace(identity, founding=text)
-            save_identity(disk, identity)
+        identity = prepare_founder(disk, identity, host.node_id, text, host.rng.bytes)
         votes = read_whole(disk, VOTES_NAME)
         self._identity = identity
         self._founding = Founding(

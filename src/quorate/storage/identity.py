@@ -19,7 +19,7 @@ Invariants:
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 from zlib import crc32
@@ -303,6 +303,37 @@ def forget_founder(disk: Disk) -> None:
         if name in disk.names():
             disk.remove(name)
     disk.sync_directory()
+
+
+def prepare_founder(
+    disk: Disk, identity: Identity | None, node_id: int, founders: str, draw: Callable[[int], bytes]
+) -> Identity:
+    """Give a directory without a cluster its durable identity for this ``--cluster`` list.
+
+    Votes for another list are dropped. The directory id stays if only addresses have changed,
+    because the other founders may have begun with it.
+
+    Raises:
+        DiskFailed: calling again is safe.
+    """
+    if identity is not None and not identity.is_made:
+        if identity.node_id != node_id or _ids_in(identity.founding) != _ids_in(founders):
+            forget_founder(disk)
+            identity = None
+        elif identity.founding != founders and VOTES_NAME in disk.names():
+            disk.remove(VOTES_NAME)
+            disk.sync_directory()
+    if identity is None:
+        identity = Identity(NOT_BEGUN, node_id, draw(16), founding=founders)
+        save_identity(disk, identity)
+    elif identity.founding != founders:
+        identity = replace(identity, founding=founders)
+        save_identity(disk, identity)
+    return identity
+
+
+def _ids_in(founders: str) -> list[str]:
+    return [founder.partition("=")[0] for founder in founders.split(",")]
 
 
 def save_identity(disk: Disk, identity: Identity) -> None:
