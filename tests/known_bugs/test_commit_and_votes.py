@@ -413,10 +413,10 @@ def drops_everything_behind_the_previous_entry(patch: pytest.MonkeyPatch) -> Non
 def tries_a_failed_apply_again(patch: pytest.MonkeyPatch) -> None:
     apply_committed = Replica._apply_committed
 
-    def keep_on_failure(self: Replica, turn: Any) -> None:
+    def keep_on_failure(self: Replica, turn: Any, count: int = 0) -> None:
         entries = list(self._committed)
         try:
-            apply_committed(self, turn)
+            apply_committed(self, turn, count)
         except RuntimeError:
             self._committed = entries
             raise

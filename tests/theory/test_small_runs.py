@@ -89,6 +89,7 @@ def expected_names() -> set[str]:
         for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
             if isinstance(node, ast.Call) and ast.unparse(node.func) == "pytest.raises":
                 names.update(part.id for part in ast.walk(node) if isinstance(part, ast.Name))
+                names.update(p.attr for p in ast.walk(node) if isinstance(p, ast.Attribute))
             elif isinstance(node, ast.ExceptHandler) and node.type is not None:
                 names.update(part.id for part in ast.walk(node.type) if isinstance(part, ast.Name))
     return names

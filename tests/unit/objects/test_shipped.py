@@ -5,6 +5,7 @@ from itertools import count
 
 import pytest
 
+from quorate import NotYet
 from quorate.objects import wire
 from quorate.objects.classes import register
 from quorate.objects.instance import Instance, pack_call
@@ -185,3 +186,12 @@ def test_a_shipped_class_is_short_and_unchanged(cls):
     """Clusters store the fingerprint: to change a class, add a version."""
     assert len(inspect.getsourcelines(inspect.getmodule(cls))[0]) < 100
     assert register(cls).fingerprint == FINGERPRINTS[cls]
+
+
+def test_without_a_cluster_a_call_that_would_wait_raises_not_yet():
+    """The class stays a plain class, and says when to try again."""
+    queue = Queue()
+    queue.put(b"later", delay_ms=3_600_000)
+    with pytest.raises(NotYet) as raised:
+        queue.take()
+    assert 0 < raised.value.retry_ms <= 3_600_000

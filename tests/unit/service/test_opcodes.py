@@ -53,8 +53,8 @@ ROWS = [
     (OpCode.NEGOTIATE, bytes(20), 0, 20),
     (OpCode.CLOSE_SESSION, b"", 0, 0),
 ]
-ELSEWHERE = {OpCode.CHECK, OpCode.AUTH, OpCode.SASL, OpCode.ONCE}
-"""Tested with what they are about: closing, identities, docs/exactly-once.md."""
+ELSEWHERE = {OpCode.CHECK, OpCode.AUTH, OpCode.SASL, OpCode.ONCE, OpCode.CALL, OpCode.ASK}
+"""Tested with what they are about: closing, identities, exactly-once writes, objects."""
 INTERNAL = [OpCode.DELETE_CONTAINER, -1, 0, -10, 10, 99, 500, 507]
 """ZooKeeper's servers send these to each other, ClickHouse's clients to ClickHouse, or nobody."""
 
