@@ -206,6 +206,7 @@ def test_up_says_what_changes_once(tmp_path: Path, monkeypatch: pytest.MonkeyPat
         "node 2 serves clients on 127.0.0.1:5001 (pid 102)",
         "node 3 serves clients on 127.0.0.1:5002 (pid 103)",
         "node 2 leads (epoch 4)",
+        "live page: http://127.0.0.1:5200/#ports=5200,5201,5202",
         "ready: 127.0.0.1:5000,127.0.0.1:5001,127.0.0.1:5002",
     ]
     screen.lines.clear()
