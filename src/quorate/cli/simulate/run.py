@@ -151,10 +151,10 @@ def command(
     verdicts = (
         runs.alone(outputs) if seeds == 1 else runs.many(jobs or cores(), keep_going=keep_going)
     )
-    if seeds > 1 and not as_json:
-        click.echo(runs.line())
     notes: list[str] = []
     try:
+        if seeds > 1 and not as_json:
+            click.echo(runs.line())
         with Bar(seeds, quiet=as_json) as bar:
             for verdict in verdicts:
                 runs.tally.add(verdict)
