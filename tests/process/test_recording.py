@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 import sys
+import time
 from contextlib import suppress
 
 import pytest
@@ -24,6 +25,7 @@ from quorate.tree.tree import Tree
 
 pytestmark = pytest.mark.process
 
+SKEW_US = 200_000
 RING_BYTES = 4 << 20
 NEVER_US = 1 << 62
 DIARY = """
@@ -81,6 +83,7 @@ def failover(tmp_path_factory):
             client.create("/private-path", b"")
             for ring in rings:
                 wait_for_checkpoint(ring)
+            time.sleep(2 * SKEW_US / 1e6)  # the nodes' first spans overlap, even with that skew
             for number in range(60):
                 client.set("/private-path", b"private-value")
                 if number == 30:
@@ -116,7 +119,7 @@ def test_secrets(failover, tmp_path):
         assert private not in plain
 
 
-@pytest.mark.parametrize("skew_us", [0, -200_000])
+@pytest.mark.parametrize("skew_us", [0, -SKEW_US])
 def test_page_pairs_messages(failover, skew_us):
     """Most messages on the page arrive, and a clock that is behind is corrected."""
     spans = select(failover[1], None, NEVER_US)
@@ -128,7 +131,7 @@ def test_page_pairs_messages(failover, skew_us):
     kinds = [event[1] for event in observer.finish().events]
     assert kinds.count("up") == kinds.count("down") == 4
     assert kinds.count("a") > max(100, 0.9 * (kinds.count("m") - kinds.count("x")))
-    assert abs(playback.offsets_us[2] - playback.offsets_us[1]) < 100_000
+    assert abs(playback.offsets_us[2] - playback.offsets_us[1]) < SKEW_US / 2
 
 
 def test_parts_of_a_run(failover, tmp_path, monkeypatch):
