@@ -160,7 +160,7 @@ def main():
     print("installing what a node needs", flush=True)
     install = [*pip, "install", *OPTIONS, *more, "-e"]
     if subprocess.call([*install, ".[fast]"]):
-        print("uvloop cannot be installed here: nodes will use plain asyncio, which is slower")
+        print("zlib-ng or uvloop cannot be installed here: nodes will use plain asyncio")
         subprocess.check_call([*install, "."])
     # Compiling to bytecode would otherwise dominate each node's start-up.
     subprocess.check_call([python, "-m", "compileall", "-q", *SOURCES])

@@ -27,13 +27,13 @@ Invariants:
 from __future__ import annotations
 
 import struct
-import zlib
 from struct import Struct
 from typing import Final, NamedTuple
 
+import quorate.checksum
 from quorate.errors import RemoteProtocolError
 
-crc32: Final = zlib.crc32
+crc32: Final = quorate.checksum.crc32
 
 HELLO_CHANNEL: Final = 0
 PEER_FRAME_BYTES_MAX: Final = 64 << 20

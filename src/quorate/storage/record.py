@@ -19,11 +19,12 @@ What the format must make possible:
 from __future__ import annotations
 
 import struct
-import zlib
 from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
-crc32: Final = zlib.crc32
+import quorate.checksum
+
+crc32: Final = quorate.checksum.crc32
 
 VERSION: Final = 1
 

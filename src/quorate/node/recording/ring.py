@@ -25,8 +25,8 @@ from functools import cache
 from pathlib import Path
 from struct import Struct
 from typing import BinaryIO, NamedTuple, get_type_hints
-from zlib import crc32
 
+from quorate.checksum import crc32
 from quorate.errors import BadInput, SettingsError
 from quorate.node.recording.image import PACKAGES
 

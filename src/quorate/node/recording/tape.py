@@ -17,8 +17,8 @@ from collections.abc import Iterator
 from struct import Struct, pack
 from time import monotonic_ns
 from typing import Final, NamedTuple
-from zlib import crc32
 
+from quorate.checksum import crc32
 from quorate.service.server import ServerTurn
 
 TICK: Final = 1  # monotonic time, date
