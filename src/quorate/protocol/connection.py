@@ -21,6 +21,7 @@ from typing import Final, TypeAlias
 
 from quorate.protocol.four_letter import WORDS
 from quorate.protocol.handshake import CONNECT_BYTES_MAX, CONNECT_BYTES_MIN
+from quorate.protocol.integers import header_at
 from quorate.protocol.unfinished import Unfinished
 from quorate.protocol.zookeeper import FRAME_SIZE_MAX, READS, REQUEST_HEADER, WRITES, OpCode
 
@@ -30,7 +31,6 @@ _HTTP: Final = frozenset({b"GET ", b"POST", b"HEAD", b"PUT ", b"OPTI", b"DELE", 
 
 _HEAD_BYTES: Final = REQUEST_HEADER.size
 _FRAME_BYTES_MIN: Final = 8
-_length_and_opcode: Final = Struct(">i4xi").unpack_from
 
 
 class FrameKind(IntEnum):
@@ -52,7 +52,7 @@ class FrameKind(IntEnum):
     UNKNOWN = 9  # an unimplemented opcode
     BROKEN = 10  # a protocol error; the bytes are the error message
     REFUSED = 11  # a write rejected before the log
-    DENIED = 13  # needs authentication first; set by GuardedConnection, never here
+    DENIED = 13  # needs authentication first; set by the service, never here
     NEGOTIATE = 14  # from quorate's own client
 
 
@@ -189,8 +189,7 @@ class ClientConnection:
         writes, reads = FrameKind.WRITES, FrameKind.READ
         run = -1  # where the present run of writes begins
         while position + _HEAD_BYTES <= end:
-            head: tuple[int, int] = _length_and_opcode(data, position)
-            length, opcode = head
+            length, _xid, opcode = header_at(data, position)
             stop = position + 4 + length
             if _FRAME_BYTES_MIN <= length <= limit and stop <= end:
                 kind = _PIECES.get(opcode)

@@ -21,13 +21,13 @@ from __future__ import annotations
 
 import hashlib
 from base64 import b64encode
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from hmac import compare_digest
 from ipaddress import IPv6Address
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
-from quorate.protocol.connection import ClientConnection, FrameKind
+from quorate.protocol.connection import FrameKind
 from quorate.protocol.jute import NULL, Reader, encode_buffer
 from quorate.protocol.sasl import NONCE_BYTES, Exchange, Secrets
 from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode, OpCode, decode_auth_request
@@ -39,7 +39,7 @@ IDENTITIES_MAX: Final = 64
 _CREDENTIALS_BYTES_MAX: Final = 4096
 _SUBJECT_CHARACTERS_MAX: Final = 4096
 _SUPER: Final = ("super", "")
-_BEFORE_AUTH: Final = frozenset(
+BEFORE_AUTH: Final = frozenset(
     {
         FrameKind.WORD,
         FrameKind.CONNECT,
@@ -58,17 +58,17 @@ class Credentials:
     Attributes:
         subject: of its certificate; empty for none.
         identities: those it has proved, in order, excluding its address.
-        is_admitted: it has authenticated with a required scheme.
+        is_admitted: it has authenticated with a required scheme, or none is required.
         exchange: the SASL challenge it has to answer.
         confirmation: SASL ``rspauth``, which proves that this node knows the password too.
     """
 
     __slots__ = ("confirmation", "exchange", "identities", "is_admitted", "subject")
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_admitted: bool = False) -> None:
         self.subject = ""
         self.identities: dict[Identity, None] = {}
-        self.is_admitted = False
+        self.is_admitted = is_admitted
         self.exchange: Exchange | None = None
         self.confirmation = b""
 
@@ -76,29 +76,6 @@ class Credentials:
         """Record the subject of the client's certificate; ignore one that is too long."""
         if len(subject) <= _SUBJECT_CHARACTERS_MAX:
             self.subject = subject
-
-
-class GuardedConnection:
-    """Wraps a ``ClientConnection`` and marks requests DENIED until the client has authenticated.
-
-    Frames are classified lazily, so a request pipelined behind a successful ``auth`` is allowed.
-    """
-
-    __slots__ = ("_credentials", "_inner")
-
-    def __init__(self, inner: ClientConnection, credentials: Credentials) -> None:
-        self._inner = inner
-        self._credentials = credentials
-
-    def receive(self, chunk: bytes) -> Iterator[tuple[FrameKind, bytes]]:
-        """As ``ClientConnection.receive``."""
-        for kind, piece in self._inner.receive(chunk):
-            may_pass = self._credentials.is_admitted or kind in _BEFORE_AUTH
-            yield (kind if may_pass else FrameKind.DENIED), piece
-
-    def drop(self) -> None:
-        """As ``ClientConnection.drop``."""
-        self._inner.drop()
 
 
 class Authenticator:
@@ -118,14 +95,6 @@ class Authenticator:
         self._random_bytes = random_bytes
         self.find_user: Callable[[str], Secrets | None] | None = None
         self.prove: Callable[[Credentials, str, bytes], tuple[Identity, ...]] = self._prove
-
-    def guard(
-        self, connection: ClientConnection, credentials: Credentials
-    ) -> ClientConnection | GuardedConnection:
-        """Wrap the connection if authentication is required."""
-        if not self._settings.required_schemes:
-            return connection
-        return GuardedConnection(connection, credentials)
 
     def introduce(self, credentials: Credentials, address: str) -> tuple[Identity, ...]:
         """The identities of a client that opens or resumes a session."""

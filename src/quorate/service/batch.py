@@ -54,6 +54,7 @@ Identity: TypeAlias = tuple[str, str]
 """Scheme and id, as in an ACL."""
 
 FRAMES_HEAD: Final = Struct(">BqQI")
+_pack_frames_head: Final = FRAMES_HEAD.pack
 _OPEN_HEAD: Final = Struct(">BQI16s")
 _ATTACH_HEAD: Final = Struct(">BqQI16s")
 _IDENTITY_HEAD: Final = Struct(">BqQ")
@@ -138,7 +139,7 @@ Run: TypeAlias = Frames | Open | Attach | AddIdentities | Expire | Reap | Switch
 
 def encode_frames_head(session_id: int, connection: int, length: int) -> bytes:
     """Head of a run of frames; the frames themselves follow as they are."""
-    return FRAMES_HEAD.pack(FRAMES, session_id, connection, length)
+    return _pack_frames_head(FRAMES, session_id, connection, length)
 
 
 def encode_run(run: Run) -> bytes:

@@ -28,6 +28,7 @@ Invariants:
     * a sync whose read point is outstanding has no write behind it in ``pending``
     * a linearizable read is answered at a read point requested after it arrived, or just before a
       write that was submitted after it
+    * ``outstanding_bytes`` is 0 exactly if both queues are empty
     * ``held`` is empty, or its head was refused admission
 """
 
@@ -39,7 +40,7 @@ from typing import Final, Protocol, TypeAlias
 
 from quorate.protocol.connection import ClientConnection, FrameKind
 from quorate.protocol.extensions import SocketAddress
-from quorate.service.authenticator import Credentials, GuardedConnection
+from quorate.service.authenticator import Credentials
 from quorate.service.counters import Traffic
 from quorate.tree.sessions import Session
 
@@ -159,7 +160,7 @@ class Client:
         self,
         number: int,
         address: str,
-        bytes_in: ClientConnection | GuardedConnection,
+        bytes_in: ClientConnection,
         credentials: Credentials,
         *,
         dirty: list[Client],
@@ -217,7 +218,7 @@ class Client:
     def is_idle(self) -> bool:
         """Whether a read can be answered on arrival."""
         return (
-            not (self.pending or self.held or self.full or self.is_fresh)
+            not (self.outstanding_bytes > 0 or self.full or self.is_fresh)
             and self.session is not None
         )
 
@@ -259,8 +260,10 @@ class Client:
         pending, held = self.pending, self.held
         while pending:
             due, kind, frames, number = pending[0]
-            if due is _FRESH:  # inlined: many reads are released at once
-                if self.full or handler.is_waiting(number):
+            if due is _APPLY:
+                break
+            if due is _ANSWER or due is _FRESH:  # inlined: many reads are released at once
+                if self.full or (due is _FRESH and handler.is_waiting(number)):
                     break
                 pending.popleft()
                 self.reads -= 1
@@ -311,16 +314,16 @@ class Client:
     def _admit(self, kind: FrameKind, frames: bytes, handler: RequestHandler) -> bool:
         if self.session is None:
             return False
-        if kind in _LOGGED:
+        if kind is _READ:
+            if self.is_fresh:
+                self.pending.append((_FRESH, kind, frames, handler.join_read_point(self)))
+                self.reads += 1
+                return True
+        elif kind in _LOGGED:
             if self.syncs or self.reads >= READS_AHEAD_MAX:
                 return False
             if handler.submit(self, kind, frames):
                 self.pending.append((_APPLY, kind, frames, handler.now_ms))
-                return True
-        elif kind is _READ:
-            if self.is_fresh:
-                self.pending.append((_FRESH, kind, frames, handler.join_read_point(self)))
-                self.reads += 1
                 return True
         elif (kind is _SYNC or kind is _RECONFIG) and not self.is_read_only:
             self.pending.append((Due.SYNC, kind, frames, handler.ask_read_point(self)))

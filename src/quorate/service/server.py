@@ -390,6 +390,7 @@ class CoordinationServer:
                 turn.excesses = excesses if replica.leadership.established else []
         if service.has_output:
             turn.writes = service.take_writes()
+        if service.has_connection_changes:
             turn.closings = service.take_closings()
             turn.pauses = service.take_pauses()
             turn.resumes = service.take_resumes()

@@ -60,7 +60,7 @@ from quorate.protocol.zookeeper import (
 )
 from quorate.replication.state_machine import ApplyContext
 from quorate.service.admission import AdmissionControl
-from quorate.service.authenticator import Authenticator, Credentials
+from quorate.service.authenticator import BEFORE_AUTH, Authenticator, Credentials
 from quorate.service.batch import (
     DISCONNECT_ONLY,
     FRAMES,
@@ -208,12 +208,11 @@ class ClientService(RequestHandler):
         """A client connected from this host; the number is never used again in this process."""
         assert connection not in self._clients
         self.now_ms = self._admission.unfinished.now_ms = now_ms
-        credentials = Credentials()
         self._clients[connection] = Client(
             connection,
             address,
-            self.authenticator.guard(self._admission.enter(connection), credentials),
-            credentials,
+            self._admission.enter(connection),
+            Credentials(is_admitted=not self.settings.required_schemes),
             dirty=self._dirty,
             to_close=self._to_close,
             is_fresh=self.settings.fresh_reads,
@@ -245,7 +244,9 @@ class ClientService(RequestHandler):
         for kind, piece in client.bytes_in.receive(data):
             if client.ended:
                 return
-            if (kind is _READ or kind is _PING) and client.is_idle:
+            if not client.credentials.is_admitted and kind not in BEFORE_AUTH:
+                client.take_in(FrameKind.DENIED, piece, self)
+            elif (kind is _READ or kind is _PING) and client.is_idle:
                 self.answer(client, kind, piece)
             elif kind is _READ and client.may_wait:
                 client.wait_for(piece, self.join_read_point(client))
@@ -530,7 +531,7 @@ class ClientService(RequestHandler):
         client.traffic.count_writes(len(out) - before, self.now_ms - since_ms)
         if kind is _CLOSE:
             self._close(client, "the client closed its session")
-        elif client.pending or client.held:
+        elif client.outstanding_bytes:
             client.advance(self)
 
     def _apply_run(self, run: Run, context: ApplyContext) -> None:
@@ -922,7 +923,8 @@ class ClientService(RequestHandler):
                 out.clear()
                 client.out_bytes = 0
         self._dirty.clear()
-        self._full_before, self._full = self._full, []
+        if self._full or self._full_before:
+            self._full_before, self._full = self._full, []
         return writes
 
     def take_closed_connections(self) -> list[ClosedConnection]:
@@ -947,16 +949,17 @@ class ClientService(RequestHandler):
     @property
     def has_output(self) -> bool:
         """Whether one of the ``take_`` methods for the driver has something."""
-        return bool(
-            self._dirty
-            or self._closings
-            or self._paused
-            or self._pauses
-            or self._full
-            or self._full_before
-            or self._to_close
-            or self._closed_connections
+        return (
+            bool(self._dirty or self._full or self._full_before or self._to_close)
+            or self.has_connection_changes
         )
+
+    @property
+    def has_connection_changes(self) -> bool:
+        """Whether connections may have to be closed, paused or resumed."""
+        if self._closings or self._pauses or self._closed_connections:
+            return True
+        return len(self._paused) > 0
 
     def take_closings(self) -> list[int]:
         """Connections to be closed once their output has left."""

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from struct import Struct
-from struct import error as struct_error
 from typing import Any, Final, TypeAlias
 
 from quorate.errors import RemoteProtocolError
+from quorate.protocol.integers import header_at, int32_at
 from quorate.protocol.jute import INT, Reader, encode_buffer, encode_strings
 from quorate.protocol.zookeeper import (
     MULTI_END,
@@ -41,8 +41,6 @@ from quorate.tree.znode import (
     unpack,
 )
 
-# Xid, opcode, length of the path: unsigned, so that a negative one is too long.
-_HEAD: Final = Struct(">4xiiI").unpack_from
 _DATA_HEAD: Final = Struct(">iiqii").pack  # frame length, xid, zxid, error, length of the data
 _CACHED_HEAD: Final = Struct(">iiq").pack  # frame length, xid, zxid
 _STAT_PACK: Final = STAT.pack
@@ -70,17 +68,17 @@ def read(
         RemoteProtocolError: the frame is not a read, or too short to have a header; close the
             connection. Nothing happened.
     """
-    try:
-        head: tuple[int, int, int] = _HEAD(frame)
-    except struct_error:
-        head = _short_head(frame)
-    xid, opcode, path_size = head
+    size = len(frame)
+    if size < 12:
+        raise RemoteProtocolError(f"a request of {size} bytes has no header")
+    _length, xid, opcode = header_at(frame, 0)
     try:
         if opcode == _GET_DATA:
+            path_size = int32_at(frame, 12) if size >= 16 else -1
             path_end = 16 + path_size
             path = frame[16:path_end]
             znode = state.znodes.get(path)
-            if znode is None or path_end >= len(frame):
+            if znode is None or not 16 <= path_end < size:
                 raise _refuse_get_data(frame)
             if not isinstance(znode, bytes) and znode.acl is not OPEN_ACL:
                 require(znode.acl, _READ, session)
@@ -101,13 +99,6 @@ def read(
         return handler(_Request(state, watches, session, watcher, xid), Reader(frame, 12))
     except Refused as refused:
         return REPLY_HEADER.pack(REPLY_SIZE, xid, state.zxid, refused.code)
-
-
-def _short_head(frame: bytes) -> tuple[int, int, int]:
-    """The header of a frame too short to hold a path."""
-    reader = Reader(frame)
-    reader.int32()
-    return reader.int32(), reader.int32(), -1
 
 
 def _refuse_get_data(frame: bytes) -> Refused:

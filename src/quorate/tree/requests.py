@@ -15,11 +15,11 @@ delete are unpacked by hand instead of through ``jute.Reader``.
 from __future__ import annotations
 
 from struct import Struct
-from struct import error as struct_error
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
-from quorate.protocol.jute import INT, Reader
+from quorate.protocol.integers import int32_at
+from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import REPLY_HEADER, REPLY_SIZE, STAT, ErrorCode, OpCode
 from quorate.tree import objects
 from quorate.tree.acl import OPEN_ACL, Acl, Entry, read_acl
@@ -31,7 +31,6 @@ from quorate.tree.state import State, Transaction
 from quorate.tree.writes import create, delete, end_session, set_acl, set_data
 from quorate.tree.znode import encode_stat
 
-_int_at: Final = INT.unpack_from
 _REPLY_PACK: Final = REPLY_HEADER.pack
 _PATH_REPLY: Final = Struct(">iiqii").pack  # frame length, xid, zxid, error, length of the path
 
@@ -46,23 +45,26 @@ def _malformed() -> Refused:
     return Refused(ErrorCode.MARSHALLING_ERROR)
 
 
+def _parse_path_and_data(frames: bytes, at: int, stop: int) -> tuple[bytes, bytes | None, int]:
+    """The first two fields, and the position of the next; it has at least four bytes."""
+    path_at = at + _BODY
+    path_size = int32_at(frames, at + 12) if path_at <= stop else -1
+    data_at = path_at + path_size + 4
+    if path_size < 0 or data_at > stop:
+        raise _malformed()
+    size = int32_at(frames, data_at - 4)
+    next_at = data_at + size if size >= 0 else data_at
+    if size < -1 or next_at + 4 > stop:
+        raise _malformed()
+    return frames[path_at : data_at - 4], frames[data_at:next_at] if size >= 0 else None, next_at
+
+
 def apply_set_data(
     state: State, txn: Transaction, frames: bytes, at: int, stop: int, xid: int, with_reply: bool
 ) -> bytes:
     """``path, data, version -> Stat``."""
-    try:
-        path_size: int = _int_at(frames, at + 12)[0]
-        data_at = at + _BODY + path_size
-        size: int = _int_at(frames, data_at)[0]
-        version_at = data_at + 4 + size if size >= 0 else data_at + 4
-        version: int = _int_at(frames, version_at)[0]
-    except struct_error:
-        raise _malformed() from None
-    if version_at + 4 > stop or size < -1 or path_size < 0:
-        raise _malformed()
-    path = frames[at + _BODY : data_at]
-    data = frames[data_at + 4 : version_at] if size >= 0 else None
-    znode = set_data(state, txn, path, data, version)
+    path, data, version_at = _parse_path_and_data(frames, at, stop)
+    znode = set_data(state, txn, path, data, int32_at(frames, version_at))
     return encode_stat_reply(xid, txn.zxid, znode) if with_reply else NO_REPLY
 
 
@@ -70,25 +72,15 @@ def _parse_create(
     frames: bytes, at: int, stop: int
 ) -> tuple[bytes, bytes | None, Acl | tuple[Entry, ...] | None, int]:
     """``path, data, acl, flags``; the open ACL is recognized by its bytes."""
+    path, data, acl_at = _parse_path_and_data(frames, at, stop)
+    flags_at = acl_at + _OPEN_SIZE
+    if flags_at + 4 <= stop and frames[acl_at:flags_at] == _OPEN_WIRE:
+        return path, data, OPEN_ACL, int32_at(frames, flags_at)
+    reader = Reader(frames, acl_at, stop)
     try:
-        path_size: int = _int_at(frames, at + 12)[0]
-        data_at = at + _BODY + path_size
-        size: int = _int_at(frames, data_at)[0]
-        acl_at = data_at + 4 + size if size >= 0 else data_at + 4
-        flags_at = acl_at + _OPEN_SIZE
-        if frames[acl_at:flags_at] == _OPEN_WIRE:
-            acl: Acl | tuple[Entry, ...] | None = OPEN_ACL
-        else:
-            reader = Reader(frames, min(max(acl_at, at), stop), stop)
-            acl = read_acl(reader)
-            flags_at = reader.at
-        flags: int = _int_at(frames, flags_at)[0]
-    except (struct_error, RemoteProtocolError):
+        return path, data, read_acl(reader), reader.int32()
+    except RemoteProtocolError:
         raise _malformed() from None
-    if flags_at + 4 > stop or size < -1 or path_size < 0:
-        raise _malformed()
-    data = frames[data_at + 4 : acl_at] if size >= 0 else None
-    return frames[at + _BODY : data_at], data, acl, flags
 
 
 def apply_create(
@@ -134,15 +126,11 @@ def apply_delete(
     state: State, txn: Transaction, frames: bytes, at: int, stop: int, xid: int, with_reply: bool
 ) -> bytes:
     """``path, version -> nothing``."""
-    try:
-        path_size: int = _int_at(frames, at + 12)[0]
-        version_at = at + _BODY + path_size
-        version: int = _int_at(frames, version_at)[0]
-    except struct_error:
-        raise _malformed() from None
+    path_size = int32_at(frames, at + 12) if at + _BODY <= stop else -1
+    version_at = at + _BODY + path_size
     if version_at + 4 > stop or path_size < 0:
         raise _malformed()
-    delete(state, txn, frames[at + _BODY : version_at], version)
+    delete(state, txn, frames[at + _BODY : version_at], int32_at(frames, version_at))
     return _REPLY_PACK(REPLY_SIZE, xid, txn.zxid, 0) if with_reply else NO_REPLY
 
 

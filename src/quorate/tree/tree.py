@@ -21,11 +21,11 @@ apply, in log order, is simpler and lets raw frames travel.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from struct import Struct
 from typing import Any, Final
 
 from quorate.objects.host import Host
 from quorate.objects.instance import Instance
+from quorate.protocol.integers import header_at
 from quorate.protocol.zookeeper import (
     CONTAINER_OWNER,
     REPLY_HEADER,
@@ -49,7 +49,6 @@ from quorate.tree.watching import NullWatches, Watches
 from quorate.tree.writes import end_session, remove
 from quorate.tree.znode import Stored, Znode, has_ttl, hash_record, unpack
 
-_header_at: Final = Struct(">iii").unpack_from
 _SET_DATA: Final = int(OpCode.SET_DATA)
 _CLOSE_SESSION: Final = int(OpCode.CLOSE_SESSION)
 _UNIMPLEMENTED: Final = int(ErrorCode.UNIMPLEMENTED)
@@ -258,8 +257,7 @@ class Tree:
         is_plain = not state.classes
         at, end = 0, len(frames)
         while at < end:
-            head: tuple[int, int, int] = _header_at(frames, at) if end - at >= 12 else (-1, 0, 0)
-            length, xid, opcode = head
+            length, xid, opcode = header_at(frames, at) if end - at >= 12 else (-1, 0, 0)
             stop = at + 4 + length
             if length < 8 or stop > end:  # the caller promised whole frames: answer and stop
                 if out is not None:
@@ -290,7 +288,7 @@ class Tree:
         """Answer every frame from ``at`` on with ``code``; nothing happens."""
         zxid = self._state.zxid
         while len(frames) - at >= 12:
-            length, xid, _ = _header_at(frames, at)
+            length, xid, _ = header_at(frames, at)
             out.append(REPLY_HEADER.pack(REPLY_SIZE, xid, zxid, code))
             if length < 8:
                 return

@@ -28,6 +28,7 @@ from typing import Any, Final, Protocol, TypeAlias
 from quorate.protocol.zookeeper import EventType, Permission, WatchType, encode_event
 from quorate.tree.acl import OPEN_ACL, Acl
 from quorate.tree.paths import found_above
+from quorate.tree.watching import Watches
 
 _ONE_SHOT: Final = 1
 _PERSISTENT: Final = 2
@@ -82,7 +83,7 @@ Table: TypeAlias = dict[bytes, dict[Any, int]]
 """Path -> watcher -> bits; watchers in registration order."""
 
 
-class ClientWatches:
+class ClientWatches(Watches):
     """All watches of this node.
 
     Args:

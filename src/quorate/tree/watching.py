@@ -12,33 +12,29 @@ events of a multi come after all its parts are in place, in their order.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sized
-from types import MappingProxyType
-from typing import Any, Final, Protocol
+from abc import ABC, abstractmethod
+from collections.abc import Mapping
+from typing import Any, Final
 
 from quorate.protocol.zookeeper import EventType
 from quorate.tree.acl import Acl
 
 
-class EventSink(Protocol):
+class EventSink(ABC):
     """The watch tables as writes see them: they receive events.
 
     Attributes:
         data: watched paths of getData and exists (the two share one table).
         children: watched paths of getChildren.
-        recursive: anything non-empty while recursive watches exist; then every creation, deletion
+        recursive: paths with recursive watches. While there are any, every creation, deletion
             and data change is reported, to the ``data`` table, whether its path is watched or not.
     """
 
-    @property
-    def data(self) -> Mapping[bytes, Any]: ...
+    data: dict[bytes, Any]
+    children: dict[bytes, Any]
+    recursive: dict[bytes, Any]
 
-    @property
-    def children(self) -> Mapping[bytes, Any]: ...
-
-    @property
-    def recursive(self) -> Sized: ...
-
+    @abstractmethod
     def fire(
         self, table: Mapping[bytes, Any], event_type: int, path: bytes, zxid: int, acl: Acl
     ) -> None:
@@ -49,22 +45,21 @@ class EventSink(Protocol):
         """
 
 
-class Watches(EventSink, Protocol):
+class Watches(EventSink):
     """The watch tables as reads see them: watches can be armed, too."""
 
+    @abstractmethod
     def add(self, table: Mapping[bytes, Any], path: bytes, watcher: Any) -> None:
         """Arm a one-shot watch of ``watcher`` (whatever ``Tree.read`` was given) on ``path``."""
 
 
-_NOTHING: Final[Mapping[bytes, Any]] = MappingProxyType({})
-
-
-class NullWatches:
+class NullWatches(Watches):
     """Watch tables that are always empty."""
 
-    data = _NOTHING
-    children = _NOTHING
-    recursive = _NOTHING
+    def __init__(self) -> None:
+        self.data = {}
+        self.children = {}
+        self.recursive = {}
 
     def fire(
         self, table: Mapping[bytes, Any], event_type: int, path: bytes, zxid: int, acl: Acl
@@ -75,10 +70,8 @@ class NullWatches:
         """Ignore the watch."""
 
 
-class DeferredWatches:
+class DeferredWatches(EventSink):
     """Buffers watch events during a multi, to deliver them only if it succeeds."""
-
-    __slots__ = ("_fired", "_watches", "children", "data", "recursive")
 
     def __init__(self, watches: EventSink) -> None:
         self._watches = watches

@@ -282,3 +282,21 @@ def test_kept_records_are_freed_in_slices(client, monkeypatch):
     steps = [(chunk, len(capture._znodes.kept)) for chunk in capture]
     assert [kept for chunk, kept in steps if not chunk] == [40, 30, 20, 10]
     assert restored(chunk for chunk, _ in steps).digest() == digest
+
+
+@pytest.mark.parametrize("pulled", range(18))
+def test_subtrees_replaced_at_any_point_of_the_walk(client, monkeypatch, pulled):
+    """The snapshot has the old children, in their order, and none of the new ones."""
+    monkeypatch.setattr(snapshot_module, "CHUNK_SIZE", 1)
+    paths = b"/b /a /a/z /b/y /a/x /a/y /a/x/1 /b/y/1 /b/y/1/2 /c /b/a".split()
+    for path in paths:
+        client.create(path)
+    expected = list(client.tree.snapshot())
+    assert list(restored(expected).znodes[b"/a"].children) == [b"/a/z", b"/a/x", b"/a/y"]
+    capture = client.tree.snapshot()
+    chunks = [next(capture) for _ in range(pulled)]
+    for path in reversed(paths):
+        client.write(wire.delete(path))
+    for path in b"/c /c/new /a /a/x /a/x/new".split():
+        client.create(path)
+    assert [*chunks, *capture] == expected
