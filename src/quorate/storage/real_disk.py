@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from time import sleep
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from quorate.errors import DiskFailed, DiskFull, OutOfResources, Unreadable, WrongDirectory
 from quorate.storage.disk import File
@@ -46,7 +46,8 @@ _WAITS_MAX = 100
 _WAIT_SECONDS = 0.01
 _T = TypeVar("_T")
 
-_HAS_WRITE_THROUGH = hasattr(os, "pwritev") and hasattr(os, "RWF_DSYNC")
+_DSYNC: Final[int] = getattr(os, "RWF_DSYNC", 0)
+_HAS_WRITE_THROUGH = hasattr(os, "pwritev") and _DSYNC != 0
 _FLAG_REFUSED = (errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL, errno.EPERM)
 """How old kernels, gVisor, some volumes and seccomp filters refuse ``RWF_DSYNC``."""
 
@@ -141,11 +142,11 @@ class RealFile(File):
             self.sync()
             return
         try:  # not ``_failing``: this is on the path of every write of every client
-            written = os.pwritev(self._descriptor, (data,), offset, os.RWF_DSYNC)
+            written = os.pwritev(self._descriptor, (data,), offset, _DSYNC)
             self._has_write_through = True
             while written < len(data):
                 rest = memoryview(data)[written:]
-                written += os.pwritev(self._descriptor, (rest,), offset + written, os.RWF_DSYNC)
+                written += os.pwritev(self._descriptor, (rest,), offset + written, _DSYNC)
         except OSError as error:
             if self._has_write_through or error.errno not in _FLAG_REFUSED:
                 raise _failure("write", self._name, error) from error

@@ -5,7 +5,7 @@ neither snapshots' contents nor the engine. Reading at start is ``recovery.py``,
 ``record.py``, the format is described in docs/wal-format.md.
 
 One append is one write and one sync. Other work adds no sync to it: zeros that preallocate the
-following blocks go in the same write as the group, and obsolete segments are durably renamed for
+following blocks are synced with the group, and obsolete segments are durably renamed for
 reuse as soon as they become free. While the log grows and has no such file, another thread may
 prepare the next one (``prepare_next``), so that no append waits for zeros.
 
@@ -42,6 +42,20 @@ from quorate.storage.settings import StorageSettings
 
 NEXT_NAME: Final = "next-wal.tmp"
 """A file of zeros that will become a segment. A start removes it, like all temporary files."""
+
+ZEROS_PIECE_BYTES: Final = 64 << 10
+"""Linux caches a file in units (folios) as large as the writes that made it, and ext4 visits every
+block of a unit for each later write to it. Zeros are therefore written in pieces.
+"""
+
+SMALL_GROUP_BYTES: Final = 4 << 10
+"""After a larger group, zeros go in one write: on a busy node, each piece waits for the GIL."""
+
+
+def _write_in_pieces(file: File, offset: int, data: bytes) -> None:
+    for at in range(0, len(data), ZEROS_PIECE_BYTES):
+        file.write(offset + at, data[at : at + ZEROS_PIECE_BYTES])
+    file.sync()
 
 
 class Wal:
@@ -131,7 +145,7 @@ class Wal:
         file = self._disk.open(NEXT_NAME, create=True)
         try:
             for offset in range(0, size, piece):
-                file.write_through(offset, bytes(min(piece, size - offset)))
+                _write_in_pieces(file, offset, bytes(min(piece, size - offset)))
                 yield
         except DiskFailed:
             self._disk.remove(NEXT_NAME)
@@ -271,7 +285,10 @@ class Wal:
             data = b"".join((*parts, self._zeros[:ahead]))
         else:
             data = b"".join(parts)
-        file.write_through(self._offset, data)
+        if ahead > ZEROS_PIECE_BYTES and end - self._offset <= SMALL_GROUP_BYTES:
+            _write_in_pieces(file, self._offset, data)
+        else:
+            file.write_through(self._offset, data)
         self.fsyncs += 1
         self.bytes_written += len(data)
         self._filled = max(self._filled, end + ahead)
