@@ -26,11 +26,11 @@ from quorate.sources import COMPILED_PARTS, INTERPRETED_PARTS, MANIFEST, PACKAGE
 TOOLS = ("mypy>=2", "setuptools>=70")
 RESULT_NAME = "result"
 
-OPTIMISATION = "1"
-"""C optimisation level. Level 2 compiles 50 % longer, and its code is larger and no faster."""
+OPTIMISATION = "2"
+"""C optimisation level. Level 1 compiles in two thirds of the time, but runs 3 % slower."""
 
-_C_FLAGS = ("-fno-plt",)
-"""Calls into the interpreter take one jump less."""
+_C_FLAGS = ("-fno-plt", "-fvisibility=hidden")
+"""Calls into the interpreter take one jump less; our own functions and constants need none."""
 
 _MODULES_PER_UNIT = 5
 """Modules that one run of the C compiler takes; it reads the headers of all modules each time."""
