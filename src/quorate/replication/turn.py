@@ -137,7 +137,7 @@ class ReplicaSettings:
     forward_bytes_max: int = 4 << 20
     resend_ms: int = 500
     digest_interval: int = 256
-    snapshot_bytes_min: int = 8 << 20
+    snapshot_bytes_min: int = 32 << 20
     snapshot_factor: float = 0.4
     snapshot_retry_ms: int = 30_000
     level_max: int = LEVEL_MAX

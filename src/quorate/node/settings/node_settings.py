@@ -214,7 +214,7 @@ SETTINGS: tuple[Setting, ...] = (
         "snapshot_every",
         "snapshot_every_bytes",
         parse_size_bytes,
-        "8MiB",
+        "32MiB",
         "SIZE",
         "Minimum log growth between snapshots.",
     ),
