@@ -63,6 +63,7 @@ class ClientListener:
         self.wake = wake
         self.wake_now = wake  # the driver replaces it
         self.pinged: list[ClientConnection] = []  # may hold a ping that the server has not seen
+        self.sender_changes = 0  # chunks that came from another client than the one before
         self._last_sender = 0
         self._chunks_in_a_row = 0
         self.bounds = bounds
@@ -158,6 +159,7 @@ class ClientListener:
     def heard(self, conn: int) -> None:
         """Ask for a turn for the requests that this connection has just sent."""
         if conn != self._last_sender:
+            self.sender_changes += 1
             self._last_sender = conn
             self._chunks_in_a_row = 0
         self._chunks_in_a_row += 1

@@ -249,6 +249,7 @@ class Node:
                 self._space_changed,
                 self._disk_failed,
             ),
+            clients=self._clients,
             manager=self._manager,
             log=self._log,
             late_ms=self._settings.election_timeout_ms // 2,

@@ -16,6 +16,7 @@ from time import monotonic
 from typing import Any
 
 from quorate.node.admin.measures import Measures
+from quorate.node.client_listener import ClientListener
 from quorate.node.clock import Clock
 from quorate.node.clock_watch import ClockWatch
 from quorate.node.disk.latency_watch import DiskWatch
@@ -23,6 +24,7 @@ from quorate.node.disk.space_watch import SpaceWatch
 from quorate.node.event_log import RateLimit
 from quorate.node.events import LOOP_BLOCKED
 from quorate.node.membership.member_watch import MemberWatch
+from quorate.node.preemption import Preemption
 from quorate.node.service_manager import ServiceManager
 
 CHECK_SECONDS = 0.1
@@ -37,6 +39,7 @@ class Watch:
         measures: supplies the turn count; records garbage collection pauses.
         disk: checked for a stalled write.
         space: checked for free space.
+        clients: their load decides the scheduling policy.
         manager: receives status and watchdog notifications.
         log: polled for suppressed lines; None in tests.
         late_ms: a longer event loop delay is logged.
@@ -49,6 +52,7 @@ class Watch:
         measures: Measures,
         disk: DiskWatch,
         space: SpaceWatch,
+        clients: ClientListener,
         manager: ServiceManager,
         log: RateLimit | None,
         late_ms: int,
@@ -57,6 +61,8 @@ class Watch:
         self._measures = measures
         self._disk = disk
         self._space = space
+        self._clients = clients
+        self._preemption = Preemption()
         self._manager = manager
         self._log = log
         self._late_seconds = late_ms / 1000
@@ -94,6 +100,7 @@ class Watch:
         self._timer = self._loop.call_later(CHECK_SECONDS, self._check)
         self._disk.check()
         self._space.check()
+        self._preemption.check(self._clients.sender_changes)
         self._report_alive(now)
         self._checks += 1
         if self._checks % CHECKS_PER_HEALTH_CHECK == 1:

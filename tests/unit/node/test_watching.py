@@ -5,6 +5,7 @@ import gc
 import logging
 import socket
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -284,6 +285,7 @@ def test_alive_is_reported_only_while_turns_are_taken(
             measures=measures,
             disk=DiskWatch(measures, slow_ms=1000),
             space=SpaceWatch(lambda: 1 << 30, 1 << 20, never, never),
+            clients=SimpleNamespace(sender_changes=0),
             manager=service,
             log=None,
             late_ms=60_000,
@@ -328,6 +330,7 @@ def test_a_late_loop_is_told(monkeypatch: Any, said: Any) -> None:
             measures=measures,
             disk=DiskWatch(measures, slow_ms=1000),
             space=SpaceWatch(lambda: 1 << 30, 1 << 20, never, never),
+            clients=SimpleNamespace(sender_changes=0),
             manager=ServiceManager({}, 7),
             log=None,
             late_ms=250,
