@@ -124,13 +124,7 @@ def main() -> None:
     args = parse_arguments()
     results = begin(args, "compare")
     args.seconds = seconds_each(args)
-    run(args, results, {name: cases(args, name) for name in args.systems})
-
-
-def run(
-    args: argparse.Namespace, results: Results, plans: dict[str, list[tuple[Work, Load]]]
-) -> None:
-    """Measure each system's cases in every rotation, and report them."""
+    plans = {name: cases(args, name) for name in args.systems}
     results.head["seconds_each"] = round(args.seconds, 2)
     steps = args.rotations * sum(map(len, plans.values()))
     progress = Progress(steps, args.minutes * 60)
