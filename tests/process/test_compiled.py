@@ -95,7 +95,7 @@ def test_a_profile_shows_functions(tmp_path: Path) -> None:
             for _ in range(1_000):
                 client.set("/busy", b"x")
         assert node.terminate() == 0
-    assert "apply_frames" in profile.read_text()
+    assert "driver.Driver._turn" in profile.read_text()
 
 
 @pytest.mark.process
