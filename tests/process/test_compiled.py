@@ -92,10 +92,12 @@ def test_a_profile_shows_functions(tmp_path: Path) -> None:
         (node,) = cluster.nodes.values()
         with quorate.connect_sync(node.server) as client:
             client.create("/busy")
-            for _ in range(1_000):
-                client.set("/busy", b"x")
+            for _ in range(20):  # large transactions: sampling can miss short writes altogether
+                with client.transaction() as transaction:
+                    for _ in range(5_000):
+                        transaction.set("/busy", b"x")
         assert node.terminate() == 0
-    assert "driver.Driver._turn" in profile.read_text()
+    assert "apply_frames" in profile.read_text()
 
 
 @pytest.mark.process
