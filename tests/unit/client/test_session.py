@@ -198,6 +198,23 @@ def test_numbered_writes_are_sent_again_with_their_number():
     assert story.outcome(requests_[0]).version == 1
 
 
+@pytest.mark.parametrize("overtaken", [0, 2])
+def test_a_refused_numbered_write_is_sent_again_as_an_ordinary_one(overtaken):
+    """ZooKeeper refuses an unknown opcode at once, even before it has answered earlier reads."""
+    story = ready(exactly_once=None)
+    reads = [story.submit(get()) for _ in range(overtaken)]
+    request = story.submit(write())
+    story.say(encode_reply(story.asked[-1].xid, 0, ErrorCode.UNIMPLEMENTED))
+    assert "does not support numbered writes" in story.core.last_failure
+    story.pass_time(1)
+    story.accept()
+    for read in reads:
+        story.answer(DATA)
+        assert story.outcome(read).data == b"x"
+    assert story.answer(stat(1, 1)).opcode == OpCode.SET_DATA
+    assert story.outcome(request).version == 1
+
+
 def test_a_service_that_hangs_up_on_numbered_writes_gets_ordinary_ones():
     """After a few connections that ended without a word, the write is in doubt like any other."""
     story = ready(exactly_once=None)

@@ -222,6 +222,9 @@ class Traffic:
             self.last_zxid = zxid
         if xid == Xid.PING:
             return
+        if error == ErrorCode.UNIMPLEMENTED and self._detects_numbering(xid):
+            self.numbering.stop(chain(self._sent, self._queue), nothing_happened=True)
+            raise Reconnect("it does not support numbered writes", retry_same_node=True)
         waiting = self._auths if xid == Xid.AUTH else self._sent
         if not waiting or waiting[0].xid != xid:
             raise RemoteProtocolError(f"an answer to request {xid}, which is not the next")
@@ -230,21 +233,19 @@ class Traffic:
             waiting.appendleft(request)  # the next handshake tells which
             raise Reconnect("the session has expired or moved", retry_same_node=False)
         if request.serial:
-            self._learn_from(request, error)
+            self.numbering.answered(request)
         if not request.is_settled:
             self._finish_with(request, zxid, error, frame, now_ms)
 
-    def _learn_from(self, request: Request[Any], error: int) -> None:
-        """Record the reply to a numbered write, or that the service does not support them."""
-        if (
-            error == ErrorCode.UNIMPLEMENTED
-            and self.numbering.known is None
-            and request.opcode != OpCode.CALL
-        ):
-            self._sent.appendleft(request)
-            self.numbering.stop(chain(self._sent, self._queue), nothing_happened=True)
-            raise Reconnect("it does not support numbered writes", retry_same_node=True)
-        self.numbering.answered(request)
+    def _detects_numbering(self, xid: int) -> bool:
+        """Whether the reply to this request tells if the service supports numbered writes.
+
+        It need not be the oldest request: ZooKeeper's refusal overtakes replies to earlier reads.
+        """
+        return self.numbering.known is None and any(
+            request.xid == xid and request.serial and request.opcode != OpCode.CALL
+            for request in self._sent
+        )
 
     def _finish_with(
         self, request: Request[Any], zxid: int, error: int, frame: bytes, now_ms: int
