@@ -1,4 +1,4 @@
-"""A dry run of start-up: checks SASL users, certificates, data directory and addresses.
+"""A dry run of start-up: checks SASL users, certificates, directories and addresses.
 
 The checks run in start-up order. They write nothing, take no lock and occupy none of the node's
 ports, so they are safe while the node runs.
@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.errors import QuorateError
+from quorate.errors import QuorateError, SettingsError
 from quorate.identity.incarnations import start_of
 from quorate.node.bootstrap import (
     Bootstrap,
@@ -67,6 +67,7 @@ def check_start(settings: NodeSettings) -> list[Finding]:
         ("SASL users", steps.users),
         ("certificates", steps.certificates),
         ("data directory", steps.directory),
+        ("recording", steps.recording),
         ("addresses", steps.addresses),
     ):
         try:
@@ -123,6 +124,16 @@ class _Steps:
             return f"{path} is new: this node would ask to join a cluster"
         founders = ", ".join(str(node) for node in sorted(founders_of(settings, identity)))
         return f"{path} is new: this node would found a cluster of the nodes {founders}"
+
+    def recording(self) -> Iterator[str]:
+        path = self._settings.record
+        if path is not None:
+            nearest = next(filter(os.path.exists, (path, *path.absolute().parents)))
+            if not (nearest.is_dir() and os.access(nearest, os.W_OK | os.X_OK)):
+                raise SettingsError(
+                    f"--record {path}: {nearest} is not a writable directory; choose another one"
+                )
+            yield f"{path} can be written"
 
     def addresses(self) -> Iterator[str]:
         settings = self._settings

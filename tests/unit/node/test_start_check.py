@@ -148,3 +148,14 @@ def test_root_in_the_directory_of_a_user_is_warned(
         Path, "stat", lambda _, **__: os.stat_result((0o40700, *[0] * 3, 12345, *[0] * 5))
     )
     assert "Run quorate as quorate" in check_access(tmp_path)
+
+
+def test_the_directory_for_recordings_is_checked(tmp_path: Path) -> None:
+    """It need not exist, but a node must be able to create it."""
+    options = ("--record", str(tmp_path / "above" / "record"), "--json")
+    assert check(tmp_path / "d", *options).exit_code == 0
+    assert not list(tmp_path.iterdir())
+    (tmp_path / "above").touch()
+    result = check(tmp_path / "d", *options)
+    assert result.exit_code == 2
+    assert "above is not a writable directory" in words(result)
