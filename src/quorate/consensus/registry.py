@@ -21,7 +21,12 @@ ENGINES: Final = {"raft": "RaftEngine", "paxos": "PaxosEngine", "zab": "ZabEngin
 """Each engine's package, and the class in its ``engine.py``."""
 
 DEFAULT_ENGINE: Final = "raft"
-"""The others are for study, and have fixed membership."""
+"""The others are for study."""
+
+
+def has_fixed_membership(name: str) -> bool:
+    """Whether the engine called ``name`` refuses every change of members and their addresses."""
+    return name != DEFAULT_ENGINE
 
 
 def create_engine(

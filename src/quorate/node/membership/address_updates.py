@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
 from quorate.consensus.membership import Configuration
-from quorate.consensus.registry import DEFAULT_ENGINE
+from quorate.consensus.registry import has_fixed_membership
 from quorate.errors import QuorateError
 from quorate.identity.addresses import WORKED_MS_MIN, Found, outdated
 from quorate.node.events import MEMBER_MOVED
@@ -112,7 +112,7 @@ class AddressUpdates:
         ]
         texts = {node: str(address) for node, address in logged.items()}
         moved = outdated(texts, found)
-        if not moved or self._own.engine != DEFAULT_ENGINE:
+        if not moved or has_fixed_membership(self._own.engine):
             return {}
         page = self._server.health()
         if not page["leader"] or page["change_under_way"] or not page["configuration_committed"]:

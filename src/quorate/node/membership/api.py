@@ -36,7 +36,7 @@ from typing import Any, Protocol
 from quorate.consensus.change import Change, ChangeRefused, fixed_membership, requested
 from quorate.consensus.engine import ChangeOutcome, MembershipAnswer
 from quorate.consensus.membership import Configuration
-from quorate.consensus.registry import DEFAULT_ENGINE
+from quorate.consensus.registry import has_fixed_membership
 from quorate.errors import OutcomeUnknown, QuorateError, SettingsError
 from quorate.identity.incarnations import INCARNATION_MAX, era_of, first_incarnation
 from quorate.identity.node_ids import Claim, MemberRows, is_free, judge_claim
@@ -199,7 +199,7 @@ class MembershipApi:
             if not isinstance(operation, str) or operation not in _OPERATIONS:
                 return _response(400, "an unknown request")
             engine = self._own.engine
-            if engine != DEFAULT_ENGINE and operation in ("change", "reconfigure", "join"):
+            if has_fixed_membership(engine) and operation in ("change", "reconfigure", "join"):
                 return _response(409, fixed_membership(engine))  # final, unlike an engine's refusal
             leader = int(self._server.status()["leader"])
             if leader == self._own.node_id:
