@@ -247,7 +247,7 @@ class Client:
         pending = self.pending
         assert pending
         while pending[0][0] is not _APPLY:
-            assert self._can_answer(pending[0], handler, forced=True)
+            assert pending[0][0] is not Due.SYNC or not handler.is_waiting(pending[0][3])
             self._answer_head(handler)
             if self.ended:
                 return None
@@ -269,10 +269,10 @@ class Client:
                 self.reads -= 1
                 self.outstanding_bytes -= len(frames)
                 handler.answer(self, kind, frames)
-            elif self._can_answer(pending[0], handler):
-                self._answer_head(handler)
-            else:
+            elif handler.is_waiting(number):
                 break
+            else:
+                self._answer_head(handler)
         while held:
             kind, frames = held[0]
             if not self._admit(kind, frames, handler):
@@ -338,16 +338,6 @@ class Client:
             self.outstanding_bytes -= len(frames)
             handler.answer(self, kind, frames)
         return True
-
-    def _can_answer(
-        self, request: Pending, handler: RequestHandler, *, forced: bool = False
-    ) -> bool:
-        due, _kind, _frames, number = request
-        if due is _ANSWER:
-            return forced or not self.full
-        if due is _FRESH:
-            return forced or not (self.full or handler.is_waiting(number))
-        return due is Due.SYNC and not handler.is_waiting(number)
 
     def _answer_head(self, handler: RequestHandler) -> None:
         due, kind, frames, _number = self.pending.popleft()

@@ -390,11 +390,11 @@ class CoordinationServer:
                 turn.excesses = excesses if replica.leadership.established else []
         if service.has_output:
             turn.writes = service.take_writes()
-        if service.has_connection_changes:
-            turn.closings = service.take_closings()
-            turn.pauses = service.take_pauses()
-            turn.resumes = service.take_resumes()
-            turn.closed_connections = service.take_closed_connections()
+            if service.has_connection_changes:
+                turn.closings = service.take_closings()
+                turn.pauses = service.take_pauses()
+                turn.resumes = service.take_resumes()
+                turn.closed_connections = service.take_closed_connections()
         if self._reconfigurations.requests:
             turn.reconfig_requests = self._reconfigurations.take_requests()
         turn.again |= service.wants_turn  # last, because replies admit held requests

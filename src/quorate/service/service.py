@@ -195,7 +195,7 @@ class ClientService(RequestHandler):
             inspector, self.statistics, self._clients, self._counters, settings
         )
 
-    # ---- driver input: clients --- -------------------------------------------------------------
+    # ---- driver input: clients -----------------------------------------------------------------
 
     def client_opened(
         self,
@@ -283,7 +283,7 @@ class ClientService(RequestHandler):
         else:
             self._resume_output(client)
 
-    # ---- driver input: time, leadership, disk --- ----------------------------------------------
+    # ---- driver input: time, leadership, disk --------------------------------------------------
 
     def tick(self, now_ms: int) -> None:
         """Close overdue handshakes and requests; propose to expire silent sessions."""
@@ -902,7 +902,7 @@ class ClientService(RequestHandler):
     def _reply(self, client: Client, xid: int, error: int, body: bytes = b"") -> None:
         client.notify(REPLY_HEADER.pack(REPLY_SIZE + len(body), xid, self.tree.zxid, error) + body)
 
-    # ---- driver output - -----------------------------------------------------------------------
+    # ---- driver output -------------------------------------------------------------------------
 
     def take_writes(self) -> list[tuple[int, bytes]]:
         """The output of this turn: one buffer per connection."""
@@ -996,7 +996,7 @@ class ClientService(RequestHandler):
             outstanding_bytes=self._in_log_bytes,
         )
 
-    # ---- closing and limits--------------------------------------------------------------------
+    # ---- closing and limits --------------------------------------------------------------------
 
     def _close(self, client: Client, reason: str, details: str = "") -> None:
         """Close a connection once its output is written."""

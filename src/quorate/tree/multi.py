@@ -120,7 +120,7 @@ class _ParentCounters(NamedTuple):
             return None
         return cls(path, parent.cversion, parent.sequence, parent.pzxid)
 
-    def fill_gaps(self, state: State) -> Znode:
+    def restore(self, state: State) -> Znode:
         parent = state.find(self.path)
         assert parent is not None
         parent.cversion, parent.sequence, parent.pzxid = self.cversion, self.sequence, self.pzxid
@@ -132,7 +132,7 @@ class _UndoCreate(NamedTuple):
     parent: _ParentCounters
 
     def undo(self, state: State) -> None:
-        state.remove_znode(self.path, state.znodes[self.path], self.parent.fill_gaps(state))
+        state.remove_znode(self.path, state.znodes[self.path], self.parent.restore(state))
 
 
 class _UndoDelete(NamedTuple):
@@ -141,7 +141,7 @@ class _UndoDelete(NamedTuple):
     parent: _ParentCounters
 
     def undo(self, state: State) -> None:
-        state.add_znode(self.path, self.znode, self.parent.fill_gaps(state))
+        state.add_znode(self.path, self.znode, self.parent.restore(state))
 
 
 class _UndoSetData(NamedTuple):
