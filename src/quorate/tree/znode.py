@@ -41,6 +41,10 @@ WITH_SINCE: Final = 1 << 30
 SINCE: Final = Struct(">q")
 
 _NEW: Final = Struct(">ii4xqqqqq28x").pack
+_PACK_RECORD: Final = RECORD.pack
+_PLAIN_FIELDS_AT: Final = Struct(">i8xqqqqqiiiq").unpack_from
+_NEW_HASH: Final = blake2b(digest_size=8).copy  # a copy is cheaper than the constructor
+_FROM_BYTES: Final = int.from_bytes
 _RECORD_SIZE: Final = RECORD.size
 _DATA_SIZE_AT: Final = Struct(">4xi").unpack_from
 _CZXID_AT: Final = Struct(">12xq").unpack_from
@@ -123,10 +127,12 @@ def pack_new(path: bytes, data: bytes, zxid: int, time_ms: int) -> bytes:
 
 def unpack(record: bytes) -> Znode:
     """Decode a packed znode."""
-    path_size, _, _, czxid, mzxid, pzxid, ctime, mtime, *counters, _ = RECORD.unpack_from(record)
+    fields: tuple[int, int, int, int, int, int, int, int, int, int] = _PLAIN_FIELDS_AT(record)
+    path_size, czxid, mzxid, pzxid, ctime, mtime, version, cversion, aversion, sequence = fields
     znode = Znode(record[_RECORD_SIZE + path_size :], OPEN_ACL, czxid, ctime, 0)
     znode.mzxid, znode.pzxid, znode.mtime = mzxid, pzxid, mtime
-    znode.version, znode.cversion, znode.aversion, znode.sequence = counters
+    znode.version, znode.cversion, znode.aversion = version, cversion, aversion
+    znode.sequence = sequence
     znode.folded = record
     return znode
 
@@ -212,7 +218,7 @@ def encode_record(path: bytes, znode: Stored) -> bytes:
             acl = znode.acl.wire + SINCE.pack(znode.since_ms)
     return b"".join(
         (
-            RECORD.pack(
+            _PACK_RECORD(
                 len(path),
                 -1 if data is None else len(data),
                 acl_size,
@@ -236,4 +242,6 @@ def encode_record(path: bytes, znode: Stored) -> bytes:
 
 def hash_record(record: bytes) -> int:
     """A record's 64-bit hash for the digest; the same on every machine."""
-    return int.from_bytes(blake2b(record, digest_size=8).digest())
+    state = _NEW_HASH()
+    state.update(record)
+    return _FROM_BYTES(state.digest())
