@@ -4,10 +4,10 @@ It writes what it is told, in order, and makes it durable; it keeps no entries i
 neither snapshots' contents nor the engine. Reading at start is ``recovery.py``, bytes are
 ``record.py``, the format is described in docs/wal-format.md.
 
-One append is one write and one sync. Other work adds no sync to it: zeros that preallocate the
-following blocks are synced with the group, and obsolete segments are durably renamed for
-reuse as soon as they become free. While the log grows and has no such file, another thread may
-prepare the next one (``prepare_next``), so that no append waits for zeros.
+One append is one sync. Other work adds no sync to it: zeros that preallocate the following blocks
+are synced with the group, and obsolete segments are durably renamed for reuse as soon as they
+become free. While the log grows and has no such file, another thread may prepare the next one
+(``prepare_next``), so that no append waits for zeros.
 
 Invariants:
     * after a failed write or sync nothing is ever written again (``DiskFailed`` for ever)

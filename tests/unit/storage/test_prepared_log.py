@@ -8,9 +8,13 @@ from contextlib import suppress
 import pytest
 from store_story import SMALL, Node
 
+from quorate.consensus.engine import Persist
+from quorate.consensus.entry import Entry
 from quorate.errors import DiskFailed, DiskFull
 from quorate.simulation.disk import VirtualDisk
-from quorate.storage.wal import NEXT_NAME
+from quorate.storage.settings import StorageSettings
+from quorate.storage.store import Store
+from quorate.storage.wal import NEXT_NAME, ZEROS_PIECE_BYTES
 
 
 def half_full() -> Node:
@@ -63,3 +67,22 @@ def test_scarce_space_is_left_to_the_log() -> None:
         next(pieces)
     assert NEXT_NAME not in node.disk.names()
     node.append(1, 1)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_a_group_whose_zeros_are_written_in_pieces_is_durable(seed):
+    """One sync follows the last piece."""
+    disk, calls, entries = VirtualDisk(), [], []
+    settings = StorageSettings(preallocate_bytes=2 * ZEROS_PIECE_BYTES)
+    names = {"node_id": 1, "cluster_id": b"c" * 16, "new_directory_id": b"d" * 16}
+    store, _ = Store.open(disk, settings=settings, **names)
+    disk.hook = lambda operation, _name: calls.append(operation)
+    for index in range(1, 100):
+        calls.clear()
+        entries.append(Entry(index, 1, 1, bytes([index]) * 3_000))
+        store.persist([Persist(index, entries=entries[-1:])])
+        if index > 1 and calls.count("write") > 1:
+            break
+    assert calls == ["write", "write", "write", "sync"]
+    disk.crash(random.Random(seed).randrange)
+    assert list(Store.open(disk, settings=settings, **names)[1].entries) == entries
