@@ -11,7 +11,6 @@ import os
 import ssl
 import tempfile
 import time
-import zlib
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
@@ -25,6 +24,8 @@ from compare import WORKS
 from harness import Node, run_quorate
 from run_load import Load, read_line, running, sample_of
 from systems import Quorate
+
+from quorate.fast_zlib import compressobj
 
 LEARNERS = 2
 SECONDS = 1.5
@@ -132,7 +133,7 @@ def threads() -> Iterator[Figure]:
     yield (
         "zlib",
         "compressing 512 KiB of a snapshot, µs",
-        cpu_us(partial(zlib.compress, piece, 1), 10),
+        cpu_us(lambda: compressobj(1).compress(piece), 10),
     )
 
 

@@ -94,7 +94,9 @@ def open_store(
         cluster_id=bootstrap.cluster_id,
         new_directory_id=directory_id,
         settings=StorageSettings(
-            segment_bytes=settings.segment_bytes, reserve_bytes=settings.disk_reserve_bytes
+            segment_bytes=settings.segment_bytes,
+            reserve_bytes=settings.disk_reserve_bytes,
+            fast_compression=True,
         ),
         founding=bootstrap.founding,
     )

@@ -16,9 +16,9 @@ from __future__ import annotations
 
 from struct import Struct
 from typing import TYPE_CHECKING, Any, Final
-from zlib import crc32
 
 from quorate.errors import InvariantBroken, NotYet, RemoteProtocolError
+from quorate.fast_zlib import crc32
 from quorate.objects.context import HERE
 from quorate.objects.wire import (
     ANSWER_BYTES_MAX,

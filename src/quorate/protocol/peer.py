@@ -30,10 +30,10 @@ import struct
 from struct import Struct
 from typing import Final, NamedTuple
 
-import quorate.checksum
+import quorate.fast_zlib
 from quorate.errors import RemoteProtocolError
 
-crc32: Final = quorate.checksum.crc32
+crc32: Final = quorate.fast_zlib.crc32
 
 HELLO_CHANNEL: Final = 0
 PEER_FRAME_BYTES_MAX: Final = 64 << 20

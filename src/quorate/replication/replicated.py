@@ -7,8 +7,8 @@ It never depends on a clock, a peer, a disk or the current leader.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from zlib import crc32
 
+from quorate.fast_zlib import crc32
 from quorate.replication.log_state import LogState
 from quorate.replication.origins import AppliedBatches
 from quorate.replication.snapshots import encode_header, split_header

@@ -15,10 +15,10 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Iterator
 from itertools import chain
-from zlib import crc32
 
 from quorate.consensus.entry import WITHHELD_BODY
 from quorate.errors import CorruptData, InvariantBroken, RemoteProtocolError
+from quorate.fast_zlib import crc32
 from quorate.replication.log_state import LogState
 from quorate.replication.origins import AppliedBatches
 

@@ -18,10 +18,10 @@ import struct
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import BinaryIO
-from zlib import crc32
 
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import BadInput
+from quorate.fast_zlib import crc32
 
 PIECE_BYTES_MAX = 64 << 20
 TEXT_BYTES_MAX = 1 << 20

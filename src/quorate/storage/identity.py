@@ -22,9 +22,9 @@ import struct
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
-from zlib import crc32
 
 from quorate.errors import CorruptData, WrongDirectory
+from quorate.fast_zlib import crc32
 from quorate.storage.disk import Disk
 from quorate.storage.whole_file import read_whole, replace_whole
 

@@ -19,10 +19,10 @@ from __future__ import annotations
 import struct
 from array import array
 from contextlib import suppress
-from zlib import crc32
 
 from quorate.consensus.entry import PartialSnapshot, SnapshotChunk, SnapshotMeta
 from quorate.errors import CorruptData, InvariantBroken, Unreadable
+from quorate.fast_zlib import crc32
 from quorate.storage.disk import Disk, File
 from quorate.storage.snapshot import TEMPORARY_SUFFIX, PayloadWriter, SnapshotStore
 from quorate.storage.snapshot_file import (

@@ -17,9 +17,9 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from zlib import crc32
 
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
+from quorate.fast_zlib import crc32
 from quorate.storage.disk import Disk, read_around_holes
 from quorate.storage.gaps import EntryRange, Gap, describe_gaps, entries_between, find_gaps
 from quorate.storage.identity import Identity

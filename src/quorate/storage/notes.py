@@ -10,9 +10,8 @@ None of them holds acknowledged data; ``store.py`` only writes them.
 
 from __future__ import annotations
 
-from zlib import crc32
-
 from quorate.errors import WasRemoved, WrongDirectory
+from quorate.fast_zlib import crc32
 from quorate.storage.disk import Disk
 from quorate.storage.whole_file import read_whole, replace_whole
 

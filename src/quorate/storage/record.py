@@ -22,9 +22,9 @@ import struct
 from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
-import quorate.checksum
+import quorate.fast_zlib
 
-crc32: Final = quorate.checksum.crc32
+crc32: Final = quorate.fast_zlib.crc32
 
 VERSION: Final = 1
 

@@ -20,10 +20,10 @@ from __future__ import annotations
 import struct
 from collections.abc import Sequence
 from typing import NamedTuple
-from zlib import crc32
 
 from quorate.consensus.entry import Damage
 from quorate.errors import CorruptData, Unreadable
+from quorate.fast_zlib import crc32
 from quorate.storage.disk import Disk
 from quorate.storage.record import Stamp
 from quorate.storage.recovery import Scan, scan_prefix, segment_name

@@ -29,6 +29,8 @@ class StorageSettings:
             each MiB, on a thread of its own, and shrinks a typical tree to a third; higher
             levels take twice as long for 3 % less (a million znodes of 128 bytes, half of each
             random).
+        fast_compression: compress with zlib-ng if it is installed, in half the time. Off in
+            simulations, whose traces must not depend on optional packages.
         reserve_bytes: with less space than this left, the node takes no writes (``space.py``). Too
             small: other programs may fill the disk between two checks.
     """
@@ -41,6 +43,7 @@ class StorageSettings:
     snapshot_block_bytes: int = 256 << 10
     snapshot_compression: int = 1
     reserve_bytes: int = 64 << 20
+    fast_compression: bool = False
 
     def __post_init__(self) -> None:
         if self.segment_bytes < 512:

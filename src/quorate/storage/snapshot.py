@@ -17,7 +17,6 @@ from array import array
 from collections.abc import Iterator
 from threading import Lock
 from typing import NamedTuple
-from zlib import crc32
 
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import (
@@ -28,6 +27,7 @@ from quorate.errors import (
     StorageError,
     UnknownFormat,
 )
+from quorate.fast_zlib import compressobj, crc32
 from quorate.storage.disk import Disk, File
 from quorate.storage.settings import StorageSettings
 from quorate.storage.snapshot_file import (
@@ -177,7 +177,10 @@ class SnapshotWriter:
     def __init__(self, snapshot_store: SnapshotStore, meta: SnapshotMeta) -> None:
         level = snapshot_store.settings.snapshot_compression
         self.meta = meta
-        self._stream = zlib.compressobj(level) if level else None
+        is_fast = snapshot_store.settings.fast_compression
+        self._stream = (
+            (compressobj(level) if is_fast else zlib.compressobj(level)) if level else None
+        )
         version = COMPRESSED if level else PLAIN
         block_bytes = snapshot_store.settings.snapshot_block_bytes
         self._payload = PayloadWriter(snapshot_store, meta, OWN_NAME, version, block_bytes)

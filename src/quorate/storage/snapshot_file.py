@@ -18,10 +18,10 @@ from array import array
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
-from zlib import crc32
 
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import CorruptData, QuorateError, UnknownFormat
+from quorate.fast_zlib import crc32
 from quorate.storage.disk import File
 
 BLOCK_BYTES_MIN = 64

@@ -13,8 +13,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
-from zlib import crc32
 
+from quorate.fast_zlib import crc32
 from quorate.storage.disk import Disk, read_around_holes
 from quorate.storage.record import (
     GROUP_HEADER_BYTES,

@@ -22,8 +22,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from struct import Struct
 from typing import Final, TypeAlias
-from zlib import crc32
 
+from quorate.fast_zlib import crc32
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.refused import Refused
 from quorate.tree.results import Result, Results

@@ -17,9 +17,9 @@ from itertools import islice
 from struct import Struct
 from struct import error as struct_error
 from typing import Final
-from zlib import crc32
 
 from quorate.errors import CorruptData, RemoteProtocolError
+from quorate.fast_zlib import crc32
 from quorate.objects.instance import Instance
 from quorate.protocol.jute import Reader
 from quorate.tree.acl import OPEN_ACL, Acl, InternedAcls, read_acl

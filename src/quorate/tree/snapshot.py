@@ -31,8 +31,8 @@ from __future__ import annotations
 from collections.abc import Callable, Generator, Iterator
 from struct import Struct
 from typing import Final, Generic, TypeVar
-from zlib import crc32
 
+from quorate.fast_zlib import crc32
 from quorate.tree.digest import encode_session
 from quorate.tree.results import encode_results
 from quorate.tree.sessions import Session

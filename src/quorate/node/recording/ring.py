@@ -26,8 +26,8 @@ from pathlib import Path
 from struct import Struct
 from typing import BinaryIO, NamedTuple, get_type_hints
 
-from quorate.checksum import crc32
 from quorate.errors import BadInput, SettingsError
+from quorate.fast_zlib import crc32
 from quorate.node.recording.image import PACKAGES
 
 FORMAT = 1

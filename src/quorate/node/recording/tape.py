@@ -18,7 +18,7 @@ from struct import Struct, pack
 from time import monotonic_ns
 from typing import Final, NamedTuple
 
-from quorate.checksum import crc32
+from quorate.fast_zlib import crc32
 from quorate.service.server import ServerTurn
 
 TICK: Final = 1  # monotonic time, date
