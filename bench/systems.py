@@ -199,8 +199,14 @@ class Quorate(System):
     @classmethod
     def version(cls) -> str | None:
         number = quorate.__version__
-        git = ["git", "-C", str(ROOT), "describe", "--always", "--dirty"]
-        commit = subprocess.run(git, capture_output=True, text=True, check=False).stdout.strip()
+        git = ["git", "-C", str(ROOT)]
+        describe = [*git, "describe", "--always"]
+        commit = subprocess.run(
+            describe, capture_output=True, text=True, check=False
+        ).stdout.strip()
+        # Not ``--dirty``: in a series, the saved results of one benchmark would mark the next.
+        if commit and subprocess.call([*git, "diff", "--quiet", "HEAD", "--", "src"]):
+            commit += "-dirty"
         how = "compiled" if is_compiled() else "sources"  # nodes decide as this process did
         return f"{number} ({commit}, {how})" if commit else f"{number} ({how})"
 
