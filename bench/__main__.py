@@ -20,7 +20,7 @@ COMMANDS = {
     "footprint": "4 min     start, restart and memory with 100,000 znodes",
     "growth": "8 min     more data, members, bytes per value, idle sessions",
     "snapshot-pause": "4 min     what a snapshot of 1,000,000 znodes costs writers",
-    "tenfold": "4 min     CPU and memory per item with ten times the items; idle sessions",
+    "tenfold": "5 min     CPU and memory per item with ten times the items; idle sessions",
     "cores": "1 min     what learners and threads gain on more cores",
     "everything": "40 min    all of these, into docs/performance.md",
     "page": "1 s       regenerate docs/performance.md from bench/results",

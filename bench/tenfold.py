@@ -23,6 +23,7 @@ SECONDS = 2.0
 TIMEOUT_MS = 10_000
 WINDOW = 1_000
 VALUES = 6_400
+ZNODES = 100_000
 
 Figures = dict[str, float]
 
@@ -53,7 +54,9 @@ def fill_and_run(system: System, work: Work, load: Load, *flags: str) -> tuple[f
 
 
 def znodes(system: System, amount: int) -> Figures:
-    cpu, size, write = fill_and_run(system, Work("", "", keys=amount // BUSY.connections), BUSY)
+    """Writes last ten times as long too: first changes and snapshots then have the same share."""
+    work, seconds = Work("", "", keys=amount // BUSY.connections), SECONDS * amount / ZNODES
+    cpu, size, write = fill_and_run(system, work, BUSY, "-t", str(seconds))
     return {"µs per create": cpu / amount, "µs per setData": write, "bytes each": size / amount}
 
 
@@ -99,7 +102,7 @@ def values(system: System, amount: int) -> Figures:
 
 
 KINDS: dict[str, tuple[Callable[[System, int], Figures], int]] = {
-    "znodes": (znodes, 100_000),
+    "znodes": (znodes, ZNODES),
     "sessions": (sessions, 1_000),
     "watches": (watches, 20_000),
     "members": (members, 2),
