@@ -52,9 +52,14 @@ def _is_needed(name: str) -> bool:
     return name == LOCK_NAME or (name.endswith(".q") and not name.startswith("damaged-"))
 
 
+def nearest_existing(path: Path) -> Path:
+    """``path`` if it exists, else its nearest ancestor that does."""
+    # Not ``Path.exists``, which raises on permission errors.
+    return next(filter(os.path.exists, (path, *path.absolute().parents)))
+
+
 def _check_can_be_made(path: Path) -> None:
-    parents = path.absolute().parents
-    above = next(parent for parent in parents if os.path.exists(parent))  # noqa: PTH110 - as above
+    above = nearest_existing(path)
     if not os.access(above, os.W_OK | os.X_OK):
         user = _name(os.geteuid())
         raise DiskFailed(

@@ -22,7 +22,7 @@ from quorate.node.bootstrap import (
     check_may_begin,
     founders_of,
 )
-from quorate.node.data_directory import check_access
+from quorate.node.data_directory import check_access, nearest_existing
 from quorate.node.exit_codes import exit_code
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.settings.units import Address
@@ -128,7 +128,7 @@ class _Steps:
     def recording(self) -> Iterator[str]:
         path = self._settings.record
         if path is not None:
-            nearest = next(filter(os.path.exists, (path, *path.absolute().parents)))
+            nearest = nearest_existing(path)
             if not (nearest.is_dir() and os.access(nearest, os.W_OK | os.X_OK)):
                 raise SettingsError(
                     f"--record {path}: {nearest} is not a writable directory; choose another one"
