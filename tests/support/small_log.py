@@ -11,13 +11,15 @@ CLUSTER, DIRECTORY = b"c" * 16, b"d" * 16
 SMALL = StorageSettings(segment_bytes=700, preallocate_bytes=200, spare_segments_max=1)
 
 
-def open_store(disk: VirtualDisk, *, may_repair: bool = True) -> tuple[Store, Recovered]:
+def open_store(
+    disk: VirtualDisk, settings: StorageSettings = SMALL, *, may_repair: bool = True
+) -> tuple[Store, Recovered]:
     return Store.open(
         disk,
         node_id=1,
         cluster_id=CLUSTER,
         new_directory_id=DIRECTORY,
-        settings=SMALL,
+        settings=settings,
         may_repair=may_repair,
     )
 

@@ -6,14 +6,13 @@ import random
 from contextlib import suppress
 
 import pytest
+from small_log import open_store
 from store_story import SMALL, Node
 
-from quorate.consensus.engine import Persist
-from quorate.consensus.entry import Entry
+from quorate.consensus.entry import Entry, Persist
 from quorate.errors import DiskFailed, DiskFull
 from quorate.simulation.disk import VirtualDisk
 from quorate.storage.settings import StorageSettings
-from quorate.storage.store import Store
 from quorate.storage.wal import NEXT_NAME, ZEROS_PIECE_BYTES
 
 
@@ -74,8 +73,7 @@ def test_a_group_whose_zeros_are_written_in_pieces_is_durable(seed):
     """One sync follows the last piece."""
     disk, calls, entries = VirtualDisk(), [], []
     settings = StorageSettings(preallocate_bytes=2 * ZEROS_PIECE_BYTES)
-    names = {"node_id": 1, "cluster_id": b"c" * 16, "new_directory_id": b"d" * 16}
-    store, _ = Store.open(disk, settings=settings, **names)
+    store, _ = open_store(disk, settings)
     disk.hook = lambda operation, _name: calls.append(operation)
     for index in range(1, 100):
         calls.clear()
@@ -85,4 +83,4 @@ def test_a_group_whose_zeros_are_written_in_pieces_is_durable(seed):
             break
     assert calls == ["write", "write", "write", "sync"]
     disk.crash(random.Random(seed).randrange)
-    assert list(Store.open(disk, settings=settings, **names)[1].entries) == entries
+    assert list(open_store(disk, settings)[1].entries) == entries
