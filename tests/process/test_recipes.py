@@ -58,7 +58,8 @@ def test_zk_8_configuration(clients: list[KazooClient]) -> None:
     def read(number: int) -> None:
         seen.put((number, readers[number].get("/settings", watch=lambda _: read(number))[0]))
 
-    for number in range(len(readers)):
+    for number, reader in enumerate(readers):
+        reader.sync("/")  # its node may not have applied the creation yet
         read(number)
     everybody = range(len(readers))
     assert {seen.get(timeout=SECONDS) for _ in readers} == {(n, b"1") for n in everybody}
