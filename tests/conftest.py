@@ -11,11 +11,16 @@ import os
 from collections.abc import Iterator
 
 import pytest
+from hypothesis import settings
 
 from quorate.sources import VARIABLE, use_sources
 
 if os.environ.setdefault(VARIABLE, "1"):  # for processes that are started from here, too
     use_sources()
+
+# Seeded, and without deadlines that a busy machine would miss. To draw other examples in each run:
+# pytest --hypothesis-profile default
+settings.load_profile("ci")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
