@@ -50,8 +50,6 @@ def test_kill_nodes_and_watch(browser, tmp_path):
         shows(browser, "nodes", "unreachable")
         shows(browser, "changes", "→ node")
         assert f"node {leader.node_id} for" in browser.text("#changes")
-        __import__("time").sleep(4)
-        browser.evaluate("document.documentElement.dataset.theme='dark'")
 
         first.kill()
         shows(browser, "verdict", f"Node {second.node_id} knows no leader.")
