@@ -9,8 +9,6 @@ import signal
 import subprocess
 import sys
 import threading
-import time
-import timeit
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
@@ -96,6 +94,7 @@ def test_three_members_share_objects_and_outlive_their_leader(tmp_path):
             await leader.close()
             await other.client.object("/stock", SharedStock).put("apple", 4)
             assert await waiting == await stock.total() == 3
+            await other.client.sync()  # a local read may lag behind another member's calls
             assert one.local("/stock", Stock) == other.local("/stock", Stock) == Stock({"apple": 3})
             assert not leader.is_ready
 
@@ -208,8 +207,20 @@ def test_readers_see_neither_half_a_command_nor_an_undone_transaction(tmp_path):
             sys.setswitchinterval(interval)
         writer.result()
         assert totals == {2}
-        read = timeit.Timer(lambda: member.local("/stock", Stock).left, timer=time.thread_time)
-        assert min(read.repeat(50, 2_000)) / 2_000 < 1e-6
+
+
+def test_a_local_read_of_an_unchanged_object_is_one_call(tmp_path):
+    """It copies nothing, so it takes under a microsecond; ``python bench objects`` times it."""
+    with quorate.member(1, tmp_path, objects=[Stock]) as member:
+        member.client.object("/stock", Stock).put("apple")
+        first, calls = member.local("/stock", Stock), []
+        sys.setprofile(lambda frame, event, _: event == "call" and calls.append(frame.f_code))
+        try:
+            again = member.local("/stock", Stock)
+        finally:
+            sys.setprofile(None)
+    assert again is first
+    assert calls == [member.local.__code__]
 
 
 @pytest.mark.parametrize(
