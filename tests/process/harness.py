@@ -17,6 +17,7 @@ import subprocess
 import sys
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from types import TracebackType
@@ -28,6 +29,8 @@ SOURCE = Path(quorate.__file__).parents[1]
 HOST = "127.0.0.1"
 # Below the kernel's ephemeral range, so that no outgoing connection takes a port meanwhile.
 _PORTS = range(12_000, 31_000)
+# The port of a node that has not started yet, or is down for the moment, looks free.
+_handed_out: deque[int] = deque(maxlen=500)
 
 
 @contextlib.contextmanager
@@ -49,11 +52,13 @@ def end_on_sigterm() -> None:
 
 
 def free_ports(count: int) -> list[int]:
-    """Consecutive ports that nobody uses."""
-    for _ in range(100):
+    """Consecutive ports that are not in use, and that no recent call has returned."""
+    for _ in range(1_000):
         base = random.choice(_PORTS)
-        if all(_is_free(base + offset) for offset in range(count)):
-            return [base + offset for offset in range(count)]
+        ports = list(range(base, base + count))
+        if set(ports).isdisjoint(_handed_out) and all(map(_is_free, ports)):
+            _handed_out.extend(ports)
+            return ports
     raise RuntimeError("no free ports")
 
 
@@ -313,6 +318,19 @@ class Cluster:
         for node in self.nodes.values():
             if node.is_running:
                 wait_until(node.is_serving, seconds, f"node {node.node_id} serves")
+
+    def wait_settled(self, seconds: float = 30.0) -> None:
+        """Wait until all nodes have applied the entries that a new cluster writes by itself."""
+
+        def is_settled() -> bool:
+            pages = [node.status() for node in self.nodes.values()]
+            if not all(page and page["feature_level"] for page in pages):  # the last of them
+                return False
+            return (
+                len({page[key] for page in pages for key in ("last_index", "applied_index")}) == 1
+            )
+
+        wait_until(is_settled, seconds, "the log is quiet")
 
     def leader(self, seconds: float = 10.0) -> Node:
         """The node that leads and says so."""

@@ -205,12 +205,8 @@ def test_a_stopping_leader_passes_over_a_peer_that_has_just_stopped(tmp_path: Pa
     with Cluster(tmp_path, options=LONG_TIMEOUT) as cluster:
         cluster.start()
         leader = cluster.leader()
-        stopped, remaining = cluster.followers()
-        wait_until(
-            lambda: all(n.status()["feature_level"] for n in (stopped, remaining)),
-            30,
-            "a quiet log",
-        )
+        stopped = cluster.followers()[0]
+        cluster.wait_settled()
         assert stopped.terminate() == 0
         assert leader.terminate() == 0
         assert "transferred leadership to node" in leader.log

@@ -23,8 +23,8 @@ def test_agents_find_the_leader_its_followers_and_their_figures(tmp_path: Path) 
             kazoo.create("/mine", b"", ephemeral=True)
             kazoo.get("/mine", watch=lambda _: None)
             session = kazoo.client_id[0]
+            cluster.wait_settled()
             for node in cluster.nodes.values():
-                kazoo.sync("/")
                 check_node(node, leader, session)
             assert f"0x{session:x}\n\t/mine\n" in cluster.followers()[0].word("wchc")
         wait_until(lambda: monitor(leader)["synced_followers"] == "2", 30, "both are in sync")
