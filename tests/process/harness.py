@@ -319,18 +319,17 @@ class Cluster:
             if node.is_running:
                 wait_until(node.is_serving, seconds, f"node {node.node_id} serves")
 
-    def wait_settled(self, seconds: float = 30.0) -> None:
+    def wait_quiet_log(self, seconds: float = 30.0) -> None:
         """Wait until all nodes have applied the entries that a new cluster writes by itself."""
 
-        def is_settled() -> bool:
+        def is_quiet() -> bool:
             pages = [node.status() for node in self.nodes.values()]
             if not all(page and page["feature_level"] for page in pages):  # the last of them
                 return False
-            return (
-                len({page[key] for page in pages for key in ("last_index", "applied_index")}) == 1
-            )
+            indexes = {page[key] for page in pages for key in ("last_index", "applied_index")}
+            return len(indexes) == 1
 
-        wait_until(is_settled, seconds, "the log is quiet")
+        wait_until(is_quiet, seconds, "the log is quiet")
 
     def leader(self, seconds: float = 10.0) -> Node:
         """The node that leads and says so."""

@@ -206,7 +206,7 @@ def test_a_stopping_leader_passes_over_a_peer_that_has_just_stopped(tmp_path: Pa
         cluster.start()
         leader = cluster.leader()
         stopped = cluster.followers()[0]
-        cluster.wait_settled()
+        cluster.wait_quiet_log()
         assert stopped.terminate() == 0
         assert leader.terminate() == 0
         assert "transferred leadership to node" in leader.log

@@ -104,7 +104,7 @@ def test_full_disks_refuse_writes_and_serve_reads_until_there_is_space(tmp_path:
         nodes = list(cluster.nodes.values())
         with client(nodes[0].server) as kazoo:
             kazoo.create("/kept", b"before")
-            cluster.wait_settled()  # a full node that misses a commit stops serving
+            cluster.wait_quiet_log()  # a full node that misses a commit stops serving
             for node in nodes:
                 occupy(node)
             wait_until(lambda: all(is_full(node) for node in nodes), 10, "all notice")

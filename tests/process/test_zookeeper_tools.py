@@ -23,7 +23,7 @@ def test_agents_find_the_leader_its_followers_and_their_figures(tmp_path: Path) 
             kazoo.create("/mine", b"", ephemeral=True)
             kazoo.get("/mine", watch=lambda _: None)
             session = kazoo.client_id[0]
-            cluster.wait_settled()
+            cluster.wait_quiet_log()
             for node in cluster.nodes.values():
                 check_node(node, leader, session)
             assert f"0x{session:x}\n\t/mine\n" in cluster.followers()[0].word("wchc")
