@@ -104,7 +104,7 @@ browser:
 	@deploy/install_packages chromium fonts-dejavu-core
 
 acceptance: $(VENV)/.test
-	$(BIN)/python tests/tidy/acceptance.py --write
+	$(BIN)/python tools/acceptance.py --write
 
 # ---- measuring ----------------------------------------------------------------------------------
 

@@ -8,10 +8,9 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-TESTS = Path(__file__).resolve().parents[1] / "tests"
-sys.path[1:1] = [str(TESTS / folder) for folder in ("process", "support")]
+sys.path.insert(1, str(Path(__file__).resolve().parents[1] / "tests"))
 
-from command_line import dispatch  # noqa: E402
+from command_line import dispatch
 
 COMMANDS = {
     "compare": "10 min    throughput, latency, CPU, memory of quorate, ZooKeeper, etcd, Redis",

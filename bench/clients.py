@@ -9,9 +9,8 @@ import socket
 import struct
 from collections.abc import Callable
 
-from harness import HOST
-
 from quorate.protocol import zookeeper_client as wire
+from support.ports import HOST
 
 ETCD_PATIENCE_SECONDS = 0.1
 """A put to an etcd node that knows no leader is never answered, so its client must give up."""

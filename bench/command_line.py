@@ -24,8 +24,11 @@ IDLE_SECONDS_MAX = 60.0
 LINE_SECONDS = 15.0
 
 
-def dispatch(folder: str, commands: dict[str, str], notes: str) -> int:
-    """Run the command that was named: a module with a ``main``; without a name list them all."""
+def dispatch(folder: str, commands: dict[str, str], notes: str, prefix: str = "") -> int:
+    """Run the command that was named: a module with a ``main``; without a name list them all.
+
+    ``prefix`` names the package of these modules, such as ``faults.``.
+    """
     name = sys.argv[1] if len(sys.argv) > 1 else "--help"
     lines = [f"usage: python {folder} COMMAND [options]     (details: COMMAND --help)", ""]
     lines += [f"  {name:17} {words}" for name, words in commands.items()]
@@ -38,7 +41,7 @@ def dispatch(folder: str, commands: dict[str, str], notes: str) -> int:
         return 2
     sys.argv = [f"{folder} {name}", *sys.argv[2:]]
     try:
-        command = importlib.import_module(name.replace("-", "_"))
+        command = importlib.import_module(prefix + name.replace("-", "_"))
     except ModuleNotFoundError as error:
         if error.name != "kazoo":
             raise

@@ -21,11 +21,11 @@ from threading import Thread
 import machine
 from command_line import Progress, begin, cluster, comparison, finish
 from compare import WORKS
-from harness import Node, run_quorate
 from run_load import Load, read_line, running, sample_of
 from systems import Quorate
 
 from quorate.fast_zlib import compressobj
+from support.harness import Node, run_quorate
 
 LEARNERS = 2
 SECONDS = 1.5

@@ -24,10 +24,10 @@ from pathlib import Path
 from typing import Any
 
 import plots
-from raft_wake import raft_wake
 from results import DIRECTORY, quantile
 
 from quorate.simulation.elections import Downtime, ElectionTrial, crash_leader
+from support.raft_wake import raft_wake
 
 Row = dict[str, Any]
 Pool = multiprocessing.pool.Pool

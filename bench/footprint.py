@@ -12,9 +12,10 @@ import time
 
 from clients import CONNECT
 from command_line import Progress, begin, cluster, comparison, finish, rotations
-from harness import wait_until
 from run_load import Load, Work, measure
 from systems import SYSTEMS, System
+
+from support.harness import wait_until
 
 CONNECTIONS = 16
 

@@ -21,8 +21,9 @@ import time
 
 from clients import CONNECT
 from command_line import Progress, begin, cluster, comparison, finish, names
-from harness import wait_until
 from systems import Quorate, System
+
+from support.harness import wait_until
 
 WAYS = {"kill": signal.SIGKILL, "stop": signal.SIGSTOP, "term": signal.SIGTERM, "transfer": None}
 AGAIN_SECONDS = 0.005

@@ -27,12 +27,13 @@ from pathlib import Path
 
 import object_peers
 from command_line import Progress, cluster, parser, wait_until_idle
-from harness import HOST, environment, free_ports, wait_until
 from object_peers import closed_loop
 from systems import installed
 
 import quorate
 from quorate.objects.shipped import KeyValue, SharedCounter
+from support.harness import environment, wait_until
+from support.ports import HOST, free_ports
 
 Loads = dict[str, Callable[[int, float], list[float]]]
 """By title: runs this many callers for so many seconds, and returns their latencies."""

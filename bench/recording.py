@@ -12,9 +12,10 @@ from statistics import mean
 
 from command_line import Progress, cluster, parser
 from compare import WORKS
-from harness import run_quorate
 from run_load import Load, Sample, measure, warm_up
 from systems import Quorate
+
+from support.harness import run_quorate
 
 SECONDS = 0.6
 CASES = (("set", "1x1"), ("set", "256x1"), ("set", "64x16"), ("get", "64x16"))

@@ -1,8 +1,8 @@
 """CPU of a write on three nodes together, without sockets, disks and threads.
 
 Everything that a write costs in Python between the bytes that arrive and the bytes that leave:
-frames, batch, Raft, messages, apply, replies. ``--profile`` lists the functions. ``tests/cost``
-counts the instructions, calls, messages and syncs of the same work.
+frames, batch, Raft, messages, apply, replies. ``--profile`` lists the functions.
+``tests/repository/cost`` counts the instructions, calls, messages and syncs of the same work.
 """
 
 from __future__ import annotations
@@ -12,9 +12,8 @@ import cProfile
 import pstats
 import time
 
-from server_trio import Trio
-
 from quorate.protocol.zookeeper_client import create, set_data
+from support.server_trio import Trio
 
 LOADS = {(1, 1): 3_000, (16, 1): 300, (64, 16): 30}
 """Connections and outstanding requests on each; how many rounds of these."""

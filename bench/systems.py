@@ -21,10 +21,11 @@ from pathlib import Path
 from typing import Any, Self
 
 import machine
-from harness import HOST, Cluster, end_on_sigterm, free_ports, wait_until
 
 import quorate
 from quorate.sources import is_compiled
+from support.harness import Cluster, end_on_sigterm, wait_until
+from support.ports import HOST, free_ports
 
 ROOT = Path(__file__).resolve().parents[1]
 START_SECONDS_MAX = 60

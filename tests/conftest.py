@@ -37,7 +37,7 @@ def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
     try:
         return (yield)
     except Exception as error:
-        from seeded_runs import add_page
+        from support.seeded_runs import add_page
 
         add_page(error, item.config.rootpath / "build" / "failures", item.name)
         raise

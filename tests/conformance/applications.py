@@ -17,8 +17,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from harness import HOST, Cluster, wait_until
-from services import ROOT
+
+from support import ROOT
+from support.harness import Cluster, wait_until
+from support.ports import HOST
 
 INSTALLED = Path(sys.prefix, "applications")
 PROGRAMS = Path(__file__).with_name("programs")

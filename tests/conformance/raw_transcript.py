@@ -12,8 +12,17 @@ from struct import calcsize, pack, unpack
 from typing import Any
 from zlib import crc32
 
-from harness import HOST
-from raw_cases import CASES, FIXTURE, HANDSHAKES, OPCODES, ROOT, Request, handshake, text
+from conformance.raw_cases import (
+    CASES,
+    FIXTURE,
+    HANDSHAKES,
+    OPCODES,
+    ROOT,
+    Request,
+    handshake,
+    text,
+)
+from support.ports import HOST
 
 _SECONDS_MAX = 30
 _VERBS = {opcode: verb for verb, opcode in OPCODES.items()}

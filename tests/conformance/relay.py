@@ -8,7 +8,7 @@ import socket
 import threading
 from collections.abc import Iterator
 
-from harness import HOST
+from support.ports import HOST
 
 
 class Relay:

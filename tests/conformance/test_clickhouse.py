@@ -7,8 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from applications import eventually, example, http, require, running
-from harness import HOST, Cluster, free_ports
+
+from conformance.applications import eventually, example, http, require, running
+from support.harness import Cluster
+from support.ports import HOST, free_ports
 
 pytestmark = pytest.mark.conformance
 

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from applications import PROGRAMS, build, example, output_of
-from harness import Cluster
 
 import quorate
+from conformance.applications import PROGRAMS, build, example, output_of
+from support.harness import Cluster
 
 pytestmark = pytest.mark.conformance
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-import kazoo_suite
 import pytest
+
+from conformance import kazoo_suite
 
 
 def read_expected() -> list[str]:

@@ -16,10 +16,11 @@ from typing import Any
 
 import pytest
 import yaml
-from applications import eventually, example, require, running
-from harness import HOST, Cluster, free_ports, is_alive
 
 import quorate
+from conformance.applications import eventually, example, require, running
+from support.harness import Cluster, is_alive
+from support.ports import HOST, free_ports
 
 pytestmark = pytest.mark.conformance
 

@@ -6,11 +6,13 @@ import re
 from pathlib import Path
 
 import pytest
-from harness import Cluster
-from raw_transcript import transcripts
-from services import Ensemble, needs_zookeeper
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "moving-from-zookeeper.md"
+from conformance.raw_transcript import transcripts
+from support import ROOT
+from support.harness import Cluster
+from support.services import Ensemble, needs_zookeeper
+
+PAGE = ROOT / "docs" / "moving-from-zookeeper.md"
 Answers = dict[str, list[str]]
 
 DIFFERENCES: dict[str, dict[str, str]] = {

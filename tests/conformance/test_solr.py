@@ -11,10 +11,19 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from applications import INSTALLED, QUICK_JVM, eventually, example, http, require, running
-from harness import HOST, Cluster, free_ports
 
 import quorate
+from conformance.applications import (
+    INSTALLED,
+    QUICK_JVM,
+    eventually,
+    example,
+    http,
+    require,
+    running,
+)
+from support.harness import Cluster
+from support.ports import HOST, free_ports
 
 pytestmark = pytest.mark.conformance
 

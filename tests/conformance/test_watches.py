@@ -13,14 +13,15 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from applications import PROGRAMS, build, running
-from harness import HOST, started, wait_until
 from kazoo.client import KazooClient
-from relay import Relay
-from services import SYSTEMS, Ensemble
 
 import quorate
+from conformance.applications import PROGRAMS, build, running
+from conformance.relay import Relay
 from quorate.client import OPEN_ACL, AclEntry, sync
+from support.harness import started, wait_until
+from support.ports import HOST
+from support.services import SYSTEMS, Ensemble
 
 pytestmark = pytest.mark.conformance
 

@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-sys.path[1:1] = [str(ROOT / folder) for folder in ("bench", "tests/process")]
+sys.path[:1] = [str(ROOT / "bench"), str(ROOT / "tests")]
 
 from command_line import dispatch  # noqa: E402
 
@@ -27,4 +27,4 @@ COMMANDS = {
 }
 
 if __name__ == "__main__":
-    sys.exit(dispatch("tests/faults", COMMANDS, "What is only measured: python bench"))
+    sys.exit(dispatch("tests/faults", COMMANDS, "What is only measured: python bench", "faults."))

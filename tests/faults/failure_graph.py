@@ -27,10 +27,10 @@ from typing import NamedTuple
 import plots
 from clients import Client
 from command_line import parser
-from harness import Cluster
 
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import REPLY_HEADER, OpCode
+from support.harness import Cluster
 
 RING, WRITES_OF_TEN = 1000, 3
 HELLO = struct.pack(">iiqiqi16s", 44, 0, 0, 10_000, 0, 16, bytes(16))

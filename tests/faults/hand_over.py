@@ -19,11 +19,11 @@ import time
 from pathlib import Path
 
 from command_line import names, parser
-from harness import wait_until
-from locking.judges import holds
-from locking.testbed import Route, Testbed
 
 import quorate
+from faults.locking.judges import holds
+from faults.locking.testbed import Route, Testbed
+from support.harness import wait_until
 
 SIGNALS = {
     "kill": signal.SIGKILL,

@@ -24,12 +24,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 from command_line import parser
-from hand_over import limit_ms
-from harness import wait_until
-from locking import judges
-from locking.testbed import BUGS, Route, Testbed, pause
 
 import quorate
+from faults.hand_over import limit_ms
+from faults.locking import judges
+from faults.locking.testbed import BUGS, Route, Testbed, pause
+from support.harness import wait_until
 
 PATHS = ("/lock", "/election")
 HOLDER_FAULTS = ("kill", "pause", "cut-off", "sigterm")

@@ -26,9 +26,10 @@ from dataclasses import asdict
 from pathlib import Path
 
 from command_line import names, parser
-from harness import Cluster
-from mixed.faults import WEIGHTS
-from mixed.rounds import KINDS, Plan, Round, play_round
+
+from faults.mixed.faults import WEIGHTS
+from faults.mixed.rounds import KINDS, Plan, Round, play_round
+from support.harness import Cluster
 
 SNAPSHOTS_OFTEN = ("--snapshot-every", "1MiB")
 

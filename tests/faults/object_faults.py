@@ -20,12 +20,13 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-import tally
 from command_line import Progress, names, parser
-from harness import HOST, Cluster, Node, environment, wait_until
-from tally import PATH, WAITERS, WRITERS, Tally
 
 import quorate
+from faults import tally
+from faults.tally import PATH, WAITERS, WRITERS, Tally
+from support.harness import Cluster, Node, environment, wait_until
+from support.ports import HOST
 
 KINDS = ("hosted", "embedded")
 PATIENCE_SECONDS = 60

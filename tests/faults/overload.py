@@ -26,9 +26,9 @@ import machine
 from clients import Client
 from command_line import cluster, parser
 from run_load import Load, Sample, Work, measure
-from soak import epoch
 from systems import Quorate, System
 
+from faults.soak import epoch
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get
 

@@ -10,9 +10,10 @@ write must stay below half a second; exits with 1 otherwise.
 from __future__ import annotations
 
 from command_line import cluster, parser
-from replacing import SteadyLoad, replace_all
 from systems import Quorate
-from workloads import client
+
+from support.replacing import SteadyLoad, replace_all
+from support.workloads import client
 
 GAP_MS_MAX = 500
 

@@ -26,14 +26,14 @@ from typing import Any
 
 import command_line
 from clients import Client
-from crowd import Crowd
-from harness import Cluster
 from machine import cpu_seconds, resident_mib
 from run_load import Load, Work, read_line, running
 from systems import Quorate
 
+from faults.crowd import Crowd
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import OpCode
+from support.harness import Cluster
 
 GOAL_IDLE_PERCENT, GOAL_MIB, GOAL_TOLD_MS, GOAL_RATIO = 15.0, 250, 1000.0, 1.5
 WINDOW = 500

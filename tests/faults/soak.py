@@ -18,10 +18,11 @@ import re
 from collections import Counter
 
 from command_line import cluster, parser
-from harness import Node
 from machine import resident_mib
 from run_load import Load, Work, measurements
 from systems import Quorate
+
+from support.harness import Node
 
 TAILS = ("loop_delay", "gc_pause", "disk_write_duration", "commit_duration")
 

@@ -1,10 +1,11 @@
 """Short runs of hand_over.py and lock_faults.py, with limits that a busy machine can keep."""
 
 import pytest
-from hand_over import measure
-from lock_faults import Run, Step
-from locking.judges import judge
-from locking.testbed import BUGS, Testbed
+
+from faults.hand_over import measure
+from faults.lock_faults import Run, Step
+from faults.locking.judges import judge
+from faults.locking.testbed import BUGS, Testbed
 
 pytestmark = pytest.mark.process
 

@@ -1,7 +1,8 @@
 """Each judge of lock_faults.py accepts a correct history and finds a violation."""
 
 import pytest
-from locking.judges import Event, judge, vacancies
+
+from faults.locking.judges import Event, judge, vacancies
 
 
 def held(pid, fence, begin, sure_until):

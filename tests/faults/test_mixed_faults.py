@@ -4,8 +4,9 @@ import random
 from pathlib import Path
 
 import pytest
-from harness import Cluster
-from mixed.rounds import KINDS, Plan, play_round
+
+from faults.mixed.rounds import KINDS, Plan, play_round
+from support.harness import Cluster
 
 pytestmark = pytest.mark.process
 

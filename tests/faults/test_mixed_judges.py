@@ -10,8 +10,8 @@ import time
 from collections.abc import Callable, Iterator
 
 import pytest
-from mixed import judges, wire_session
 
+from faults.mixed import judges, wire_session
 from quorate.checking.recorder import Recorder
 from quorate.protocol.zookeeper import encode_event, encode_reply
 from quorate.protocol.zookeeper_client import create

@@ -4,9 +4,10 @@ import signal
 import time
 
 import pytest
-from harness import wait_until
-from object_faults import KINDS, judge, running
-from tally import BUSY_SECONDS, WRITERS
+
+from faults.object_faults import KINDS, judge, running
+from faults.tally import BUSY_SECONDS, WRITERS
+from support.harness import wait_until
 
 
 @pytest.mark.process

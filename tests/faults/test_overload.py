@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import overload
 import pytest
+
+from faults import overload
 
 
 def rows(**last: object) -> list[tuple[overload.Step, overload.Row]]:

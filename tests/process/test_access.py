@@ -7,12 +7,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from harness import HOST, Cluster, free_ports, started
 from kazoo.client import KazooClient
 from kazoo.exceptions import AuthFailedError, NoAuthError, SessionClosedRequireSaslError
 from kazoo.security import make_acl
 
 from quorate.cli.dev_authority import DevAuthority
+from support.harness import Cluster, started
+from support.ports import HOST, free_ports
 
 pytestmark = pytest.mark.process
 

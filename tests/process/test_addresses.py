@@ -4,8 +4,10 @@ from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
-from harness import HOST, Cluster, Node, wait_until
-from workloads import client
+
+from support.harness import Cluster, Node, wait_until
+from support.ports import HOST
+from support.workloads import client
 
 pytestmark = pytest.mark.process
 

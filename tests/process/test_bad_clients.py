@@ -11,9 +11,19 @@ from pathlib import Path
 from struct import unpack
 
 import pytest
-from bad_input import AFTER_THE_HANDSHAKE, BEFORE_THE_HANDSHAKE, CLOSED, WAITS, XID, Case, handshake
-from harness import HOST, Cluster, Node, wait_until
-from workloads import FailoverWriter, client
+
+from support.bad_input import (
+    AFTER_THE_HANDSHAKE,
+    BEFORE_THE_HANDSHAKE,
+    CLOSED,
+    WAITS,
+    XID,
+    Case,
+    handshake,
+)
+from support.harness import Cluster, Node, wait_until
+from support.ports import HOST
+from support.workloads import FailoverWriter, client
 
 pytestmark = pytest.mark.process
 

@@ -8,9 +8,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from certificates import client_context
-from harness import HOST, Cluster, free_ports
-from services import SYSTEMS, Ensemble, needs_zookeeper
 
 import quorate
 from quorate.cli.dev_authority import DevAuthority
@@ -32,6 +29,10 @@ from quorate.client import (
     State,
     Unreachable,
 )
+from support.certificates import client_context
+from support.harness import Cluster
+from support.ports import HOST, free_ports
+from support.services import SYSTEMS, Ensemble, needs_zookeeper
 
 pytestmark = pytest.mark.process
 

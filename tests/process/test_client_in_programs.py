@@ -14,10 +14,10 @@ from concurrent.futures import ThreadPoolExecutor
 from importlib.util import find_spec
 
 import pytest
-from harness import environment
 
 import quorate
 from quorate.testing import QuorateServer
+from support.harness import environment
 
 pytestmark = pytest.mark.process
 

@@ -10,11 +10,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
-from harness import wait_until
 from kazoo.client import KazooClient
-from services import SYSTEMS, Ensemble
 
 import quorate
+from support.harness import wait_until
+from support.services import SYSTEMS, Ensemble
 
 pytestmark = pytest.mark.process
 

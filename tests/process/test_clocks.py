@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from harness import Cluster, Node, wait_until
 
 import quorate
 from quorate.node.clock import CLOCK_VARIABLE
 from quorate.node.versions import LEVEL_VARIABLE
+from support.harness import Cluster, Node, wait_until
 
 pytestmark = pytest.mark.process
 

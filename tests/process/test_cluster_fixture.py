@@ -9,11 +9,11 @@ import time
 from functools import partial
 
 import pytest
-from planted_machines import Jobs, command
 
 from quorate.pytest_plugin import QuorateCluster
 from quorate.simulation import isolated
 from quorate.simulation.forks import in_fork, in_forks
+from support.planted_machines import Jobs, command
 
 pytestmark = pytest.mark.process
 SHORT = {"commands": command, "seeds": 1, "duration": "2s", "faults": "none", "nodes": 1}

@@ -10,12 +10,12 @@ import sys
 from pathlib import Path
 
 import pytest
-from harness import SOURCE, Cluster, wait_until
 
 import quorate
 from quorate.sources import VARIABLE
+from support import ROOT
+from support.harness import SOURCE, Cluster, wait_until
 
-ROOT = Path(__file__).resolve().parents[2]
 WHERE = "from quorate.consensus import entry; print(entry.__file__)"
 SEEDS = 6
 
@@ -73,7 +73,7 @@ def test_the_same_seeds_have_the_same_runs(workload: str) -> None:
 def test_the_stories_of_the_papers_are_the_same() -> None:
     """Each message, effect and byte that they record."""
     stored = ("tests/released/test_samples.py", "tests/released/test_data.py")
-    run("-m", "pytest", "-q", "-m", "not process", "tests/traces", *stored, pure="")
+    run("-m", "pytest", "-q", "-m", "not process", "tests/consensus/traces", *stored, pure="")
 
 
 @pytest.mark.process

@@ -13,12 +13,13 @@ import sys
 from pathlib import Path
 
 import pytest
-from harness import is_alive
 
 from quorate.compiling import build, cache
 from quorate.sources import PACKAGE
+from support import ROOT
+from support.harness import is_alive
 
-SCRIPT = Path(__file__).resolve().parents[2] / "deploy" / "compile_modules.py"
+SCRIPT = ROOT / "deploy" / "compile_modules.py"
 pytestmark = pytest.mark.process
 
 

@@ -10,8 +10,9 @@ import threading
 from pathlib import Path
 
 import pytest
-from harness import Cluster, Node, wait_until
-from workloads import CrashLedger, client
+
+from support.harness import Cluster, Node, wait_until
+from support.workloads import CrashLedger, client
 
 pytestmark = pytest.mark.process
 

@@ -9,13 +9,13 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
+from support import ROOT
+
 pytestmark = pytest.mark.process
 
-ROOT = Path(__file__).parents[2]
 
 CLUSTER = """
 from quorate.simulation.plan import ScenarioOptions, draw_scenario
@@ -31,8 +31,8 @@ for seed in (7, 8, 9):
 
 ENSEMBLE = """
 import zlib
-from ensemble_stories import agree, crash_and_restart, started
-from virtual_client import RoamingClient, sync
+from support.ensemble_stories import agree, crash_and_restart, started
+from support.virtual_client import RoamingClient, sync
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get, set_data
 
@@ -62,7 +62,7 @@ print([host.disk.counts() for host in ensemble.hosts.values()])
 
 def run(script: str, hash_seed: int) -> str:
     """What the script prints in a process of its own."""
-    rooms = ("src", "tests/support", "tests/acceptance")
+    rooms = ("src", "tests")
     environment = {
         **os.environ,
         "PYTHONHASHSEED": str(hash_seed),

@@ -6,8 +6,9 @@ import json
 from pathlib import Path
 
 import pytest
-from harness import Cluster, run_quorate, wait_until
-from workloads import FailoverWriter, client
+
+from support.harness import Cluster, run_quorate, wait_until
+from support.workloads import FailoverWriter, client
 
 pytestmark = pytest.mark.process
 

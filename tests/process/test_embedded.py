@@ -15,13 +15,14 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from harness import HOST, Cluster, environment, free_ports, wait_until
 
 import quorate
 from quorate.errors import DiskFailed, NoQuorum, StorageError, WrongDirectory
 from quorate.node import exit_codes, memory
 from quorate.objects import shipped
 from quorate.storage.wal import Wal
+from support.harness import Cluster, environment, wait_until
+from support.ports import HOST, free_ports
 
 pytestmark = pytest.mark.process
 

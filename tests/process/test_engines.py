@@ -3,10 +3,10 @@
 import signal
 
 import pytest
-from harness import Cluster, wait_until
-from workloads import client
 
 from quorate.node.exit_codes import EXIT_DIRECTORY, EXIT_SETTINGS
+from support.harness import Cluster, wait_until
+from support.workloads import client
 
 pytestmark = pytest.mark.process
 SECONDS = 60

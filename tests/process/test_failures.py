@@ -6,10 +6,12 @@ import socket
 from pathlib import Path
 
 import pytest
-from crash import RoundResult, crash_rounds
-from failover import measure_failovers
-from harness import HOST, Cluster, Node, wait_until
-from workloads import CrashLedger, FailoverWriter, _check_creates, _check_sets, client
+
+from support.crash import RoundResult, crash_rounds
+from support.failover import measure_failovers
+from support.harness import Cluster, Node, wait_until
+from support.ports import HOST
+from support.workloads import CrashLedger, FailoverWriter, _check_creates, _check_sets, client
 
 pytestmark = pytest.mark.process
 

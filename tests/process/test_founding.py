@@ -8,8 +8,10 @@ import time
 from pathlib import Path
 
 import pytest
-from harness import HOST, Cluster, Node, run_quorate, wait_until
-from workloads import client
+
+from support.harness import Cluster, Node, run_quorate, wait_until
+from support.ports import HOST
+from support.workloads import client
 
 pytestmark = pytest.mark.process
 

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 from clients import Client
-from harness import Cluster, Node, wait_until
 
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get, set_data
+from support.harness import Cluster, Node, wait_until
 
 pytestmark = pytest.mark.process
 

@@ -13,9 +13,10 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
-from harness import Cluster, Node, run_quorate, wait_until
 from kazoo.exceptions import ThrottledOpError
-from workloads import CrashLedger, client
+
+from support.harness import Cluster, Node, run_quorate, wait_until
+from support.workloads import CrashLedger, client
 
 pytestmark = pytest.mark.process
 

@@ -6,8 +6,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from harness import HOST, Cluster, Node, environment, free_ports, run_quorate, wait_until
-from workloads import client
+
+from support.harness import Cluster, Node, environment, run_quorate, wait_until
+from support.ports import HOST, free_ports
+from support.workloads import client
 
 pytestmark = pytest.mark.process
 

@@ -9,11 +9,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from harness import Cluster, environment, quorate_command, run_quorate, wait_until
-from services import SYSTEMS, Ensemble
 
 import quorate
 from quorate.client import AclEntry, Permission, Znode, sync
+from support.harness import Cluster, environment, quorate_command, run_quorate, wait_until
+from support.services import SYSTEMS, Ensemble
 
 pytestmark = pytest.mark.process
 

@@ -6,9 +6,10 @@ import socket
 from pathlib import Path
 
 import pytest
-from harness import Cluster, Node, free_ports, wait_until
 
 import quorate
+from support.harness import Cluster, Node, wait_until
+from support.ports import free_ports
 
 pytestmark = pytest.mark.process
 

@@ -15,8 +15,9 @@ from typing import Any
 import pytest
 import run_load
 from run_load import Load, Work
-from scripted_server import ScriptedServer
 from systems import SYSTEMS
+
+from support.scripted_server import ScriptedServer
 
 pytestmark = [
     pytest.mark.process,

@@ -9,11 +9,11 @@ import sys
 from contextlib import ExitStack, suppress
 
 import pytest
-from harness import environment, is_alive, quorate_command, wait_until
 
 import quorate
 from quorate.cli.locking import watchdog
 from quorate.testing import QuorateServer
+from support.harness import environment, is_alive, quorate_command, wait_until
 
 pytestmark = pytest.mark.process
 

@@ -7,14 +7,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from harness import HOST, Cluster, Node, free_ports, run_quorate, wait_until
-from replacing import SteadyLoad, replace_all, wait_until_left
-from workloads import FailoverWriter, client
 
 from quorate.node.bootstrap import JOINED
 from quorate.storage.real_disk import RealDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
+from support.harness import Cluster, Node, run_quorate, wait_until
+from support.ports import HOST, free_ports
+from support.replacing import SteadyLoad, replace_all, wait_until_left
+from support.workloads import FailoverWriter, client
 
 pytestmark = pytest.mark.process
 

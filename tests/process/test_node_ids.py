@@ -6,8 +6,10 @@ import shutil
 from pathlib import Path
 
 import pytest
-from harness import HOST, Cluster, run_quorate, wait_until
-from workloads import client
+
+from support.harness import Cluster, run_quorate, wait_until
+from support.ports import HOST
+from support.workloads import client
 
 pytestmark = pytest.mark.process
 

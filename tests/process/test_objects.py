@@ -13,16 +13,16 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
-import plain_counter
 import pytest
-import shop
-from harness import HOST, Cluster, Node, run_quorate, wait_until
-from plain_counter import Counter, Tables, TenCounter
-from shop import Awkward, SharedStock, SoldOut, Stock, StockV2
 
 import quorate
 from quorate.objects import blocking
 from quorate.objects.shipped import Semaphore
+from support import plain_counter, shop
+from support.harness import Cluster, Node, run_quorate, wait_until
+from support.plain_counter import Counter, Tables, TenCounter
+from support.ports import HOST
+from support.shop import Awkward, SharedStock, SoldOut, Stock, StockV2
 
 pytestmark = pytest.mark.process
 

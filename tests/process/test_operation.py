@@ -10,8 +10,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from harness import Cluster, Node, wait_until
-from workloads import FailoverWriter
+
+from support.harness import Cluster, Node, wait_until
+from support.workloads import FailoverWriter
 
 pytestmark = pytest.mark.process
 

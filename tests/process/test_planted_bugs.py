@@ -8,15 +8,14 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-import planted_classes
-import planted_machines
 import pytest
 
 from quorate.simulation.workloads.machines import load_machine_test
+from support import ROOT, planted_classes, planted_machines
 
 pytestmark = pytest.mark.process
 
-BANK = Path(__file__).resolve().parents[2] / "examples" / "bank" / "test_bank.py"
+BANK = ROOT / "examples" / "bank" / "test_bank.py"
 PLANTED = planted_machines.PLANTED | planted_classes.PLANTED
 PLANTED["ForgetfulBank"] = load_machine_test(f"{BANK}:FORGETFUL"), ("frozen was ['", "both leave")
 CORRECT = planted_machines.CORRECT | planted_classes.CORRECT

@@ -11,10 +11,11 @@ import threading
 from collections.abc import Callable, Iterator
 
 import pytest
-from harness import Cluster, wait_until
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 from kazoo.recipe.lock import Lock
+
+from support.harness import Cluster, wait_until
 
 pytestmark = pytest.mark.process
 SECONDS = 20.0

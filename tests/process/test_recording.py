@@ -10,7 +10,6 @@ from contextlib import suppress
 
 import pytest
 from click.testing import CliRunner
-from harness import Cluster, environment, free_base_port, quorate_command, run_quorate, wait_until
 
 import quorate
 from quorate.cli.replay import page
@@ -22,6 +21,8 @@ from quorate.errors import BadInput, SettingsError, UsageError
 from quorate.node.recording.ring import Ring, read_segments
 from quorate.objects.loading import load_classes
 from quorate.tree.tree import Tree
+from support.harness import Cluster, environment, quorate_command, run_quorate, wait_until
+from support.ports import free_base_port
 
 pytestmark = pytest.mark.process
 

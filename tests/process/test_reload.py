@@ -7,10 +7,11 @@ import time
 from pathlib import Path
 
 import pytest
-from harness import HOST, Cluster, Node, free_ports, wait_until
-from workloads import FailoverWriter
 
 from quorate.cli.dev_authority import DevAuthority
+from support.harness import Cluster, Node, wait_until
+from support.ports import HOST, free_ports
+from support.workloads import FailoverWriter
 
 pytestmark = pytest.mark.process
 SIGNALS = 10

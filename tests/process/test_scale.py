@@ -3,9 +3,10 @@
 from pathlib import Path
 
 import pytest
-from crowd import Crowd
-from harness import Cluster, wait_until
-from workloads import client
+
+from faults.crowd import Crowd
+from support.harness import Cluster, wait_until
+from support.workloads import client
 
 pytestmark = pytest.mark.process
 SESSIONS, TIMEOUT_MS = 900, 6_000

@@ -8,11 +8,11 @@ import sys
 import threading
 
 import pytest
-from harness import SOURCE, environment, is_alive, started, wait_until
 from kazoo.client import KazooClient
 
 import quorate
 from quorate.testing import QuorateServer
+from support.harness import SOURCE, environment, is_alive, started, wait_until
 
 pytestmark = pytest.mark.process
 

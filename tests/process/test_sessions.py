@@ -5,11 +5,12 @@ import time
 from pathlib import Path
 
 import pytest
-from harness import HOST, Cluster, Node, wait_until
 
 from quorate.protocol.extensions import OWN_CLIENT, encode_negotiate, parse_granted
 from quorate.protocol.handshake import encode_connect, parse_connected
 from quorate.protocol.zookeeper import REPLY_HEADER, OpCode, encode_request
+from support.harness import Cluster, Node, wait_until
+from support.ports import HOST
 
 pytestmark = pytest.mark.process
 

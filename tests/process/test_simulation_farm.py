@@ -10,16 +10,16 @@ import sys
 from pathlib import Path
 
 import pytest
-from harness import is_alive, wait_until
 
 from quorate.simulation.farm import Farm, FarmFailed, Job
 from quorate.simulation.plan import ScenarioOptions
 from quorate.simulation.trial import Failure, attempt
 from quorate.simulation.workloads.catalogue import workload_named
+from support import ROOT
+from support.harness import is_alive, wait_until
 
 pytestmark = pytest.mark.process
 
-ROOT = Path(__file__).resolve().parents[2]
 SHORT = Job(ScenarioOptions(duration_us=1_000_000, nodes=3))
 BANK = str(ROOT / "examples" / "bank" / "test_bank.py")
 WAIT_SECONDS = 20

@@ -5,9 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from harness import HOST, Cluster, run_quorate, wait_until
 
 from quorate.cli.dev_authority import DevAuthority
+from support.harness import Cluster, run_quorate, wait_until
+from support.ports import HOST
 
 pytestmark = pytest.mark.process
 

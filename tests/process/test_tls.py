@@ -10,12 +10,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from harness import HOST, Cluster, Node, free_ports, run_quorate, started, wait_until
 from kazoo.client import KazooClient
 from kazoo.handlers.threading import KazooTimeoutError
 
 import quorate
 from quorate.cli.dev_authority import DevAuthority
+from support.harness import Cluster, Node, run_quorate, started, wait_until
+from support.ports import HOST, free_ports
 
 pytestmark = pytest.mark.process
 

@@ -3,10 +3,11 @@
 from pathlib import Path
 
 import pytest
-from harness import HOST, Cluster, Node, free_ports, run_quorate, wait_until
-from test_tls import tls_options
 
+from process.test_tls import tls_options
 from quorate.cli.dev_authority import DevAuthority
+from support.harness import Cluster, Node, run_quorate, wait_until
+from support.ports import HOST, free_ports
 
 pytestmark = pytest.mark.process
 

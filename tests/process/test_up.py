@@ -11,17 +11,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from harness import (
-    HOST,
-    Cluster,
-    environment,
-    free_base_port,
-    is_alive,
-    quorate_command,
-    run_quorate,
-    wait_until,
-)
-from workloads import client
+
+from support.harness import Cluster, environment, is_alive, quorate_command, run_quorate, wait_until
+from support.ports import HOST, free_base_port
+from support.workloads import client
 
 pytestmark = pytest.mark.process
 

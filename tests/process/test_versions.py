@@ -7,12 +7,12 @@ it can apply by ``QUORATE_TEST_LEVEL``; see docs/compatibility.md.
 from pathlib import Path
 
 import pytest
-from harness import Cluster, Node, wait_until
-from workloads import client
 
 from quorate.node.exit_codes import EXIT_DIRECTORY, EXIT_SETTINGS
 from quorate.node.versions import LEVEL_VARIABLE, VARIABLE
 from quorate.protocol.peer import PEER_PROTOCOL_VERSION, PEER_PROTOCOL_VERSION_MIN
+from support.harness import Cluster, Node, wait_until
+from support.workloads import client
 
 pytestmark = pytest.mark.process
 NEWEST = PEER_PROTOCOL_VERSION

@@ -7,9 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import failure_graph
 import pytest
-from harness import Cluster, wait_until
 from kazoo.client import KazooClient
 from kazoo.exceptions import (
     BadVersionError,
@@ -18,11 +16,13 @@ from kazoo.exceptions import (
     NoNodeError,
     NotEmptyError,
 )
-from mixed.wire_session import WireSession
-from workloads import client
 
+from faults import failure_graph
+from faults.mixed.wire_session import WireSession
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.protocol.zookeeper_client import create, get
+from support.harness import Cluster, wait_until
+from support.workloads import client
 
 pytestmark = pytest.mark.process
 SHORT_MS = 4_000

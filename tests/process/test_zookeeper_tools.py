@@ -5,8 +5,9 @@ import re
 from pathlib import Path
 
 import pytest
-from harness import Cluster, Node, wait_until
-from workloads import client
+
+from support.harness import Cluster, Node, wait_until
+from support.workloads import client
 
 pytestmark = pytest.mark.process
 

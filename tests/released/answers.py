@@ -16,11 +16,12 @@ from pathlib import Path
 from typing import Any
 
 from click.testing import CliRunner
-from harness import HOST, Cluster, Node, wait_until
-from offered import Facts
 
 import quorate
 from quorate.cli.main import cli
+from released.offered import Facts
+from support.harness import Cluster, Node, wait_until
+from support.ports import HOST
 
 _PAGES = (
     *("/live", "/livez", "/ready", "/readyz", "/status", "/metrics", "/metrics/zookeeper"),

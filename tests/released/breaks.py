@@ -10,7 +10,7 @@ import inspect
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from offered import Facts
+from released.offered import Facts
 
 _REMEDIES = {
     "names": "keep the old name as an alias, and every parameter under its name",

@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
-from harness import Cluster
+
+from support.harness import Cluster
 
 collect_ignore_glob = ["*/programs/*"]
 

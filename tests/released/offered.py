@@ -33,8 +33,9 @@ from quorate.cli.main import cli
 from quorate.cli.shell.group import COMMANDS as SHELL_COMMANDS
 from quorate.errors import SettingsError
 from quorate.node.settings.sources import load_settings
+from support import ROOT
 
-DOCS = Path(__file__).resolve().parents[2] / "docs"
+DOCS = ROOT / "docs"
 Facts = dict[str, Any]
 
 _MODULES = {

@@ -8,8 +8,6 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from stored import brief
-
 from quorate.consensus.membership import Configuration
 from quorate.protocol.zookeeper import STAT
 from quorate.service.server import CoordinationServer, ServerSettings
@@ -19,6 +17,7 @@ from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 from quorate.tree.acl import OPEN_ACL
 from quorate.tree.znode import Znode, data_of, encode_stat
+from released.stored import brief
 
 _WALL_MS = 1_800_000_000_000
 _STEP_MS = 10

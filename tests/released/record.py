@@ -21,13 +21,13 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "process"))
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from answers import answers
-from harness import Cluster
-from offered import offered
-from samples import encoded_samples
-from stored import store
+from released.answers import answers
+from released.offered import offered
+from released.samples import encoded_samples
+from released.stored import store
+from support.harness import Cluster
 
 
 def promises() -> dict[str, Any]:

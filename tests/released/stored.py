@@ -24,10 +24,11 @@ from tempfile import TemporaryDirectory
 from typing import Any
 from zipfile import ZIP_DEFLATED, ZipFile
 
-from harness import HOST, Cluster, Node, free_ports, run_quorate, started, wait_until
 from kazoo.client import KazooClient
 
 from quorate.client import CREATOR_ACL, READ_ACL, AclEntry, Permission, sync
+from support.harness import Cluster, Node, run_quorate, started, wait_until
+from support.ports import HOST, free_ports
 
 SUPER = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="  # the password is test: docs/access.md
 OPTIONS = ["--super-digest", SUPER, "--client-address", "none", "--segment-size", "16KiB"]

@@ -12,11 +12,11 @@ from zipfile import ZipFile
 
 import pytest
 from click.testing import CliRunner
-from opened import OpenedNodes
-from stored import StoredCluster, alone, listing
 
 import quorate
 from quorate.cli.main import cli
+from released.opened import OpenedNodes
+from released.stored import StoredCluster, alone, listing
 
 HERE = Path(__file__).parent
 ARCHIVES = sorted(HERE.glob("*/*.zip"))

@@ -13,7 +13,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from harness import Cluster, environment, free_ports, quorate_command
+
+from support.harness import Cluster, environment, quorate_command
+from support.ports import free_ports
 
 PROGRAMS = sorted(path for path in Path(__file__).parent.glob("*/programs/*") if path.is_file())
 SECONDS_MAX = 120

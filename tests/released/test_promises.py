@@ -15,10 +15,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from answers import answers
-from breaks import breaks
-from harness import Cluster
-from offered import offered
+
+from released.answers import answers
+from released.breaks import breaks
+from released.offered import offered
+from support.harness import Cluster
 
 HERE = Path(__file__).parent
 RELEASES = sorted(path.parent.name for path in HERE.glob("*/promises.json"))

@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import get_args
 
 import pytest
-import samples
 
 from quorate.consensus.raft.messages import RaftMessage
+from released import samples
 
 RELEASES = sorted(Path(__file__).parent.glob("*/samples.json"))
 

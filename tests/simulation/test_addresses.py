@@ -1,12 +1,12 @@
 """Clusters found themselves on empty disks, and find themselves again when machines have moved."""
 
 import pytest
-from seeded_runs import run_seed
 
 from quorate.simulation.plan import ScenarioOptions
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import FORMAT, parse_scenario
 from quorate.storage.identity import load_identity
+from support.seeded_runs import run_seed
 
 SECOND = 1_000_000
 WRITES = [f"client 1 at {number}s write a {number}" for number in range(1, 40)]

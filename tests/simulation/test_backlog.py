@@ -1,10 +1,10 @@
 """Followers that apply their backlog in slices keep every promise under faults."""
 
 import pytest
-from seeded_runs import run_seed
 
 from quorate.replication import replica
 from quorate.simulation.plan import ScenarioOptions
+from support.seeded_runs import run_seed
 
 
 @pytest.mark.parametrize("workload", ["cells", "tree"])

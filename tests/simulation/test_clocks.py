@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from virtual_client import Client
 
 from quorate.errors import ReleaseTooOld
 from quorate.protocol.zookeeper import TTL_OWNER, OpCode
@@ -17,6 +16,7 @@ from quorate.service.server import ServerSettings
 from quorate.simulation.clocks import WALL_ORIGIN_MS
 from quorate.simulation.ensemble import SimulatedEnsemble
 from quorate.tree.tree import Tree
+from support.virtual_client import Client
 
 DAY_MS = 86_400_000
 TTL_MS = 3_000

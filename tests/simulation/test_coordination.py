@@ -3,12 +3,12 @@
 import struct
 
 import pytest
-from virtual_client import Client
 
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import Part, create, get, set_data
 from quorate.simulation.ensemble import SimulatedEnsemble
+from support.virtual_client import Client
 
 
 @pytest.fixture

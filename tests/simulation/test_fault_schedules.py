@@ -5,9 +5,9 @@ contract, durability, exactly-once and what clients saw. A failing seed is named
 """
 
 import pytest
-from seeded_runs import run_seed
 
 from quorate.simulation.plan import ScenarioOptions
+from support.seeded_runs import run_seed
 
 SEEDS = 120
 GROUP = 6

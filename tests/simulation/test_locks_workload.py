@@ -1,10 +1,8 @@
 """The locks workload: scripted cases for each rule, random runs, and its scenario syntax."""
 
 import re
-from pathlib import Path
 
 import pytest
-from seeded_runs import run_seed
 
 from quorate.errors import BadInput
 from quorate.simulation.judges.locks import LockJudge
@@ -13,6 +11,8 @@ from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.scenario import format_scenario, parse_scenario
 from quorate.simulation.trial import Failure, attempt
 from quorate.simulation.workloads.catalogue import workload_named
+from support import ROOT
+from support.seeded_runs import run_seed
 
 MUTANTS = {mutant.name: mutant for mutant in (*GROUP.mutants, *SCRIPTED.mutants)}
 
@@ -233,7 +233,7 @@ def test_a_run_repeats_from_its_file():
 
 def test_the_scenario_on_the_page_does_what_it_says():
     """The paused holder loses the lock, and the store refuses its write."""
-    page = (Path(__file__).parents[2] / "docs" / "simulation.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "simulation.md").read_text(encoding="utf-8")
     (text,) = re.findall(r"(?s)```text\n(quorate scenario 1\n.*?)```", page)
     figures = passed(parse_scenario(text, "page")).figures
     assert (figures["grants"], figures["lost"], figures["fence_refused"]) == (2, 1, 1)

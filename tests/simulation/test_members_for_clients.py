@@ -4,7 +4,6 @@ from functools import partial
 from struct import pack
 
 import pytest
-from virtual_client import Client
 
 from quorate.consensus.engine import ChangeOutcome
 from quorate.node.membership.reconfig_outcome import read_request, request_of
@@ -15,6 +14,7 @@ from quorate.protocol.zookeeper_client import Part, create, get
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
 from quorate.simulation.ensemble import SimulatedEnsemble
+from support.virtual_client import Client
 
 CONFIG = b"/zookeeper/config"
 SETTINGS = ServerSettings(

@@ -1,7 +1,6 @@
 """More than can be served, on slow disks and with slow members: what grows, and who still leads."""
 
 import pytest
-from virtual_client import Client
 
 from quorate.consensus.raft.messages import Heartbeat
 from quorate.protocol.zookeeper_client import create, set_data
@@ -10,6 +9,7 @@ from quorate.service.fair_queue import PIPELINE_CROWDS_MAX
 from quorate.service.settings import ServiceSettings
 from quorate.simulation.ensemble import SimulatedEnsemble
 from quorate.simulation.links import LinkQuality
+from support.virtual_client import Client
 
 SECOND = 1_000_000
 GREEDY, WINDOW = 16, 12

@@ -1,7 +1,6 @@
 """Servers that are recorded under simulated faults replay exactly, with every engine."""
 
 import pytest
-from seeded_runs import run_seed
 
 from quorate.consensus.registry import ENGINES
 from quorate.node.recording.checkpoint import Source
@@ -9,6 +8,7 @@ from quorate.node.recording.replay import Player
 from quorate.node.recording.tape import read_records
 from quorate.simulation.judges import tree_log
 from quorate.simulation.plan import ScenarioOptions
+from support.seeded_runs import run_seed
 
 TURNS_PER_SEGMENT = 150
 

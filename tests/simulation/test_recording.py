@@ -8,16 +8,6 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from recorded_runs import (
-    LAGGING_CANDIDATE,
-    OUTDATED_VOTES,
-    PARTITION,
-    lines,
-    partition,
-    seeded,
-    violation,
-)
-from seeded_runs import add_page
 
 from quorate.cli.main import cli
 from quorate.consensus.inspection import Inspector
@@ -33,6 +23,16 @@ from quorate.simulation.run import Run
 from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.timeline import Timeline
 from quorate.simulation.trial import attempt, failure_of
+from support.recorded_runs import (
+    LAGGING_CANDIDATE,
+    OUTDATED_VOTES,
+    PARTITION,
+    lines,
+    partition,
+    seeded,
+    violation,
+)
+from support.seeded_runs import add_page
 
 
 @pytest.fixture

@@ -1,11 +1,11 @@
 """What sessions die of: silence that the leader of the day heard, and nothing else."""
 
 import pytest
-from virtual_client import Client
 
 from quorate.protocol.zookeeper import OpCode, Xid, encode_request
 from quorate.protocol.zookeeper_client import create
 from quorate.simulation.ensemble import SimulatedEnsemble
+from support.virtual_client import Client
 
 PING = encode_request(Xid.PING, OpCode.PING)
 SECOND = 1_000_000

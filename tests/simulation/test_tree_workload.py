@@ -5,13 +5,13 @@ against one account of the log, and the whole history against the checker.
 """
 
 import pytest
-from seeded_runs import run_seed
 
 from quorate.errors import BadInput
 from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import format_scenario, parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
+from support.seeded_runs import run_seed
 
 SEEDS = 60
 GROUP = 6

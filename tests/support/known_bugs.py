@@ -11,19 +11,19 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from raft_cluster import RaftCluster
-from raft_story import replay
 
 from quorate.consensus.engine import Received
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.membership import Configuration
 from quorate.consensus.raft.messages import Append
 from quorate.errors import StorageError
+from support.raft_cluster import RaftCluster
+from support.raft_story import replay
 
 Patch = Callable[[pytest.MonkeyPatch], None]
 Scenario = Callable[[], None]
 
-STORIES = Path(__file__).parents[1] / "traces" / "raft"
+STORIES = Path(__file__).parents[1] / "consensus" / "traces" / "raft"
 CAUGHT = (AssertionError, StorageError, pytest.fail.Exception)
 """How a scenario fails: it claims, an invariant or a rule of the product breaks, or all stands."""
 
@@ -55,7 +55,7 @@ def must_notice(patch: Patch, scenario: Scenario) -> None:
 
 
 def goes_as_written(story: str) -> None:
-    """The text story under ``tests/traces/raft`` gives what its file says."""
+    """The text story under ``tests/consensus/traces/raft`` gives what its file says."""
     text = (STORIES / f"{story}.txt").read_text()
     assert replay(text) == text
 

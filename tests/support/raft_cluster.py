@@ -13,8 +13,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, fields
 from zlib import crc32
 
-from contents import contents
-
 from quorate.consensus.change import Change, MemberRole, NewMember
 from quorate.consensus.common import invariants
 from quorate.consensus.common.codec import encode_hard_state
@@ -57,6 +55,7 @@ from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
 from quorate.consensus.study.history import History
 from quorate.storage.space import need_of, next_write
+from support.contents import contents
 
 
 class Generator:

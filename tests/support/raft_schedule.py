@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from raft_cluster import Generator, Letter, RaftCluster
-
 from quorate.consensus.engine import PeerClosed, PeerOpened
 from quorate.consensus.settings import EngineSettings
+from support.raft_cluster import Generator, Letter, RaftCluster
 
 STEPS = 350
 

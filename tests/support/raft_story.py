@@ -30,10 +30,9 @@ import difflib
 from collections.abc import Callable
 from pathlib import Path
 
-from raft_cluster import Letter, RaftCluster
-
 from quorate.consensus.change import Change, MemberRole, NewMember
 from quorate.consensus.settings import EngineSettings
+from support.raft_cluster import Letter, RaftCluster
 
 
 def _node(word: str) -> int:

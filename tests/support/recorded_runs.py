@@ -5,15 +5,16 @@ import tempfile
 from dataclasses import replace
 from pathlib import Path
 
-from browser import Browser
 from quorate.runpage.page import write_page
 from quorate.simulation.mutants.catalogue import mutant_named
 from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.recording import record
 from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
+from support import ROOT
+from support.browser import Browser
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = ROOT / "docs"
 PARTITION = re.search(
     r"```scenario\n(.*?)```", (DOCS / "run-page.md").read_text("utf-8"), re.DOTALL
 )[1]

@@ -2,10 +2,9 @@
 
 from collections import Counter
 
-from raft_cluster import RaftCluster
-
 from quorate.consensus.engine import Received
 from quorate.consensus.settings import EngineSettings
+from support.raft_cluster import RaftCluster
 
 
 def led_by_1(engine, **settings):

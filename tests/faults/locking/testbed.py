@@ -15,13 +15,13 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from harness import HOST, Cluster, environment
-
-from locking.judges import Event
+from faults.locking.judges import Event
 from quorate.protocol.peer import HELLO_CHANNEL, Hello, encode_frame
 from quorate.testing import Fault
 from quorate.testing.client_link import ClientLink
 from quorate.testing.relay import Link, Relay
+from support.harness import Cluster, environment
+from support.ports import HOST
 
 BUGS = ("long-deadline", "no-check", "no-fence")
 """Planted bugs: holders that stay sure too long, unguarded transactions, an unfenced store."""

@@ -17,7 +17,7 @@ from typing import ClassVar
 
 from kazoo.client import KazooClient
 
-from mixed.wire_session import SessionOver, WireSession
+from faults.mixed.wire_session import SessionOver, WireSession
 
 logging.getLogger("kazoo").setLevel(logging.CRITICAL)
 PROBLEMS_MAX = 100

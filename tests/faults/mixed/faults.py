@@ -16,9 +16,8 @@ import traceback
 from collections import Counter
 from collections.abc import Callable, Collection
 
-from harness import Cluster, Node
-
-from mixed.arena import Arena
+from faults.mixed.arena import Arena
+from support.harness import Cluster, Node
 
 WEIGHTS = {
     "kill a node": 4,

@@ -11,9 +11,9 @@ from typing import Any
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException, LockTimeout, NoNodeError
 
-from mixed.arena import Workload
-from mixed.judges import GuardedWrite, judge_fences, judge_queue
-from mixed.wire_session import WireSession
+from faults.mixed.arena import Workload
+from faults.mixed.judges import GuardedWrite, judge_fences, judge_queue
+from faults.mixed.wire_session import WireSession
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get
 

@@ -14,17 +14,16 @@ import traceback
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 
-from harness import Cluster
-
-from mixed.arena import Arena, Workload
-from mixed.faults import WEIGHTS, Nemesis
-from mixed.judges import judge_replicas
-from mixed.recipes import Locks, Queue
-from mixed.watchers import Ephemerals, Watches
-from mixed.wire_session import WireSession
-from mixed.writers import Counters, Once, Pipelines, Registers, Sequences, Transfers
+from faults.mixed.arena import Arena, Workload
+from faults.mixed.faults import WEIGHTS, Nemesis
+from faults.mixed.judges import judge_replicas
+from faults.mixed.recipes import Locks, Queue
+from faults.mixed.watchers import Ephemerals, Watches
+from faults.mixed.wire_session import WireSession
+from faults.mixed.writers import Counters, Once, Pipelines, Registers, Sequences, Transfers
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.protocol.zookeeper_client import create, delete, get
+from support.harness import Cluster
 
 KINDS: list[type[Workload]] = [
     Registers,

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from mixed.arena import Workload
-from mixed.judges import WatchAccount, judge_ephemerals, judge_one_shot
-from mixed.wire_session import Lost, SessionOver, WireSession
+from faults.mixed.arena import Workload
+from faults.mixed.judges import WatchAccount, judge_ephemerals, judge_one_shot
+from faults.mixed.wire_session import Lost, SessionOver, WireSession
 from quorate.protocol.zookeeper import AddWatchMode, ErrorCode, OpCode
 from quorate.protocol.zookeeper_client import Reply, create, delete, get, set_data
 

@@ -15,8 +15,8 @@ from typing import Any
 
 from kazoo.exceptions import BadVersionError, KazooException
 
-from mixed.arena import Workload
-from mixed.judges import (
+from faults.mixed.arena import Workload
+from faults.mixed.judges import (
     judge_creates,
     judge_history,
     judge_once,
@@ -24,7 +24,7 @@ from mixed.judges import (
     judge_sums,
     judge_versions,
 )
-from mixed.wire_session import Lost, SessionOver, WireSession
+from faults.mixed.wire_session import Lost, SessionOver, WireSession
 from quorate.checking.recorder import Recorder
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode, decode_stat

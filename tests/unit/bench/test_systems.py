@@ -6,10 +6,11 @@ import subprocess
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[3]
+from support import ROOT
+
 MEASUREMENT = f"""
 import signal, sys
-sys.path[:0] = [{str(ROOT / "bench")!r}, {str(ROOT / "tests" / "process")!r}]
+sys.path[:0] = [{str(ROOT / "bench")!r}, {str(ROOT / "tests")!r}]
 from pathlib import Path
 from systems import Installed
 

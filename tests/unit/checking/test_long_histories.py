@@ -6,7 +6,6 @@ from itertools import count
 from typing import Any
 
 import pytest
-from long_histories import events, line
 
 from quorate.checking.explain import explain
 from quorate.checking.history import History, Operation
@@ -17,6 +16,7 @@ from quorate.checking.reading import read_history
 from quorate.checking.search import Problem, frontier, just_in_time
 from quorate.checking.timeline import render_timeline
 from quorate.checking.verdict import Answer, Budget, Verdict
+from support.long_histories import events, line
 
 
 def stale(length: int, values: int = 0) -> History:

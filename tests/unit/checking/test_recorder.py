@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
-from pathlib import Path
 
 import pytest
 
@@ -14,6 +13,7 @@ from quorate.checking.reading import read_history
 from quorate.checking.recorder import Recorder
 from quorate.checking.verdict import Budget
 from quorate.errors import NoQuorum, UsageError
+from support import ROOT
 
 
 def test_calls_and_returns_share_one_row_of_positions() -> None:
@@ -89,7 +89,7 @@ def test_wrong_use_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_the_pages_example_passes_and_finds_a_lost_write() -> None:
     """The example in docs/checking.md runs; ``check`` raises with the explanation."""
-    page = (Path(__file__).parents[3] / "docs" / "checking.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "checking.md").read_text(encoding="utf-8")
     example = page.partition("```python\n")[2].partition("```")[0]
     exec(example, {})
     with pytest.raises(AssertionError, match=r"(?s)not linearizable.*read -> nothing"):

@@ -5,11 +5,11 @@ from __future__ import annotations
 from itertools import permutations
 
 import pytest
-from long_histories import Event, events, line
 
 from quorate.checking.history import History
 from quorate.checking.reading import read_history
 from quorate.errors import BadInput
+from support.long_histories import Event, events, line
 
 
 def joined(found: list[Event], form: str = "jsonl") -> History:

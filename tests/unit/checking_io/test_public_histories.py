@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-import public_histories
 import pytest
+
+from support import public_histories
 
 DIRECTORY = os.environ.get("QUORATE_HISTORIES", "")
 

@@ -16,6 +16,7 @@ from quorate.checking.verdict import Answer, Verdict
 from quorate.cli import check as check_command
 from quorate.cli import main
 from quorate.cli.main import cli
+from support import ROOT
 
 
 def lines(*events: tuple[Any, ...]) -> str:
@@ -234,7 +235,7 @@ def test_help_tells_exit_codes_and_defaults() -> None:
 
 def test_the_pages_example_prints_what_the_page_says(files: Path) -> None:
     """The history in docs/checking.md is drawn as docs/checking.md draws it."""
-    page = (Path(__file__).parents[3] / "docs" / "checking.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "checking.md").read_text(encoding="utf-8")
     blocks = [
         "\n".join(line.removeprefix("    ") for line in block.strip("\n").split("\n")) + "\n"
         for block in re.findall(r"(?:^(?:    .*)?\n)+", page, re.MULTILINE)

@@ -18,8 +18,9 @@ from quorate.cli.convert.properties import parse_properties
 from quorate.errors import UsageError
 from quorate.node.settings.node_settings import BY_KEY
 from quorate.node.settings.sources import load_settings
+from support import ROOT
 
-PAGE = (Path(__file__).parents[3] / "docs" / "moving-from-zookeeper.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs" / "moving-from-zookeeper.md").read_text(encoding="utf-8")
 BASE = "dataDir=/zk\nclientPort=2181\n"
 
 

@@ -6,7 +6,6 @@ import copy
 import pickle
 
 import pytest
-from scripted_service import Story, stat
 
 import quorate
 from quorate.client.core import requests
@@ -19,6 +18,7 @@ from quorate.protocol import recipe_layout as layout
 from quorate.protocol.extensions import OWN_SESSION_PREFIX, Granted, encode_granted
 from quorate.protocol.jute import Reader, encode_buffer, encode_strings
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode
+from support.scripted_service import Story, stat
 
 OWN = OWN_SESSION_PREFIX.ljust(16, b"x")
 

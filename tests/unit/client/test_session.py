@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from scripted_service import PASSWORD, Story, stat
 
 from quorate.client.core import requests, sasl
 from quorate.client.core.numbering import SILENCES_MAX
@@ -25,6 +24,7 @@ from quorate.protocol.extensions import OWN_CLIENT
 from quorate.protocol.handshake import encode_connected
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.zookeeper import ErrorCode, OpCode, Xid, encode_event, encode_reply
+from support.scripted_service import PASSWORD, Story, stat
 
 
 def get(path="/a"):

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import pytest
-from raft_cluster import RaftCluster
 
-from known_bugs import Mutants, Patch, Scenario, must_notice
 from quorate.consensus.engine import DiskSpace, HardStatePersisted, Persisted, Received
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.raft import engine
 from quorate.consensus.raft.messages import Append, AppendReply, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.storage import space
+from support.known_bugs import Mutants, Patch, Scenario, must_notice
+from support.raft_cluster import RaftCluster
 
 
 def filled(*nodes: int) -> RaftCluster:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from raft_cluster import RaftCluster
 
 from quorate.consensus.common.codec import encode_hard_state
 from quorate.consensus.common.lease_restart import may_have_promised
@@ -11,6 +10,7 @@ from quorate.consensus.entry import Damage, Entry, EntryKind, Recovered, Snapsho
 from quorate.consensus.membership import Configuration
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
+from support.raft_cluster import RaftCluster
 
 TIMEOUT_MS = 500
 LEASES = EngineSettings(election_timeout_ms=TIMEOUT_MS, lease_reads=True)

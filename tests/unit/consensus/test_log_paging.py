@@ -6,7 +6,6 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
-from raft_cluster import RaftCluster
 
 from quorate.consensus.engine import LogRead, SnapshotRead
 from quorate.consensus.entry import Entry
@@ -14,6 +13,7 @@ from quorate.consensus.progress import ProgressState
 from quorate.consensus.raft.engine import RaftEngine
 from quorate.consensus.raft.messages import Append, InstallChunk
 from quorate.consensus.settings import EngineSettings
+from support.raft_cluster import RaftCluster
 
 SMALL = EngineSettings(log_memory_bytes=60, append_bytes_max=20, log_keep_entries=2)
 

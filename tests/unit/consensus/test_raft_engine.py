@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from raft_cluster import Generator, RaftCluster
 
 from quorate.consensus.common.codec import encode_hard_state
 from quorate.consensus.engine import (
@@ -21,6 +20,7 @@ from quorate.consensus.raft.messages import VoteRequest
 from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import CorruptData, SettingsError
+from support.raft_cluster import Generator, RaftCluster
 
 THREE = Configuration.of([1, 2, 3])
 

@@ -7,7 +7,6 @@ the rule taken away, the last tests lose a committed entry or elect two leaders.
 from __future__ import annotations
 
 import pytest
-from raft_cluster import RaftCluster
 
 from quorate.consensus.common import repair
 from quorate.consensus.common.codec import encode_hard_state
@@ -25,6 +24,7 @@ from quorate.consensus.raft.state import Role
 from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import CorruptData, InvariantBroken
+from support.raft_cluster import RaftCluster
 
 
 def led_by_1(voters: int = 3, *, proposals: int = 5) -> RaftCluster:

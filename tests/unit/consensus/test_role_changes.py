@@ -1,8 +1,7 @@
 """Why leadership moved, as the engine tells it: for logs and metrics, never for a decision."""
 
-from raft_cluster import RaftCluster
-
 from quorate.consensus.common.state import ROLE_CHANGES
+from support.raft_cluster import RaftCluster
 
 
 def causes(cluster: RaftCluster, node_id: int) -> dict[tuple[str, str], int]:

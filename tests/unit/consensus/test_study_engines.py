@@ -4,14 +4,14 @@ from contextlib import suppress
 from itertools import permutations
 
 import pytest
-from raft_cluster import RaftCluster, add
-from raft_schedule import Schedule
-from study_cluster import led_by_1, propose_to, take_over
 
 from quorate.consensus.common.messages import TimeoutNow
 from quorate.consensus.engine import ChangeOutcome, Received
 from quorate.consensus.registry import ENGINES, describe_hard_state
 from quorate.errors import RemoteProtocolError, WrongDirectory
+from support.raft_cluster import RaftCluster, add
+from support.raft_schedule import Schedule
+from support.study_cluster import led_by_1, propose_to, take_over
 
 both = pytest.mark.parametrize("engine", ["paxos", "zab"])
 

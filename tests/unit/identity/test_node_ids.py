@@ -1,4 +1,4 @@
-"""Whose a node id is: the rules, one by one. Random histories: tests/property/test_node_ids.py."""
+"""Whose a node id is: the rules, one by one. Random histories: ../property/test_node_ids.py."""
 
 from __future__ import annotations
 

@@ -1,9 +1,8 @@
 """``/locks`` tells holders from waiters as the recipes do."""
 
-from server_trio import Trio
-
 from quorate.node.admin import locks
 from quorate.protocol import zookeeper_client as zk
+from support.server_trio import Trio
 
 
 def listed(*names, acl=(31, "world", "anyone"), shows_notes=True):

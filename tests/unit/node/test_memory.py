@@ -7,11 +7,11 @@ import gc
 from collections.abc import Iterator
 
 import pytest
-from no_cycles import leaving_no_cycles
 
 from quorate.node import memory
 from quorate.node.client_listener import ClientBounds, ClientListener
 from quorate.node.memory import LOT, LOTS, begin_loading, begin_serving, loading
+from support.no_cycles import leaving_no_cycles
 
 from .fakes import FakeServer, dialled, eventually, listening, settle
 

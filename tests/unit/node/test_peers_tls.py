@@ -6,7 +6,6 @@ import logging
 from pathlib import Path
 
 import pytest
-from certificates import BOTH, files, node_files, stranger
 
 from quorate.cli.dev_authority import DevAuthority
 from quorate.node.settings.units import Address
@@ -14,6 +13,7 @@ from quorate.node.tls.certificates import load_peer_material
 from quorate.node.tls.security import PeerSecurity
 from quorate.node.tls.settings import Files
 from quorate.protocol.peer import HELLO_CHANNEL, encode_frame
+from support.certificates import BOTH, files, node_files, stranger
 
 from . import test_peers
 from .fakes import eventually, run

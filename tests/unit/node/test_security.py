@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from certificates import BOTH, client_context, expired, files, node_files
 
 from quorate.cli.dev_authority import DevAuthority
 from quorate.errors import SettingsError
@@ -19,6 +18,7 @@ from quorate.node.settings.units import Address
 from quorate.node.tls import security as module
 from quorate.node.tls.security import Security
 from quorate.node.tls.settings import TlsSettings
+from support.certificates import BOTH, client_context, expired, files, node_files
 
 from .fakes import FakeServer, eventually, listening, run
 

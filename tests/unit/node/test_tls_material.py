@@ -7,13 +7,13 @@ import time
 from pathlib import Path
 
 import pytest
-from certificates import CLIENT, SERVER, expired, files, node_files, stranger
 from cryptography.hazmat.primitives import serialization
 
 from quorate.cli.dev_authority import DevAuthority, Pair
 from quorate.errors import SettingsError
 from quorate.node.tls.certificates import load_peer_material, load_server_material, signatures
 from quorate.node.tls.settings import Files
+from support.certificates import CLIENT, SERVER, expired, files, node_files, stranger
 
 
 @pytest.fixture

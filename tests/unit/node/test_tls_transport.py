@@ -10,7 +10,6 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from certificates import SERVER, client_context, expired, files, stranger
 
 from quorate.cli.dev_authority import DevAuthority, Pair
 from quorate.node.admin.server import AdminPages
@@ -20,6 +19,7 @@ from quorate.node.tls.certificates import load_server_material
 from quorate.node.tls.failures import why
 from quorate.node.tls.security import ListenerSecurity
 from quorate.node.tls.transport import Pacer
+from support.certificates import SERVER, client_context, expired, files, stranger
 
 from .fakes import FakeServer, eventually, listening, run, settle
 

@@ -7,9 +7,6 @@ from collections import deque
 from contextlib import suppress
 
 import pytest
-from object_replicas import DATE_MS, OWNER, Parked, Replicas
-from plain_counter import Tables
-from shop import Awkward, Job, SoldOut, Stock
 
 import quorate
 from quorate.client.core import calls, requests
@@ -18,6 +15,9 @@ from quorate.objects.host import Host, call_id
 from quorate.protocol import zookeeper_client
 from quorate.tree import objects
 from quorate.tree.tree import Tree
+from support.object_replicas import DATE_MS, OWNER, Parked, Replicas
+from support.plain_counter import Tables
+from support.shop import Awkward, Job, SoldOut, Stock
 
 
 def create(path: str, data: bytes = b"") -> requests.Request:

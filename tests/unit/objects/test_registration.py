@@ -10,7 +10,6 @@ from pathlib import Path
 from textwrap import indent
 
 import pytest
-from shop import Awkward, SharedStock, Stock
 
 import quorate
 from quorate.errors import SettingsError
@@ -20,6 +19,7 @@ from quorate.objects.context import Random
 from quorate.objects.instance import Instance, pack_call
 from quorate.objects.interface import interface_of
 from quorate.objects.loading import load_classes
+from support.shop import Awkward, SharedStock, Stock
 
 Load = Callable[[str], ObjectClass]
 HEAD = """\
@@ -236,8 +236,8 @@ def test_without_a_conversion_fields_are_kept_and_never_dropped(load: Load) -> N
         ("shop.py", "is not like shop.py:Stock"),
         ("nowhere.py:Stock", "there is no file"),
         ("nowhere:Stock", "No module named 'nowhere'"),
-        ("shop:Stok", "no class Stok; it has: SoldOut, Stock"),
-        ("shop:Stock,StockV2", "two classes are named Stock"),
+        ("support.shop:Stok", "no class Stok; it has: SoldOut, Stock"),
+        ("support.shop:Stock,StockV2", "two classes are named Stock"),
     ],
 )
 def test_a_wrong_list_of_classes_is_explained(load: Load, text: str, words: str) -> None:

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from object_replicas import DATE_MS, Replicas, switch_to
-from shop import Stock, StockV2
 
 import quorate
 from quorate.client.core import requests
@@ -14,6 +12,8 @@ from quorate.objects.host import Host
 from quorate.service.batch import Wake, encode_run, read_runs
 from quorate.service.object_upkeep import FRESH_MS, OFFERS, ObjectUpkeep
 from quorate.tree.tree import Tree
+from support.object_replicas import DATE_MS, Replicas, switch_to
+from support.shop import Stock, StockV2
 
 UPGRADE = switch_to(StockV2, 1)
 

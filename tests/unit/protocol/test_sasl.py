@@ -1,9 +1,9 @@
 """DIGEST-MD5: who is let in, and every way not to be."""
 
 import pytest
-from sasl_client import SaslClient
 
 from quorate.protocol.sasl import NONCE_BYTES, Exchange, secrets_of
+from support.sasl_client import SaslClient
 
 USERS = {"bob": secrets_of("bob", "secret"), "zoë": secrets_of("zoë", "pässword")}
 

@@ -1,11 +1,10 @@
 """What goes to the leader again: what was lost, soon; not all there is, whenever disks are slow."""
 
-from fake_engine import Bench
-
 from quorate.replication.batch import encode_entry, iterate_sub_batches
 from quorate.replication.origins import AppliedBatches
 from quorate.replication.proposer import Proposer
 from quorate.replication.turn import Channel
+from support.fake_engine import Bench
 
 INTERVAL_MS = 500
 COUNT = 64

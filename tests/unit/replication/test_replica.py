@@ -3,7 +3,6 @@
 from dataclasses import replace
 
 import pytest
-from fake_engine import Bench
 
 from quorate.consensus.change import Change
 from quorate.consensus.engine import (
@@ -23,6 +22,7 @@ from quorate.replication.log_state import LogState
 from quorate.replication.replica import SLICE_BYTES
 from quorate.replication.snapshots import encode_header
 from quorate.replication.turn import Channel
+from support.fake_engine import Bench
 
 FOUR = Configuration.of([1, 2, 3, 4])
 

@@ -5,7 +5,15 @@ is answered.
 """
 
 import pytest
-from bad_input import AFTER_THE_HANDSHAKE, BEFORE_THE_HANDSHAKE, CLOSED, WAITS, XID, handshake
+
+from support.bad_input import (
+    AFTER_THE_HANDSHAKE,
+    BEFORE_THE_HANDSHAKE,
+    CLOSED,
+    WAITS,
+    XID,
+    handshake,
+)
 
 
 class Neighbour:

@@ -3,10 +3,10 @@
 from struct import pack, unpack_from
 
 import pytest
-from sasl_client import SaslClient
 
 from quorate.protocol.sasl import secrets_of
 from quorate.service.authenticator import IDENTITIES_MAX, plain_address
+from support.sasl_client import SaslClient
 
 USERS = {name: secrets_of(name, "secret") for name in ("bob", "eve", "admin")}
 ANNA = "CN=anna,O=Example\\, Inc."

@@ -1,6 +1,6 @@
 """Clients come and go for years: what they leave must not wait for the garbage collector."""
 
-from no_cycles import leaving_no_cycles
+from support.no_cycles import leaving_no_cycles
 
 from .conftest import Cluster, Frames
 

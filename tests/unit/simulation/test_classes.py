@@ -13,7 +13,6 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from planted_classes import SoldOut, Stock, TakesUnknownItem
 
 from quorate.errors import NotYet, UsageError
 from quorate.objects import monotonic_ms
@@ -22,6 +21,7 @@ from quorate.replication.state_machine import ApplyContext
 from quorate.simulation.machines.calls import format_call, parse_call
 from quorate.simulation.workloads.machines import machine_test_of, words_of
 from quorate.simulation.world import Rng
+from support.planted_classes import SoldOut, Stock, TakesUnknownItem
 
 Code = NewType("Code", str)
 st.register_type_strategy(Code, st.just("registered"))

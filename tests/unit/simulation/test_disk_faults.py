@@ -5,10 +5,10 @@ from __future__ import annotations
 import random
 
 import pytest
-from stored_files import content, durable_file
 
 from quorate.errors import DiskFailed
 from quorate.simulation.disk import VirtualDisk
+from support.stored_files import content, durable_file
 
 LOG = "wal-1.q"
 

@@ -15,10 +15,11 @@ from quorate.simulation.recording import record
 from quorate.simulation.scenario import Scenario
 from quorate.simulation.trial import Failure, attempt, workload_of_machine
 from quorate.simulation.workloads.machines import load_machine_test
+from support import ROOT
 
 pytest_plugins = ["pytester"]
 
-BANK = Path(__file__).resolve().parents[3] / "examples" / "bank" / "test_bank.py"
+BANK = ROOT / "examples" / "bank" / "test_bank.py"
 COUNTER = """
     from quorate.simulation.workloads.machines import MachineTest
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import random
 
 import pytest
-from store_story import SMALL, Node
 
 from quorate.errors import CorruptData, DiskFailed
 from quorate.simulation.disk import VirtualDisk
 from quorate.storage.recovery import segment_numbers
 from quorate.storage.settings import StorageSettings
+from support.store_story import SMALL, Node
 
 ONE_SEGMENT = StorageSettings(segment_bytes=1 << 20, preallocate_bytes=0)
 

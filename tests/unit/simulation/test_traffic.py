@@ -4,7 +4,6 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from seeded_runs import run_seed
 
 from quorate.replication.batch import encode_sub_batch
 from quorate.replication.turn import Channel
@@ -14,6 +13,7 @@ from quorate.simulation.properties import Violation
 from quorate.simulation.scenario import RunSettings, Scenario, parse_scenario
 from quorate.simulation.trial import Failure, attempt
 from quorate.simulation.workloads.catalogue import workload_named
+from support.seeded_runs import run_seed
 
 SECOND = 1_000_000
 BATCHES = [encode_sub_batch(1, 1, number, bytes(100)) for number in (1, 2, 3, 4)]

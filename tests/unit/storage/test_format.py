@@ -6,7 +6,6 @@ from dataclasses import replace
 from zlib import crc32, decompress
 
 import pytest
-from stored_files import content
 
 from quorate.consensus.entry import Entry, Persist, SnapshotMeta
 from quorate.errors import WrongDirectory
@@ -21,6 +20,7 @@ from quorate.storage.identity import (
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 from quorate.storage.whole_file import replace_whole
+from support.stored_files import content
 
 CLUSTER, DIRECTORY = b"c" * 16, b"d" * 16
 

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 import pytest
-from small_log import CLUSTER, DIRECTORY, open_store, payload
 
 from quorate.consensus.entry import Entry, EntryKind, Persist, Recovered, SnapshotMeta
 from quorate.errors import CorruptData, DiskFailed
@@ -19,6 +18,7 @@ from quorate.storage.log_backfill import LogBackfill
 from quorate.storage.record import Stamp
 from quorate.storage.recovery import segment_name
 from quorate.storage.survey import GroupFound, survey_log
+from support.small_log import CLUSTER, DIRECTORY, open_store, payload
 
 STAMP = Stamp(CLUSTER, DIRECTORY, 1)
 GROUPS = 14

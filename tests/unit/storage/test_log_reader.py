@@ -5,12 +5,12 @@ from __future__ import annotations
 import random
 
 import pytest
-from small_log import open_store
 
 from quorate.consensus.entry import Entry, Persist, SnapshotChunk, SnapshotMeta
 from quorate.simulation.disk import VirtualDisk
 from quorate.storage import marks
 from quorate.storage.gaps import EntryRange, Place
+from support.small_log import open_store
 
 
 def entry(index: int, epoch: int) -> Entry:

@@ -6,14 +6,14 @@ import random
 from contextlib import suppress
 
 import pytest
-from small_log import open_store
-from store_story import SMALL, Node
 
 from quorate.consensus.entry import Entry, Persist
 from quorate.errors import DiskFailed, DiskFull
 from quorate.simulation.disk import VirtualDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.wal import NEXT_NAME, ZEROS_PIECE_BYTES
+from support.small_log import open_store
+from support.store_story import SMALL, Node
 
 
 def half_full() -> Node:

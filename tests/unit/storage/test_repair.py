@@ -8,8 +8,6 @@ from __future__ import annotations
 from zlib import crc32
 
 import pytest
-from small_log import CLUSTER, DIRECTORY, open_store, payload
-from stored_files import content
 
 from quorate.consensus.entry import Damage, Entry, Persist, Recovered, SnapshotChunk, SnapshotMeta
 from quorate.errors import CorruptData, DiskFailed, UnknownFormat, Unreadable
@@ -23,6 +21,8 @@ from quorate.storage.record import (
 from quorate.storage.recovery import segment_name, segment_numbers
 from quorate.storage.repair import MARKER_NAME, Marker, load_marker, save_marker
 from quorate.storage.survey import newest_hard_state, survey_log
+from support.small_log import CLUSTER, DIRECTORY, open_store, payload
+from support.stored_files import content
 
 STAMP = Stamp(CLUSTER, DIRECTORY, 1)
 

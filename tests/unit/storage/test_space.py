@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 import pytest
-from store_story import CLUSTER, DIRECTORY, Node
 
 from quorate.consensus.entry import Entry, EntryKind, Persist, SnapshotChunk, SnapshotMeta
 from quorate.errors import DiskFull
@@ -13,6 +12,7 @@ from quorate.simulation.disk import VirtualDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.space import SpaceGauge, Write, need_of, next_write
 from quorate.storage.store import Store
+from support.store_story import CLUSTER, DIRECTORY, Node
 
 SETTINGS = StorageSettings(
     segment_bytes=4_096,

@@ -7,8 +7,6 @@ from itertools import pairwise
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from sasl_client import SaslClient
-from server_trio import HANDSHAKE
 
 from quorate.consensus.entry import Recovered
 from quorate.consensus.membership import Configuration
@@ -23,6 +21,8 @@ from quorate.protocol.sasl import secrets_of
 from quorate.protocol.zookeeper import OpCode
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.service.settings import ServiceSettings
+from support.sasl_client import SaslClient
+from support.server_trio import HANDSHAKE
 
 
 class Recorded:

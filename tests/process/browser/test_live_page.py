@@ -1,0 +1,61 @@
+"""The live page of a real cluster in Chromium."""
+
+from contextlib import suppress
+from urllib.parse import urlsplit
+
+import pytest
+
+import quorate
+from support.harness import Cluster, wait_until
+from support.ports import HOST
+
+pytestmark = pytest.mark.process
+
+MARKUP = "<img src=x>web-1"
+
+
+def shows(browser, element, words):
+    def is_shown():
+        with suppress(AssertionError):  # the page is moving to another node
+            browser.evaluate("new Promise(done => setTimeout(done, 100))")
+            return words in browser.text(f"#{element}")
+
+    wait_until(is_shown, 60, f"#{element} shows {words!r}")
+
+
+def test_kill_nodes_and_watch(browser, tmp_path):
+    """The page shows locks and stages, follows a failover, and outlives the node that served it."""
+    with Cluster(tmp_path, options=["--election-timeout", "1s"]) as cluster:
+        cluster.start(60)
+        leader, (first, second) = cluster.leader(), cluster.followers()
+        browser.open(f"http://{HOST}:{first.admin_port}/", f"ports={second.admin_port}")
+        shows(browser, "verdict", "leads. The cluster can lose 1 more node.")
+        with (
+            quorate.connect_sync(first.server, session_timeout_ms=60_000) as client,
+            client.lock("/jobs/backup", note=MARKUP.encode()),
+        ):
+            client.create("/jobs/backup/a__lock__", b"web-2", ephemeral=True, sequential=True)
+            shows(browser, "locks", "web-2")
+            assert MARKUP in browser.text("#locks td:nth-child(2)")
+            assert "web-2" in browser.text("#locks td:nth-child(3)")
+            shows(browser, "details", "1 session")
+            has_stage = lambda: client.set("/jobs", b"") and "Slowest" in browser.text("#slowest")
+            wait_until(has_stage, 60, "a slowest stage")
+            assert browser.errors == []
+        paths = {urlsplit(url).path for url in browser.requests if url.startswith("http")}
+        assert paths == {"/", "/status", "/cluster", "/locks"}
+        assert first.post("/") == first.post("/locks") == 405
+
+        leader.kill()
+        shows(browser, "verdict", "leads. The cluster cannot lose another node.")
+        shows(browser, "nodes", "unreachable")
+        shows(browser, "changes", "→ node")
+        assert f"node {leader.node_id} for" in browser.text("#changes")
+
+        first.kill()
+        shows(browser, "verdict", f"Node {second.node_id} knows no leader.")
+        second.kill()
+        shows(browser, "verdict", f"Node {second.node_id} does not answer.")
+        browser.leave()
+    # Chromium reports each request to a dead node.
+    browser.errors[:] = [each for each in browser.errors if "Failed to load resource" not in each]

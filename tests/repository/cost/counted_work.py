@@ -1,0 +1,163 @@
+"""Counts what an operation costs, where a clock would only measure the machine.
+
+Fixed requests go through three whole servers (``support/server_trio.py``). Counted, for each
+operation, on all three nodes together:
+
+    instructions                     of bytecode; each version of Python has its own baseline
+    calls                            of Python functions
+    writes, messages, syncs, turns   what the driver makes system calls of, one for one
+    bytes sent, bytes stored         between nodes, and to the logs
+
+The same code gives the same numbers on any machine, idle or not. Run as a program, in a process of
+its own, so that nothing that ran before leaves traces::
+
+    python tests/repository/cost/counted_work.py             print what is counted now
+    python tests/repository/cost/counted_work.py --accept    and make it the baseline
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from collections import Counter
+from pathlib import Path
+from types import FrameType
+from typing import Any
+
+HERE = Path(__file__).resolve().parent
+BASELINE = HERE / "baseline.json"
+TESTS = str(HERE.parents[1])
+PYTHON = f"{sys.version_info[0]}.{sys.version_info[1]}"
+
+if __name__ == "__main__":
+    os.environ["QUORATE_PURE"] = "1"  # compiled code has no instructions to count
+    sys.path[:0] = [TESTS, str(HERE.parents[2] / "src")]
+
+from quorate.protocol.zookeeper import OpCode  # noqa: E402
+from quorate.protocol.zookeeper_client import Part, create, get, set_data  # noqa: E402
+from support.server_trio import Trio  # noqa: E402
+
+WARM_ROUNDS, ROUNDS = 5, 10
+VALUE = b"x" * 128
+HANDSHAKE_REPLY_BYTES = 36
+INLINED_SINCE_3_12 = ("<listcomp>", "<setcomp>", "<dictcomp>")
+
+WORKLOADS: dict[str, tuple[str, int, int]] = {
+    "setData, 1 client": ("set", 1, 1),
+    "setData, 16 clients": ("set", 16, 1),
+    "setData, 16 clients with 16 outstanding": ("set", 16, 16),
+    "create, 16 clients": ("create", 16, 1),
+    "getData, 16 clients": ("get", 16, 1),
+    "getData, 16 clients with 16 outstanding": ("get", 16, 16),
+}
+
+
+def requests(kind: str, client: int, first: int, count: int) -> bytes:
+    """So many frames of one client; ``first`` makes names new."""
+    path = b"/cost-%d" % client
+    parts: list[Part] = []
+    for number in range(first, first + count):
+        if kind == "create":
+            parts.append(create(b"%s/%06d" % (path, number), VALUE))
+        elif kind == "set":
+            parts.append(set_data(path, VALUE))
+        else:
+            parts.append(get(OpCode.GET_DATA, path))
+    return b"".join(part.frame(first + place) for place, part in enumerate(parts))
+
+
+def check_answers(data: bytes) -> None:
+    """A request that fails costs little, and would look like progress."""
+    while data:
+        length = int.from_bytes(data[:4])
+        reply, data = data[: 4 + length], data[4 + length :]
+        error = int.from_bytes(reply[16:20], signed=True)
+        assert error == 0 or length == HANDSHAKE_REPLY_BYTES, error
+
+
+class Counting:
+    """A trio of servers, and what its turns and its code amount to."""
+
+    def __init__(self) -> None:
+        self.counts: Counter[str] = Counter()
+        self.trio = Trio(self._turn)
+
+    def _turn(self, turn: Any) -> None:
+        entries = [entry for step in turn.persists for entry in step.entries]
+        for _, data in turn.writes:
+            check_answers(data)
+        self.counts["turns"] += 1
+        self.counts["writes"] += len(turn.writes)
+        self.counts["messages"] += len({peer for peer, _, _ in turn.sends})
+        self.counts["syncs"] += bool(turn.persists)
+        self.counts["bytes sent"] += sum(len(payload) for _, _, payload in turn.sends)
+        self.counts["bytes stored"] += sum(len(entry.payload) for entry in entries)
+
+    def _trace(self, frame: FrameType, event: str, _: object) -> Any:
+        """Count calls and instructions, but not those of the tests that drive the servers."""
+        if event == "call":
+            if frame.f_code.co_filename.startswith(TESTS):
+                return None
+            frame.f_trace_lines, frame.f_trace_opcodes = False, True
+            if frame.f_code.co_name not in INLINED_SINCE_3_12:
+                self.counts["calls"] += 1
+        elif event == "opcode":
+            self.counts["instructions"] += 1
+        return self._trace
+
+    def measure(self, kind: str, connections: int, window: int) -> dict[str, float]:
+        """Per operation, after some rounds that nobody counts."""
+        clients = self.trio.connect(connections)
+        for number, client in enumerate(clients):
+            self.trio.ask(client, create(b"/cost-%d" % number, VALUE))
+        for number in range(WARM_ROUNDS + ROUNDS):
+            chunks = [requests(kind, c, number * window, window) for c in range(connections)]
+            if number == WARM_ROUNDS:
+                self.counts.clear()
+            sys.settrace(self._trace if number >= WARM_ROUNDS else None)
+            for (server, connection), chunk in zip(clients, chunks, strict=True):
+                server.client_received(connection, chunk)
+            self.trio.settle()
+            sys.settrace(None)
+        operations = ROUNDS * connections * window
+        return {name: round(count / operations, 2) for name, count in sorted(self.counts.items())}
+
+
+def count_all() -> dict[str, dict[str, float]]:
+    """Every workload on servers of its own."""
+    return {name: Counting().measure(*workload) for name, workload in WORKLOADS.items()}
+
+
+def accepted(old: dict[str, Any], counts: dict[str, float], python: str) -> dict[str, Any]:
+    """The new baseline of one workload.
+
+    Instructions of other versions of Python stay if nothing else has changed; otherwise they are
+    those of code that is gone, and these versions are judged by the other counts until somebody
+    accepts with them too.
+    """
+    before = old.get("instructions", {})
+    now = counts["instructions"]
+    same = old == counts | {"instructions": before} and before.get(python, now) == now
+    instructions = (before if same else {}) | {python: now}
+    return counts | {"instructions": dict(sorted(instructions.items()))}
+
+
+def accept(found: dict[str, dict[str, float]]) -> None:
+    """Write the baseline."""
+    old = json.loads(BASELINE.read_text(encoding="utf-8")) if BASELINE.exists() else {}
+    new = {name: accepted(old.get(name, {}), counts, PYTHON) for name, counts in found.items()}
+    BASELINE.write_text(json.dumps(new, indent=2) + "\n", encoding="utf-8")
+
+
+def main() -> None:
+    if os.environ.get("PYTHONHASHSEED") != "0":  # the order in sets may change what is done
+        os.execve(sys.executable, [sys.executable, *sys.argv], os.environ | {"PYTHONHASHSEED": "0"})
+    found = count_all()
+    if "--accept" in sys.argv:
+        accept(found)
+    print(json.dumps(found, indent=2))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,45 @@
+"""Which Python ``make`` takes."""
+
+from __future__ import annotations
+
+import runpy
+
+import pytest
+
+from support import ROOT
+
+SCRIPT = ROOT / "deploy" / "make_venv.py"
+SLOW, QUICK, OLD, BARE = "/a/python3", "/b/python3", "/c/python3", "/d/python3"
+ANSWERS = {
+    SLOW: ((3, 13), True, 0.015, "/a"),
+    QUICK: ((3, 11), True, 0.010, "/b"),
+    OLD: ((3, 10), True, 0.001, "/c"),
+    BARE: ((3, 12), False, 0.001, "/d"),
+}
+
+
+def choose(*found: str, wanted: str | None = None) -> tuple[str, str]:
+    script = runpy.run_path(str(SCRIPT))["choose"]
+    script.__globals__.update(ask=ANSWERS.get, candidates=lambda: found)
+    return script(wanted)
+
+
+def test_the_usual_python_is_taken_unless_another_is_much_quicker() -> None:
+    """One that is too old or lacks venv is no candidate, however quick."""
+    assert choose(QUICK, SLOW) == (QUICK, "")
+    assert choose(OLD, BARE, SLOW, QUICK) == (QUICK, f", which was built to run faster than {SLOW}")
+
+
+def test_a_python_that_is_named_is_taken() -> None:
+    """Nothing is compared then."""
+    assert choose(QUICK, wanted=SLOW) == (SLOW, "")
+
+
+@pytest.mark.parametrize(
+    ("found", "words"),
+    [((OLD, BARE), "apt install"), ((OLD,), "3.11 or newer"), ((), "make PYTHON=")],
+)
+def test_who_has_none_is_told_what_to_do(found: tuple[str, ...], words: str) -> None:
+    """The advice fits what is missing."""
+    with pytest.raises(SystemExit, match=words):
+        choose(*found)

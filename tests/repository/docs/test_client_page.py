@@ -1,0 +1,39 @@
+"""docs/client.md and docs/locks.md are executed, and name everything that the client has."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+import quorate
+from quorate import client
+from repository.docs.test_readme import WITH_AWAIT, blocks, promised_output, run
+from support import ROOT
+from support.local_cluster import local_cluster, on_ports
+
+PAGES = [ROOT / "docs" / "client.md", ROOT / "docs" / "locks.md"]
+STRICT = [WITH_AWAIT[0], "-X", "dev", "-W", "error", *WITH_AWAIT[1:]]
+
+
+@pytest.mark.process
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+def test_every_block_of_the_page_does_what_it_says(page: Path, tmp_path: Path) -> None:
+    """The blocks run in order, as at one prompt, and print exactly what the page promises."""
+    program = "\n".join(blocks(page.read_text(encoding="utf-8"), "python"))
+    promised = promised_output(program)
+    assert len(promised) > 10
+    with local_cluster(tmp_path) as base_port:
+        out = run(STRICT, input=on_ports(program, base_port))
+    assert out.splitlines() == promised
+
+
+def test_the_page_names_everything() -> None:
+    """The page mentions every public method, class and error."""
+    text = "".join(page.read_text(encoding="utf-8") for page in PAGES)
+    methods = [name for name in vars(client.Client) if not name.startswith("_")]
+    assert len(methods) > 20
+    missing = [name for name in [*methods, *client.__all__] if not re.search(rf"\b{name}\b", text)]
+    assert missing == []
+    assert all(getattr(quorate, name) is getattr(client, name) for name in client.__all__)

@@ -1,0 +1,183 @@
+"""Runs the examples of README.md and docs/tutorial.md, and checks the links of all pages.
+
+``make up`` is replaced by the same cluster on free ports. ``make test`` is only dry-run, because it
+includes this test. Every other block runs as written.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import statistics
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from results import DIRECTORY, Results, median, ratios
+
+from support import ROOT
+from support.harness import environment, quorate_command
+from support.local_cluster import local_cluster, on_ports
+
+BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+LINK = re.compile(r"\]\(([^)#:]*)(?:#([^)]*))?\)")
+PAGES = sorted(
+    str(page.relative_to(ROOT))
+    for folder in (".", "docs", "bench", "examples", "deploy")
+    for page in (ROOT / folder).glob("*.md")
+)
+BLOCK_SECONDS_MAX = 60
+WITH_AWAIT = [sys.executable, str(ROOT / "tests" / "support" / "run_with_await.py")]
+
+
+def blocks(text: str, language: str) -> list[str]:
+    """Code blocks of one language, in the order of the page."""
+    return [code for name, code in BLOCK.findall(text) if name == language]
+
+
+def promised_output(python: str) -> list[str]:
+    """What the page says a ``print`` gives: the comment behind it."""
+    return re.findall(r"^\s*print\(.*\)  +# (.*)$", python, re.MULTILINE)
+
+
+def anchors(page: Path) -> set[str]:
+    """The link targets that a page's headings define."""
+    text = BLOCK.sub("", page.read_text(encoding="utf-8"))
+    headings = re.findall(r"^#+ (.*)$", text, re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def run(command: list[str], **options: str) -> str:
+    done = subprocess.run(
+        command,
+        cwd=ROOT,
+        env=environment(),
+        input=options.get("input"),
+        capture_output=True,
+        text=True,
+        timeout=BLOCK_SECONDS_MAX,
+        check=False,
+    )
+    assert done.returncode == 0, f"{command}\n{done.stdout}{done.stderr}"
+    return done.stdout
+
+
+@pytest.fixture(scope="module")
+def readme() -> str:
+    return (ROOT / "README.md").read_text(encoding="utf-8")
+
+
+@pytest.fixture(scope="module")
+def tutorial() -> str:
+    return (ROOT / "docs" / "tutorial.md").read_text(encoding="utf-8")
+
+
+@pytest.fixture(scope="module")
+def base_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
+    with local_cluster(tmp_path_factory.mktemp("readme")) as port:
+        yield port
+
+
+@pytest.mark.process
+def test_python_blocks_run_in_order_and_print_what_they_promise(
+    readme: str, tutorial: str, base_port: int
+) -> None:
+    """The first lock and the kazoo lock work as shown (ZK-12, RF-1)."""
+    program = "\n".join(blocks(readme, "python"))
+    out = run([sys.executable, "-"], input=on_ports(program, base_port))
+    assert out.splitlines() == promised_output(program) != []
+    program = "\n".join(blocks(tutorial, "python"))
+    assert "lock held" in run([sys.executable, "-"], input=on_ports(program, base_port))
+
+
+@pytest.mark.process
+def test_shell_blocks_run(tutorial: str, base_port: int, tmp_path: Path) -> None:
+    """Every shell block of the tutorial runs as written and exits 0 (PL-12)."""
+    commands = blocks(tutorial, "sh")
+    assert len(commands) >= 2
+    admin = ",".join(f"127.0.0.1:{base_port + 200 + k}" for k in range(3))
+    for command in commands:
+        text = command.replace(".venv/bin/quorate", shlex.join(quorate_command()))
+        text = text.replace("quorate-data", shlex.quote(str(tmp_path)))
+        text = f"export QUORATE_ADMIN={admin}\n{text}"
+        assert run(["/bin/sh", "-euc", on_ports(text, base_port)]).strip()
+
+
+def test_the_two_commands_of_the_page_are_what_make_does(readme: str) -> None:
+    """``make up`` is ``quorate up``, and ``make test`` runs every check that the page names."""
+    lines = "".join(blocks(readme, "sh")).splitlines()
+    commands = [line.partition("#")[0].strip() for line in lines]
+    assert commands == ["git clone ADDRESS quorate && cd quorate", "make up", "make test"]
+    assert "quorate up" in run(["make", "--dry-run", "up"])
+    recipe = run(["make", "--dry-run", "test"])
+    steps = ("ruff check", "ruff format --check", "mypy", "lint-imports", "pytest", "conformance")
+    assert [step for step in steps if step not in recipe] == []
+
+
+def test_headline_figures_match_the_stored_results(readme: str) -> None:
+    """The README quotes medians and paired ratios from bench/results."""
+    compared = Results.read(DIRECTORY / "compare.jsonl")
+    failover = Results.read(DIRECTORY / "failover.jsonl")
+    writes = Results({}, compared.where(title="setData 128 B"))
+    systems = ("quorate", "zookeeper")
+    figures = [f"{median(writes.where(system='quorate', load='256x1'), 'ops_s'):,.0f} durable"]
+    for load in ("256x1", "1x1"):
+        ours, theirs = (writes.where(system=system, load=load) for system in systems)
+        figures.append(f"{statistics.median(ratios(ours, theirs)):.2f} times")
+    figures += [f"{median(failover.where(system=s, way='kill'), 'gap_ms'):.0f} ms" for s in systems]
+    text = " ".join(readme.split())
+    assert [figure for figure in figures if f" {figure}" not in text] == []
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_links_lead_somewhere(page: str) -> None:
+    """Relative links of the pages name files and headings that exist."""
+    text = (ROOT / page).read_text(encoding="utf-8")
+    for name, anchor in LINK.findall(text):
+        target = (ROOT / page).parent / name if name else ROOT / page
+        assert target.exists(), name
+        assert not anchor or anchor in anchors(target), f"{name}#{anchor}"
+
+
+def test_files_named_in_architecture_exist() -> None:
+    """ARCHITECTURE.md names only files that exist."""
+    text = (ROOT / "ARCHITECTURE.md").read_text(encoding="utf-8")
+    named = sorted(set(re.findall(r"`((?:[a-z]+/)+(?:[a-z_-]+\.\w+)?)`", text)))
+    assert len(named) > 20
+    bases = (ROOT, ROOT / "src" / "quorate", ROOT / "src" / "quorate" / "consensus")
+    assert [name for name in named if not any((base / name).exists() for base in bases)] == []
+
+
+def test_blocks_and_promises_are_found() -> None:
+    """The reader of pages sees what it should, so that an empty page cannot pass."""
+    page = "```sh\nmake up\n```\ntext\n```python\nprint(1)  # 1\nx = 2  # no output\n```\n"
+    assert blocks(page, "sh") == ["make up\n"]
+    assert promised_output(blocks(page, "python")[0]) == ["1"]
+
+
+def test_settings_on_the_operations_page_are_accepted(tmp_path: Path) -> None:
+    """The TOML file that docs/operations.md shows is read without complaint."""
+    from quorate.node.settings.sources import load_settings
+
+    text = (ROOT / "docs" / "operations.md").read_text(encoding="utf-8")
+    (shown,) = blocks(text, "toml")
+    path = tmp_path / "quorate.toml"
+    path.write_text(shown)
+    settings = load_settings({}, {}, path)
+    assert settings.node_id == 1
+    assert len(settings.cluster) == 3
+
+
+def test_settings_of_the_security_page_are_accepted(tmp_path: Path) -> None:
+    """The TOML file that docs/security.md shows is one that a node takes."""
+    from quorate.node.settings.sources import load_settings
+
+    text = (ROOT / "docs" / "security.md").read_text(encoding="utf-8")
+    (shown,) = blocks(text, "toml")
+    path = tmp_path / "quorate.toml"
+    path.write_text(shown)
+    tls = load_settings({"id": "1", "data": str(tmp_path)}, {}, path).tls
+    assert tls.peer_tls == "require"
+    assert tls.client_tls == "mutual"

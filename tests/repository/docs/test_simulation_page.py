@@ -1,0 +1,49 @@
+"""docs/simulation.md says what the code does: its tables, its scenario, its commands."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+
+from quorate.simulation.scenario import parse_scenario
+from quorate.simulation.trial import Failure, attempt, workload_of_machine
+from quorate.simulation.workloads.machines import load_machine_test
+from support import ROOT
+
+PAGE = ROOT / "docs" / "simulation.md"
+BANK = ROOT / "examples" / "bank" / "test_bank.py"
+
+
+def page() -> str:
+    return PAGE.read_text(encoding="utf-8")
+
+
+def blocks(language: str) -> list[str]:
+    return re.findall(rf"^```{language}\n(.*?)^```$", page(), re.MULTILINE | re.DOTALL)
+
+
+def test_tables_are_those_of_the_code() -> None:
+    """Kinds, actions and properties are as the code declares them.
+
+    Asked in a process of its own, where no test has declared any.
+    """
+    script = (
+        "import sys; sys.path.insert(0, sys.argv[1]); import simulation_page as p;"
+        "sys.exit(p.renewed(p.PAGE.read_text()) != p.PAGE.read_text())"
+    )
+    done = subprocess.run([sys.executable, "-c", script, str(ROOT / "tools")], check=False)
+    assert done.returncode == 0, "write the tables again: python tools/simulation_page.py"
+
+
+def test_the_scenario_on_the_page_fails_as_it_says() -> None:
+    """The small scenario breaks the property that the page names, and not for the sound bank."""
+    (text,) = blocks("scenario")
+    scenario = parse_scenario(text, "page")
+    verdicts = [
+        attempt(scenario, workload_of=workload_of_machine(load_machine_test(f"{BANK}:{name}")))
+        for name in ("FORGETFUL", "BANK")
+    ]
+    assert isinstance(verdicts[0], Failure)
+    assert f"VIOLATION in seed 17: {verdicts[0].broken.name}" in page()
+    assert not isinstance(verdicts[1], Failure)

@@ -1,0 +1,149 @@
+"""The client's session machine on simulated nodes whose power is cut while it writes and watches.
+
+The very same ``SessionCore`` runs below ``quorate.connect``; here time, network and nodes are
+virtual, and the nodes are judged as in every simulation.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from quorate.client.core import in_doubt_writes
+from quorate.client.core.requests import sync
+from quorate.client.errors import OutcomeUnknown
+from quorate.client.values import EventKind, State
+from quorate.protocol import connection
+from quorate.protocol.zookeeper import OpCode
+from support.ensemble_stories import agree, run_steps, started
+from support.virtual_session import VirtualSession, disturb
+
+WRITES = 120
+SEEDS = range(8)
+
+
+def numbers_below(ensemble, path):
+    """The data of a znode's children, in the order of their names, as the nodes have them."""
+    agree(ensemble)
+    znodes = ensemble.hosts[1].core.service.tree.znodes
+    prefix = path.encode() + b"/"
+    return [int(znodes[key].data) for key in sorted(znodes) if key.startswith(prefix)]
+
+
+def writes_over_crashes(seed, **settings):
+    """Sequential creates, several under way at a time, while nodes lose power."""
+    ensemble = started(seed)
+    client = VirtualSession(ensemble, **settings)
+    client.wait(client.create("/q"))
+    asked = []
+
+    def act(step):
+        client.poll()
+        if len(asked) < WRITES and len(client.core.traffic) < 6:
+            asked.append(client.create("/q/n-", b"%d" % len(asked), sequential=True))
+            client.poll()
+        disturb(ensemble, step, client)
+
+    run_steps(ensemble, 1_500, act)
+    client.settle()
+    return ensemble, client, asked
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_zk_3_numbered_writes_survive_every_crash_once_and_in_order(seed):
+    """Each create is answered with success, happened once, and in the order of the calls (ZK-3)."""
+    ensemble, client, asked = writes_over_crashes(seed)
+    assert client.core.traffic.numbering.known
+    assert client.connections > 1
+    assert [client.outcome(request)[1] for request in asked] == [None] * len(asked)
+    assert numbers_below(ensemble, "/q") == list(range(len(asked)))
+    assert State.LOST not in client.states
+
+
+def test_ordinary_writes_are_done_at_most_once_and_say_what_they_know(monkeypatch):
+    """Without numbers (ZooKeeper) no write is doubled, and success and failure are both true."""
+    proofs = []
+
+    def spy(request, stat, judge=in_doubt_writes.has_not_happened):
+        proofs.append(judge(request, stat))
+        return proofs[-1]
+
+    monkeypatch.setattr(in_doubt_writes, "has_not_happened", spy)
+    unknown = 0
+    for seed in SEEDS:
+        ensemble, client, asked = writes_over_crashes(seed, exactly_once=False)
+        times = Counter(numbers_below(ensemble, "/q"))
+        for number, request in enumerate(asked):
+            _, error = client.outcome(request)
+            if error is None:
+                assert times[number] == 1
+            else:
+                assert isinstance(error, OutcomeUnknown)
+                assert times[number] <= 1
+                unknown += 1
+    assert unknown > 0
+    assert set(proofs) == {True, False}
+
+
+def test_a_service_without_numbered_writes_is_recognised(monkeypatch):
+    """One that answers "unimplemented" gets the same writes again as ordinary ones, once each."""
+    monkeypatch.delitem(connection._PIECES, int(OpCode.ONCE))
+    ensemble = started(1)
+    client = VirtualSession(ensemble)
+    asked = [
+        client.create("/a"),
+        *(client.create("/a/n-", b"%d" % n, sequential=True) for n in range(9)),
+    ]
+    client.settle()
+    assert client.core.traffic.numbering.known is False
+    assert [client.outcome(request)[1] for request in asked] == [None] * 10
+    assert numbers_below(ensemble, "/a") == list(range(9))
+
+
+def unexplained(events, changes):
+    """Changes without an event of their own, and without a ``MISSED`` in its place."""
+    missing, place = [], 0
+    for zxid in changes:
+        here = [n for n, event in enumerate(events) if event.zxid == zxid]
+        if here:
+            place = here[0]
+            continue
+        later = (n for n, event in enumerate(events) if event.zxid > zxid)
+        between = events[place : next(later, len(events))]
+        if not any(event.kind is EventKind.MISSED for event in between):
+            missing.append(zxid)
+    return missing
+
+
+@pytest.mark.parametrize("recursive", [False, True])
+def test_zk_7_watches_lose_nothing_in_silence(recursive):
+    """Over crashes each change is told, or ``MISSED`` stands where it would have been (ZK-7)."""
+    gaps = told = 0
+    for seed in SEEDS:
+        ensemble = started(seed)
+        watcher = VirtualSession(ensemble, name="watcher")
+        writer = VirtualSession(ensemble, name="writer")
+        writer.wait(writer.create("/w"))
+        inbox = watcher.watch("/w", recursive=recursive)
+        asked = []
+
+        def act(step, watcher=watcher, writer=writer, asked=asked, ensemble=ensemble):
+            watcher.poll()
+            writer.poll()
+            if len(writer.core.traffic) == 0 and step < 1_400:
+                asked.append(writer.set("/w", b"%d" % step))
+            disturb(ensemble, step, watcher)
+
+        run_steps(ensemble, 1_800, act)
+        writer.settle()
+        watcher.wait(watcher.submit(sync(b"/", "/")))
+        last = watcher.wait(watcher.get("/w"))
+        changes = [writer.outcome(request)[0].mzxid for request in asked]
+        events = list(inbox.items)
+        assert last.stat.mzxid == changes[-1]
+        told += len({event.zxid for event in events} & set(changes))
+        gaps += sum(event.kind is EventKind.MISSED for event in events)
+        assert unexplained(events, changes) == []
+    assert told > 100
+    assert gaps > 0

@@ -1,0 +1,140 @@
+"""The lessons of ``quorate learn`` say what the code does, and fail if it does something else."""
+
+import re
+from xml.etree import ElementTree as ET
+
+import pytest
+from click.testing import CliRunner
+
+from quorate.cli.learn import terminal
+from quorate.cli.main import cli
+from quorate.errors import InvariantBroken, UsageError
+from quorate.simulation.learn.catalogue import EXPERIMENTS, LESSONS, STORIES, lesson_named
+from quorate.simulation.learn.figures import Bar, Bars, draw
+from quorate.simulation.learn.scripted_run import ScriptedRun
+from quorate.simulation.learn.story import Step, narrate, tell
+from support import ROOT
+
+DOCS = ROOT / "docs"
+each_story = pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
+
+
+def learn(*arguments):
+    result = CliRunner().invoke(cli, ["learn", *map(str, arguments)], catch_exceptions=False)
+    assert result.exit_code == 0
+    return result.output
+
+
+@each_story
+@pytest.mark.parametrize(("seed", "latency_us"), [(1, 12_000), (2, 5_000), (3, 16_000)])
+def test_story_holds_whatever_the_seed_and_latency(story, seed, latency_us):
+    """Ten steps of two sentences happen in order, and only the mutant violates a property."""
+    real, broken = tell(story, seed, latency_us)
+    assert len(real.moments) == 10
+    assert real.violation is None
+    assert broken.violation is not None
+    for moment in real.moments + broken.moments:
+        assert re.fullmatch(r"[^.?]+[.?] [^.?]+[.?]", f"{moment.what} {moment.why}")
+
+
+@each_story
+def test_the_mutants_script_breaks_nothing_in_the_real_code(story):
+    """The violation comes from the missing rule, not from the script."""
+    with pytest.raises(InvariantBroken, match="the run never reached"):
+        narrate(ScriptedRun(story.scenario), story.mutant_script)
+
+
+def test_a_story_fails_when_the_engine_changes():
+    """An engine that commits old entries by counting makes a step of Figure 8 untrue."""
+    story = lesson_named("figure-8")
+    with story.mutant.applied(), pytest.raises(InvariantBroken, match="still does not commit"):
+        narrate(ScriptedRun(story.scenario), story.script)
+
+
+@pytest.mark.parametrize("change", [{"property": "log matching"}, {"holds": lambda: False}])
+def test_a_story_fails_when_its_mutant_breaks_something_else(change):
+    """The last step must name the violated property and describe the state."""
+    story = lesson_named("election")
+
+    def script(run):
+        for step in story.mutant_script(run):
+            yield step if isinstance(step, Step) else step._replace(**change)
+
+    with pytest.raises(InvariantBroken):
+        tell(story._replace(mutant_script=script))
+
+
+@pytest.mark.parametrize("experiment", EXPERIMENTS, ids=lambda each: each.name)
+def test_experiment_supports_its_conclusion(experiment, capsys):
+    """Each one confirms its conclusion, and has a picture and a text."""
+    result = experiment.run(lambda _: None)
+    picture = draw(experiment.title, result.figures, result.columns)
+    terminal.show_result(experiment, result)
+    text, drawn = capsys.readouterr().out, list(ET.fromstring(picture).itertext())
+    assert result.figures
+    assert all(figure.title in text and figure.title in drawn for figure in result.figures)
+
+
+def test_an_experiment_fails_when_the_code_contradicts_it(monkeypatch):
+    """If classes were no longer checked, the lesson on determinism would not claim it."""
+    monkeypatch.setattr("quorate.simulation.learn.experiments.state_machines.register", id)
+    with pytest.raises(InvariantBroken, match="contradicts its conclusion"):
+        lesson_named("determinism").run(lambda _: None)
+
+
+def test_text_in_a_picture_stays_text():
+    """Markup in a label is escaped, and bars of zero can be drawn."""
+    picture = draw('"<', [Bars("<b>", [Bar("a & b", 0, "</svg>")])])
+    assert {"<b>", "a & b", "</svg>"} <= set(ET.fromstring(picture).itertext())
+
+
+def test_every_theory_point_has_a_lesson_and_every_lesson_is_listed():
+    """The command and docs/theory.md name all lessons, the page with their points."""
+    assert len({lesson_named(f"th-{number}").name for number in range(1, 15)}) == 14
+    listed, page = learn(), (DOCS / "theory.md").read_text(encoding="utf-8")
+    for lesson in LESSONS:
+        assert f"  {lesson.name} " in listed
+        (row,) = re.findall(rf"^\| `quorate learn {lesson.name}` .*", page, re.MULTILINE)
+        assert lesson.point in row
+
+
+def test_a_story_in_the_terminal(monkeypatch):
+    """It shows logs, clients and the mutant, within 80 columns and without waiting for a key."""
+    monkeypatch.setenv("COLUMNS", "80")
+    text = learn("Log", "repair")
+    assert re.search(r"node 1 \* +leader +1 +1 +\[1 123\] +\[1 x=1\] +\(1 x=2\) +\(1 x=3\)", text)
+    assert "client at node 1: write x 2 -> outcome unknown" in text
+    assert text.index("10/10") < text.index("What breaks") < text.index('"log matching"')
+    assert max(map(len, (text + learn("membership")).splitlines())) <= 80
+
+
+def test_a_reader_steps_with_keys_and_quits_with_q(monkeypatch, capsys):
+    """Each key shows one more step."""
+    monkeypatch.setattr("click.getchar", iter("\r q").__next__)
+    terminal.show_story(STORIES[0], *tell(STORIES[0]), pauses=True)
+    assert re.findall(r"(\d+)/\d+  ", capsys.readouterr().out) == ["1", "2", "3"]
+
+
+def test_open_hands_the_page_to_a_browser(tmp_path, monkeypatch):
+    """The files are written, and without a browser the user is told so."""
+    opened = []
+    monkeypatch.setattr("webbrowser.open", opened.append)
+    page, picture = tmp_path / "new" / "a.html", tmp_path / "a.svg"
+    assert "found no browser" in learn("th-8", "--open", "--html", page, "--svg", picture)
+    assert opened == [page.as_uri()]
+    assert picture.read_bytes() in page.read_bytes()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "words"),
+    [
+        (["elektion"], "did you mean election"),
+        ([""], "there is no lesson"),
+        (["--open"], "name a lesson"),
+        (["cap", "--svg", "cap.svg"], "use --html"),
+    ],
+)
+def test_mistakes_are_explained(arguments, words):
+    """A wrong name or option gets an error that says what to do."""
+    with pytest.raises(UsageError, match=words):
+        learn(*arguments)

@@ -1,0 +1,69 @@
+"""A local cluster started as README.md says (``quorate up``), but on free ports.
+
+kazoo's ``start`` is the readiness check: it returns when a node serves, or times out.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from kazoo.client import KazooClient
+
+from support.harness import environment, quorate_command
+from support.ports import free_base_port
+
+START_SECONDS_MAX = 20
+STOP_SECONDS_MAX = 20
+README_PORTS = re.compile(r":(2[123]8[1-4])\b")  # clients', nodes' and admin ports of four nodes
+
+
+def on_ports(text: str, base_port: int) -> str:
+    """``text`` with the ports of README.md replaced by those of this cluster."""
+    return README_PORTS.sub(lambda port: f":{base_port + int(port[1]) - 2181}", text)
+
+
+@contextmanager
+def local_cluster(directory: Path, *flags: str) -> Iterator[int]:
+    """Run ``quorate up`` until the block ends; gives the base port. It must stop cleanly."""
+    base_port = free_base_port()
+    log = directory / "up.log"
+    command = quorate_command("up", "--dir", str(directory / "data"), "--base-port", str(base_port))
+    with log.open("wb") as out:
+        up = subprocess.Popen(
+            [*command, *flags],
+            cwd=directory,
+            env=environment(),
+            stdin=subprocess.DEVNULL,
+            stdout=out,
+            stderr=subprocess.STDOUT,
+            start_new_session=True,
+        )
+    try:
+        _wait_until_it_serves(base_port, log)
+        yield base_port
+        os.kill(up.pid, signal.SIGINT)  # Ctrl-C
+        assert up.wait(STOP_SECONDS_MAX) in (0, 130), log.read_text(errors="replace")[-3000:]
+    finally:
+        with suppress(ProcessLookupError):
+            os.killpg(up.pid, signal.SIGKILL)
+        up.wait()
+
+
+def _wait_until_it_serves(base_port: int, log: Path) -> None:
+    client = KazooClient(on_ports("127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183", base_port))
+    try:
+        client.start(timeout=START_SECONDS_MAX)
+    except client.handler.timeout_exception:
+        words = log.read_text(errors="replace")[-3000:]
+        raise AssertionError(
+            f"no node serves after {START_SECONDS_MAX} s; `quorate up` said:\n{words}"
+        ) from None
+    finally:
+        client.stop()
+        client.close()

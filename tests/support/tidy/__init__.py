@@ -1,0 +1,1 @@
+"""The coding rules: functions from a parsed file to its findings."""

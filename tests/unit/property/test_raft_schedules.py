@@ -1,0 +1,43 @@
+"""Random schedules: loss, delay, reordering, duplication, crashes, partitions, slow disks.
+
+RA-1: the five properties of Fig. 3 hold after every step, and after the faults stop the cluster
+elects a leader, commits and agrees. The seed is the whole identity of a run.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from support.raft_schedule import Schedule
+
+SEEDS = 100
+
+
+@pytest.mark.parametrize("block", range(10))
+def test_ra_1_random_schedules_keep_fig_3_and_recover(block: int) -> None:
+    """RA-1: no fault schedule breaks Fig. 3, and once faults stop all nodes agree."""
+    for seed in range(block * SEEDS // 10, (block + 1) * SEEDS // 10):
+        schedule = Schedule(seed)
+        try:
+            schedule.run()
+        except AssertionError as error:
+            last = "\n".join(schedule.cluster.events[-15:])
+            raise AssertionError(f"seed {seed}: {error}\n{last}") from error
+
+
+@pytest.mark.parametrize("log_memory_bytes", [0, 20])
+def test_ra_1_random_schedules_with_next_to_no_log_in_memory(log_memory_bytes: int) -> None:
+    """RA-1, RA-6: whoever lags is served from the disk, and everything holds as before."""
+    read = 0
+    for seed in range(1000, 1030):
+        schedule = Schedule(seed, log_memory_bytes=log_memory_bytes)
+        schedule.run()
+        read += schedule.cluster.entries_read
+    assert read > 100
+
+
+@pytest.mark.parametrize("no_space_percent", [50, 95])
+def test_ra_1_random_schedules_with_votes_written_ahead_of_entries(no_space_percent: int) -> None:
+    """RA-1: disks that often have space for terms and votes only."""
+    for seed in range(2000, 2040):
+        Schedule(seed, no_space_percent=no_space_percent).run()
