@@ -1,13 +1,24 @@
-"""Operating it: damage, recovery, guarded operations, disagreement."""
+"""Operating it: damage, recovery, guarded operations, disagreement, failover and status."""
 
 from __future__ import annotations
+
+from statistics import median
 
 import pytest
 
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import check, create, delete, get, multi, set_data
+from quorate.service.server import ServerSettings
 from quorate.simulation.properties import Violation
-from support.ensemble_stories import SMALL_SNAPSHOTS, agree, crash_and_restart, started, trees
+from support.ensemble_stories import (
+    SMALL_SNAPSHOTS,
+    agree,
+    crash_and_restart,
+    cut_off,
+    followers,
+    started,
+    trees,
+)
 from support.virtual_client import Client, RoamingClient, sync
 
 NO_NODE, BAD_VERSION, NODE_EXISTS, UNDONE = -101, -103, -110, -2
@@ -184,3 +195,47 @@ def test_pl_8_node_whose_state_was_corrupted_is_the_one_that_stops(victim: int) 
     with pytest.raises(Violation, match=rf"node {victim} stops: state digest .* odd one out"):
         for number in range(200):
             client.call(set_data(b"/n", b"%d" % number))
+
+
+# ---- PL-12 -------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("fault", ["crash", "silence"])
+def test_pl_12_the_tolerated_failures_fall_with_each_lost_voter(fault: str) -> None:
+    """PL-12: five voters tolerate 2, 1 and 0 more failures while writes succeed, then 2 again."""
+    ensemble = started(1, nodes=5)
+    client = RoamingClient(ensemble, ensemble.leader(), 40_000)
+
+    def tolerated() -> tuple[int, int]:
+        ensemble.world.run(2_000_000)  # a silent node is missed after an election timeout
+        assert client.ask(set_data(b"/", b"still served")).error == 0
+        status = ensemble.hosts[ensemble.leader()].core.status()
+        return status["failures_tolerated"], status["failures_tolerated_when_whole"]
+
+    told, lost = [tolerated()], []
+    for node in followers(ensemble)[:2]:
+        lost.append(node)
+        if fault == "crash":
+            ensemble.crash(node)
+        else:
+            cut_off(ensemble, *lost)
+        told.append(tolerated())
+    agree(ensemble)
+    assert [*told, tolerated()] == [(2, 2), (1, 2), (0, 2), (2, 2)]
+
+
+# ---- failover ----------------------------------------------------------------------------------
+
+
+def test_a_leader_crash_costs_far_less_than_an_election_timeout() -> None:
+    """Followers see its connections close, so a write waits under 100 ms of virtual time."""
+    waits_us = []
+    for seed in range(9):
+        ensemble = started(seed, settings=ServerSettings())
+        client = Client(ensemble, followers(ensemble)[0]).ready()
+        client.call(create(b"/n"))
+        ensemble.crash(ensemble.leader())
+        crashed_us = ensemble.world.now_us
+        assert client.call(set_data(b"/n", b"x")).error == 0
+        waits_us.append(ensemble.world.now_us - crashed_us)
+    assert median(waits_us) < 100_000, waits_us
