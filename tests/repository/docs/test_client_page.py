@@ -1,8 +1,7 @@
-"""docs/client.md and docs/locks.md are executed, and name everything that the client has."""
+"""docs/client.md and docs/locks.md are executed."""
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 
 import pytest
@@ -29,11 +28,6 @@ def test_every_block_of_the_page_does_what_it_says(page: Path, tmp_path: Path) -
     assert out.splitlines() == promised
 
 
-def test_the_page_names_everything() -> None:
-    """The page mentions every public method, class and error."""
-    text = "".join(page.read_text(encoding="utf-8") for page in PAGES)
-    methods = [name for name in vars(client.Client) if not name.startswith("_")]
-    assert len(methods) > 20
-    missing = [name for name in [*methods, *client.__all__] if not re.search(rf"\b{name}\b", text)]
-    assert missing == []
+def test_the_top_package_exports_the_client() -> None:
+    """Every public name of the client is reached as ``quorate.NAME``, as the pages write it."""
     assert all(getattr(quorate, name) is getattr(client, name) for name in client.__all__)

@@ -94,7 +94,7 @@ def test_python_blocks_run_in_order_and_print_what_they_promise(
 
 @pytest.mark.process
 def test_shell_blocks_run(tutorial: str, base_port: int, tmp_path: Path) -> None:
-    """Every shell block of the tutorial runs as written and exits 0 (PL-12)."""
+    """Every shell block of the tutorial runs as written and exits 0."""
     commands = blocks(tutorial, "sh")
     assert len(commands) >= 2
     admin = ",".join(f"127.0.0.1:{base_port + 200 + k}" for k in range(3))

@@ -1,4 +1,4 @@
-"""The import contracts of pyproject.toml hold, and each of them can break."""
+"""Each import contract of pyproject.toml can break. That they hold is checked by ``make``."""
 
 from __future__ import annotations
 
@@ -27,36 +27,22 @@ PLANTED = {
 }
 
 
-def lint(directory: Path) -> tuple[int, str]:
-    """Exit code and output of lint-imports over the copy of the house in ``directory``."""
+@pytest.mark.skipif(
+    not LINT_IMPORTS.exists(), reason="import-linter is not installed beside python"
+)
+def test_each_contract_can_break(tmp_path: Path) -> None:
+    """With wrong imports planted in a copy of the sources, no contract is kept."""
+    shutil.copytree(ROOT / "src", tmp_path / "src", ignore=shutil.ignore_patterns("__pycache__"))
+    shutil.copy(ROOT / "pyproject.toml", tmp_path)
+    for package, text in PLANTED.items():
+        (tmp_path / "src" / "quorate" / package / "planted.py").write_text(text + "\n")
     done = subprocess.run(
         [str(LINT_IMPORTS), "--no-cache"],
-        cwd=directory,
-        env=os.environ | {"PYTHONPATH": str(directory / "src")},
+        cwd=tmp_path,
+        env=os.environ | {"PYTHONPATH": str(tmp_path / "src")},
         capture_output=True,
         text=True,
         check=False,
     )
-    return done.returncode, done.stdout + done.stderr
-
-
-@pytest.fixture
-def house(tmp_path: Path) -> Path:
-    """A copy of the sources and the contracts."""
-    shutil.copytree(ROOT / "src", tmp_path / "src", ignore=shutil.ignore_patterns("__pycache__"))
-    shutil.copy(ROOT / "pyproject.toml", tmp_path)
-    return tmp_path
-
-
-@pytest.mark.skipif(
-    not LINT_IMPORTS.exists(), reason="import-linter is not installed beside python"
-)
-def test_contracts_hold_and_each_can_break(house: Path) -> None:
-    """As it stands no contract is broken; with one wrong import per room all of them are."""
-    code, output = lint(house)
-    assert code == 0, output
-    for room, text in PLANTED.items():
-        (house / "src" / "quorate" / room / "planted.py").write_text(text + "\n")
-    code, output = lint(house)
-    assert code != 0
-    assert re.search(r"Contracts: 0 kept, [1-9]\d* broken", output), output
+    assert done.returncode != 0
+    assert re.search(r"Contracts: 0 kept, [1-9]\d* broken", done.stdout), done.stdout + done.stderr

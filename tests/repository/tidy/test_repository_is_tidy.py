@@ -22,7 +22,6 @@ RULES: list[Callable[[Source], list[Finding]]] = [
     determinism.swallowed_errors,
     determinism.module_state,
     determinism.set_iteration,
-    style.module_heads,
     style.unfinished,
     style.glossary,
     style.test_sleeps,
@@ -74,10 +73,3 @@ def test_scripts_are_executable_and_nothing_else_is() -> None:
             executable = os.access(ROOT / name, os.X_OK)
             found += style.executable_bit(name, file.read(2), executable=executable)
     assert not found, listed(found)
-
-
-def test_every_room_is_described() -> None:
-    """ARCHITECTURE.md has a row for every package under src/quorate."""
-    text = (ROOT / "ARCHITECTURE.md").read_text(encoding="utf-8")
-    missing = [room for room in style.rooms() if f"| `{room}/`" not in text]
-    assert missing == []

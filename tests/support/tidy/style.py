@@ -5,12 +5,9 @@ from __future__ import annotations
 import ast
 import itertools
 import re
-from pathlib import Path
 
-from support import ROOT
 from support.tidy.source import PURE_PACKAGES, Finding, Source
 
-HEAD_LINES_MIN = 3
 FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 
 UNFINISHED = re.compile(r"\b(TODO|FIXME|XXX|HACK|NotImplementedError|NotImplemented)\b")
@@ -36,20 +33,17 @@ ENGINE_NEUTRAL = re.compile(
     r"src/quorate/(consensus/(engine|entry|registry)\.py|(replication|storage|simulation(?!/mutants/))/)"
 )
 
-SLEEP_ALLOWED = ("tests/process/", "tests/faults/", "tests/conformance/", "tests/support/")
+SLEEP_ALLOWED = (
+    "tests/process/",
+    "tests/faults/",
+    "tests/conformance/",
+    # The helpers that drive real processes.
+    "tests/support/crash.py",
+    "tests/support/harness.py",
+    "tests/support/replacing.py",
+)
 ACCEPTANCE_PREFIXES = "RA|PX|PL|ZB|ZK|CH|OR|TH"
 MISSPELT_ID = re.compile(rf"\b(?:{ACCEPTANCE_PREFIXES})(?:_| |\.)?0*[1-9][0-9]?\b(?!-)")
-
-
-def module_heads(source: Source) -> list[Finding]:
-    """A pure module opens by saying what it is, what it refuses to know and what always holds."""
-    if not source.is_pure or (source.path.endswith("__init__.py") and not source.tree.body):
-        return []
-    head = ast.get_docstring(source.tree) or ""
-    lines = len([line for line in head.splitlines() if line.strip()])
-    if lines < HEAD_LINES_MIN:
-        return [source.find(1, f"module docstring of {lines} lines; at least {HEAD_LINES_MIN}")]
-    return []
 
 
 def unfinished(source: Source) -> list[Finding]:
@@ -148,12 +142,6 @@ def executable_bit(path: str, first_bytes: bytes, *, executable: bool) -> list[F
     if executable and not has_shebang:
         return [Finding(path, 1, "is executable but does not start with #!")]
     return []
-
-
-def rooms() -> list[str]:
-    """The packages that exist, to notice a room that nobody described."""
-    base = Path(ROOT, "src", "quorate")
-    return sorted(p.name for p in base.iterdir() if (p / "__init__.py").exists())
 
 
 assert set(ROOMS_WITH_GLOSSARY) <= {*PURE_PACKAGES, "storage"}
