@@ -1,4 +1,4 @@
-"""Rules of the Raft engine, taken out one by one: what more than one test module must notice.
+"""Rules of the engines, taken out one by one, that scripted tests must notice.
 
 Each function is a mutant: it patches one rule away. ``known_bugs.Mutants`` and the tests that use
 it say which scenario has to fail then.
@@ -6,15 +6,23 @@ it say which scenario has to fail then.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from quorate.consensus.common import reads, snapshots
+from quorate.consensus.common.state import EngineState
 from quorate.consensus.membership import Configuration
+from quorate.consensus.paxos import engine as paxos
+from quorate.consensus.paxos.acceptances import Mark, still_needed
 from quorate.consensus.quorum import Quorum
 from quorate.consensus.raft import leader, membership
 from quorate.consensus.raft.state import RaftState
+from quorate.consensus.study.engine import StudyEngine
+from quorate.consensus.study.history import History
+from quorate.consensus.study.messages import Fetched
+from quorate.consensus.zab.engine import ZabEngine
 
 
 def commits_old_terms_by_counting(patch: pytest.MonkeyPatch) -> None:
@@ -117,3 +125,52 @@ def forgets_a_change_that_it_finds(patch: pytest.MonkeyPatch) -> None:
         state.change.is_open = False
 
     patch.setattr(membership, "take_over", forget)
+
+
+# ---- Multi-Paxos and ZAB -----------------------------------------------------------------------
+
+
+def drops_marks_at_a_promise(patch: pytest.MonkeyPatch) -> None:
+    def of_this_ballot(marks: list[Mark], state: EngineState) -> list[Mark]:
+        return [mark for mark in still_needed(marks, state) if mark.ballot == state.term]
+
+    patch.setattr(paxos, "still_needed", of_this_ballot)
+
+
+def adopts_without_a_mark(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(paxos.PaxosEngine, "adopt", StudyEngine.adopt)
+
+
+def ends_a_repair_without_the_accepted_epoch(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(ZabEngine, "may_end_repair", lambda _self: True)
+
+
+def goes_on_before_the_adopted_log_is_durable(patch: pytest.MonkeyPatch) -> None:
+    advance = StudyEngine._advance_campaign
+
+    def hasty(self: StudyEngine) -> None:
+        with pytest.MonkeyPatch.context() as meanwhile:
+            meanwhile.setattr(StudyEngine, "log_sequence", lambda _self: 0)
+            advance(self)
+
+    patch.setattr(StudyEngine, "_advance_campaign", hasty)
+
+
+def adopts_entries_that_were_not_reported(patch: pytest.MonkeyPatch) -> None:
+    on_fetched = StudyEngine._on_fetched
+
+    def unchecked(self: StudyEngine, message: Fetched) -> None:
+        with pytest.MonkeyPatch.context() as meanwhile:
+            meanwhile.setattr(History, "epoch_at", lambda *_: message.entries[-1].epoch)
+            on_fetched(self, message)
+
+    patch.setattr(StudyEngine, "_on_fetched", unchecked)
+
+
+def adopts_entries_of_an_earlier_campaign(patch: pytest.MonkeyPatch) -> None:
+    on_fetched = StudyEngine._on_fetched
+
+    def as_current(self: StudyEngine, message: Fetched) -> None:
+        on_fetched(self, replace(message, epoch=self.state.term))
+
+    patch.setattr(StudyEngine, "_on_fetched", as_current)
