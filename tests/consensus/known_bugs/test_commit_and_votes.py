@@ -108,7 +108,7 @@ def test_kb_04_an_apply_that_raises_is_not_tried_again() -> None:
 
 
 def test_kb_05_an_old_term_is_not_committed_by_counting() -> None:
-    """Fig. 8: an entry of an earlier term on a majority may still be overwritten."""
+    """RA-3, Fig. 8: an entry of an earlier term on a majority may still be overwritten."""
     goes_as_written("fig_8_d")
 
 
@@ -218,7 +218,7 @@ def half_commits_nothing(voters: int, enough: int) -> None:
         assert (cluster.nodes[1].state.commit_index == 2) == (count >= enough)
 
 
-def half_of_four() -> None:
+def kb_11_half_of_four() -> None:
     """The scenario of bug 11 for one size, to be run with its rule removed."""
     half_commits_nothing(4, 3)
 
@@ -480,7 +480,7 @@ def refuses_whoever_is_behind_in_either(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Log, "is_up_to_date", is_up_to_date)
 
 
-@MUTANTS.breaks(half_of_four)
+@MUTANTS.breaks(kb_11_half_of_four)
 def takes_half_for_a_majority(patch: pytest.MonkeyPatch) -> None:
     def committed(self: Quorum, acks: dict[int, int]) -> int:
         values = sorted(acks.get(voter, 0) for voter in self.configuration.voters)

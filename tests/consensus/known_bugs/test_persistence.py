@@ -266,6 +266,7 @@ def test_kb_29_a_segment_that_lost_its_end_is_not_taken_for_whole() -> None:
         store.persist([Persist(index, entries=batches(index + 1, index + 10, 1))])
     store.close()
     names = [name for name in disk.names() if name.startswith("wal-")]
+    assert len(names) > 1
     for name in names[:-1]:
         damaged = disk.clone()
         file = damaged.open(name)
