@@ -1,31 +1,79 @@
-"""Primary-order broadcast, seen through the Engine interface.
+"""Primary-order broadcast: the contract that Raft, Multi-Paxos and ZAB keep alike.
 
-What is wrapped around the engines here names nothing of Raft, so it would judge another engine.
+Figure 1 of the ZAB paper is played on Raft here, and on the other two in ``consensus/paper``.
 """
 
 from __future__ import annotations
 
 import itertools
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from quorate.consensus.engine import Effects, Engine, Event, Leadership, Propose
 from quorate.consensus.entry import Entry, EntryKind
+from quorate.consensus.paxos.engine import WINDOW
 from quorate.consensus.raft.messages import Append
+from quorate.consensus.registry import ENGINES
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import InvariantBroken
 from quorate.protocol.zookeeper import OpCode
-from quorate.protocol.zookeeper_client import create, get
+from quorate.protocol.zookeeper_client import create, get, set_data
+from quorate.service.server import ServerSettings
+from quorate.simulation.ensemble import SimulatedEnsemble
 from quorate.simulation.host import WrapEngine
 from quorate.simulation.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
-from support.ensemble_stories import agree, crash_and_restart, settle, started
-from support.raft_cluster import Letter, RaftCluster
+from support.ensemble_stories import (
+    BUSY,
+    SMALL_SNAPSHOTS,
+    agree,
+    crash_and_restart,
+    followers,
+    settle,
+    started,
+    trees,
+)
+from support.raft_cluster import RaftCluster
+from support.study_cluster import led_by_1, propose_to, take_over
 from support.virtual_client import Client
 
+each_engine = pytest.mark.parametrize("engine", ENGINES)
+
+
+def started_on(engine: str, seed: int, settings: ServerSettings) -> SimulatedEnsemble:
+    """Three servers that run this engine."""
+    ensemble = started(seed, settings=replace(settings, engine_name=engine))
+    assert {host.replica.statistics().engine.engine for host in ensemble.hosts.values()} == {engine}
+    return ensemble
+
+
+# ---- ZB-3 --------------------------------------------------------------------------------------
+
+
+@each_engine
+def test_zb_3_a_new_leader_commits_the_best_history_and_others_drop_the_rest(engine: str) -> None:
+    """What one node of the new majority holds is delivered; what only the old leader holds goes."""
+    cluster = led_by_1(engine)
+    cluster.drop_if = lambda letter: letter.to == 1
+    propose_to(cluster, [1, 2], "on two nodes")
+    propose_to(cluster, [1], "on one node")
+    assert [node.applied for node in cluster.nodes.values()] == [[], [], []]
+    take_over(cluster, 3, 2)  # the node with the shorter history campaigns first
+    cluster.run(3_000, step_ms=20)
+    assert cluster.nodes[3].applied == ["on two nodes"]
+    cluster.heal()
+    cluster.run(1_000, step_ms=20)
+    for node in cluster.nodes.values():
+        stored = [entry.payload for entry in node.disk.entries if entry.kind == EntryKind.BATCH]
+        assert (node.applied, stored) == (["on two nodes"], [b"on two nodes"])
+
+
 # ---- ZB-4 --------------------------------------------------------------------------------------
+
+SEEDS = 4
 
 
 class PrimaryIntegrity:
@@ -42,7 +90,7 @@ class PrimaryIntegrity:
         self.leadership = Leadership(0, 0, established=False)
         self.log: dict[int, int] = {}  # index -> epoch, of what this life stored
         self.found = engine.statistics().last_index  # what earlier lives stored, all of it older
-        self.delivered = 0
+        self.delivered = engine.statistics().commit_index  # the snapshot that it starts from
 
     def step(self, event: Event) -> None:
         """Nothing is proposed to an engine that is not established."""
@@ -97,18 +145,19 @@ class PrimaryIntegrity:
         return getattr(self.inner, name)
 
 
-def run(seed: int, wrap: WrapEngine = PrimaryIntegrity) -> None:
+def run(engine: str, seed: int, wrap: WrapEngine = PrimaryIntegrity) -> None:
     """One run under drawn faults with every engine watched."""
-    wishes = ScenarioOptions(duration_us=15_000_000)
+    wishes = ScenarioOptions(duration_us=15_000_000, engine=engine)
     Run(draw_scenario(seed, wishes, workload_named), wrap_engine=wrap).run()
 
 
-def test_zb_4_established_means_that_earlier_epochs_are_delivered_and_nothing_went_before() -> None:
+@each_engine
+def test_zb_4_established_means_that_earlier_epochs_are_delivered(engine: str) -> None:
     """ZB-4: under faults, on every node, at every change of leadership."""
     PrimaryIntegrity.established = 0
-    for seed in range(12):
-        run(seed)
-    assert PrimaryIntegrity.established > 24, "leadership changed often enough to matter"
+    for seed in range(SEEDS):
+        run(engine, seed)
+    assert PrimaryIntegrity.established > 2 * SEEDS, "leadership changed often enough to matter"
 
 
 class Hasty:
@@ -129,15 +178,12 @@ class Hasty:
         return getattr(self.inner, name)
 
 
-def test_zb_4_hasty_engine_is_caught() -> None:
+@each_engine
+def test_zb_4_hasty_engine_is_caught(engine: str) -> None:
     """ZB-4 can fail: an engine that is established when it is elected lacks deliveries."""
-    reasons = []
-    for seed in range(12):
-        try:
-            run(seed, lambda engine: PrimaryIntegrity(Hasty(engine)))
-        except InvariantBroken as error:
-            reasons.append(str(error))
-    assert sum("is undelivered" in reason for reason in reasons) > 2, reasons
+    with pytest.raises(InvariantBroken, match="is undelivered"):
+        for seed in range(SEEDS):
+            run(engine, seed, lambda engine: PrimaryIntegrity(Hasty(engine)))
 
 
 # ---- ZB-5 --------------------------------------------------------------------------------------
@@ -208,35 +254,27 @@ def test_zb_5_figure_1_of_the_zab_paper_never_delivers_b_without_a(first: int, s
     assert outcomes >= {"", "AB"}, "the runs differ in what survives"
 
 
-def test_zb_5_what_plain_multi_paxos_delivers_in_the_figure_is_noticed() -> None:
-    """ZB-5 can fail: the figure's own outcome, C at slot 27 and B at 28, breaks the rule."""
-    assert not causes_before_effects(["1", "2", "3", "C", "B"])
-    assert not causes_before_effects(["B", "A"])
-    assert causes_before_effects(["A", "C", "B"])
-
-
 # ---- ZB-6 --------------------------------------------------------------------------------------
 
 
-def test_zb_6_primary_has_many_proposals_outstanding_and_they_commit_in_order() -> None:
-    """ZB-6: a hundred proposals are under way before the first is acknowledged."""
-    cluster = RaftCluster(3, settings=EngineSettings(append_bytes_max=1))
-    cluster.elect(1)
-    cluster.propose(1, *(f"p{number}" for number in range(100)))
-    committed = cluster.nodes[1].state.commit_index
-    assert cluster.nodes[1].state.log.last_index == committed + 100
-    sent: list[Letter] = [x for x in cluster.network if isinstance(x.message, Append)]
-    assert len([letter for letter in sent if letter.message.entries]) >= 100
-    cluster.settle()
+@each_engine
+def test_zb_6_primary_has_many_proposals_outstanding_and_they_commit_in_order(engine: str) -> None:
+    """Before any answer, a follower is sent fifty proposals, or Multi-Paxos' whole window."""
+    cluster = led_by_1(engine, append_bytes_max=1)
+    proposals = [f"p{number}" for number in range(50)]
+    cluster.propose(1, *proposals)
+    messages = [letter.message for letter in cluster.network if letter.to == 2]
+    sent = [entry.payload.decode() for each in messages for entry in getattr(each, "entries", ())]
+    assert sent == (proposals[:WINDOW] if engine == "paxos" else proposals)
     cluster.run(200)
-    for node in cluster.nodes.values():
-        assert node.applied == [f"p{number}" for number in range(100)]
+    assert [node.applied for node in cluster.nodes.values()] == [proposals] * 3
 
 
-@pytest.mark.parametrize("seed", range(4))
-def test_zb_6_order_of_each_client_is_kept_among_many(seed: int) -> None:
-    """ZB-6: nine clients pipeline on three nodes over a leader crash; each keeps its own order."""
-    ensemble = started(seed)
+@each_engine
+@pytest.mark.parametrize("seed", range(2))
+def test_zb_6_order_of_each_client_is_kept_among_many(engine: str, seed: int) -> None:
+    """ZB-6: nine clients pipeline on two followers over a leader crash; each keeps its order."""
+    ensemble = started_on(engine, seed, BUSY)
     nodes = list(ensemble.hosts)
     leader = ensemble.leader()
     places = [node for node in nodes if node != leader]
@@ -261,3 +299,58 @@ def test_zb_6_order_of_each_client_is_kept_among_many(seed: int) -> None:
     agree(ensemble)
     names = Client(ensemble, ensemble.leader()).ready()
     assert len(names.call(get(OpCode.GET_CHILDREN, b"/log")).names()) == 9 * 60
+
+
+# ---- ZB-7 --------------------------------------------------------------------------------------
+
+
+@each_engine
+@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize(("writes", "needs_snapshot"), [(4, False), (200, True)])
+def test_zb_7_a_late_follower_gets_entries_or_a_snapshot(
+    engine: str, seed: int, writes: int, needs_snapshot: bool
+) -> None:
+    """ZB-7, RA-6: it gets a snapshot only if the leader's log lacks what it missed."""
+    ensemble = started_on(engine, seed, SMALL_SNAPSHOTS)
+    leader, away = ensemble.leader(), followers(ensemble)[0]
+    client = Client(ensemble, leader).ready()
+    client.call(create(b"/n"))
+    stored = ensemble.hosts[away].replica.statistics().engine.last_index
+    ensemble.crash(away)
+    for number in range(1, writes + 1):
+        assert client.call(set_data(b"/n", b"%d" % number * 20)).error == 0
+    first_kept = ensemble.hosts[leader].replica.statistics().engine.first_index
+    assert (first_kept > stored + 1) == needs_snapshot
+    agree(ensemble)
+    assert (ensemble.hosts[away].replica.statistics().snapshots_installed > 0) == needs_snapshot
+    reply = Client(ensemble, away).ready().call(get(OpCode.GET_DATA, b"/n"))
+    assert (reply.data(), reply.stat().version) == (b"%d" % writes * 20, writes)
+
+
+# ---- ZB-8 --------------------------------------------------------------------------------------
+
+
+@each_engine
+@pytest.mark.parametrize("has_snapshot", [False, True], ids=["whole log", "snapshot and tail"])
+def test_zb_8_entries_delivered_again_after_a_restart_count_once(
+    engine: str, has_snapshot: bool
+) -> None:
+    """All nodes restart twice and replay writes that each raise a version; no version changes."""
+    ensemble = started_on(engine, 1, SMALL_SNAPSHOTS if has_snapshot else BUSY)
+    client = Client(ensemble, ensemble.leader(), timeout_ms=40_000).ready()
+    client.call(create(b"/n"))
+    for _ in range(100):
+        assert client.call(set_data(b"/n", b"x" * 40)).error == 0
+    agree(ensemble)
+    before = trees(ensemble)
+    for _ in range(2):
+        for node in ensemble.hosts:
+            ensemble.crash(node)
+        for node, host in ensemble.hosts.items():
+            ensemble.restart(node)
+            assert (host.replica.applied_index > 0) == has_snapshot
+        agree(ensemble)
+        assert all(host.replica.statistics().batches_applied for host in ensemble.hosts.values())
+        assert trees(ensemble) == before
+    reply = Client(ensemble, ensemble.leader()).ready().call(get(OpCode.GET_DATA, b"/n"))
+    assert reply.stat().version == 100

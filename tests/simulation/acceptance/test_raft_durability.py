@@ -195,5 +195,5 @@ def test_ra_4_promise_before_the_disk_is_caught(
 ) -> None:
     """RA-4 can fail: an engine that answers before it wrote is caught by the same story."""
     monkeypatch.setattr(place, name, mutant)
-    with pytest.raises(AssertionError):
+    with pytest.raises(InvariantBroken, match="disk"):
         check(-1, 0)

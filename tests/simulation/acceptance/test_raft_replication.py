@@ -1,4 +1,4 @@
-"""Catching up, exactly-once, and what a write costs."""
+"""Bounded logs, exactly-once, and what a write costs."""
 
 from __future__ import annotations
 
@@ -7,49 +7,11 @@ import pytest
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get, set_data
 from quorate.replication import origins, outbox
+from quorate.simulation.links import LinkQuality
 from support.ensemble_stories import SMALL_SNAPSHOTS, agree, followers, started
 from support.virtual_client import Client
 
-# ---- RA-6, ZB-7 --------------------------------------------------------------------------------
-
-
-def away_while_written(seed: int, writes: int):
-    """A follower is down while so much is written; then it returns.
-
-    Returns:
-        The ensemble, the follower, and the first index that the leader's log still had.
-    """
-    ensemble = started(seed, settings=SMALL_SNAPSHOTS)
-    away = followers(ensemble)[0]
-    client = Client(ensemble, ensemble.leader()).ready()
-    client.call(create(b"/n"))
-    applied = ensemble.hosts[away].core.replica.applied_index
-    ensemble.crash(away)
-    for number in range(writes):
-        assert client.call(set_data(b"/n", b"%d" % number * 20)).error == 0
-    kept = ensemble.hosts[ensemble.leader()].core.replica.engine.statistics()
-    ensemble.restart(away)
-    agree(ensemble)
-    return ensemble, away, applied, kept
-
-
-@pytest.mark.parametrize("seed", range(4))
-def test_ra_6_zb_7_follower_too_far_behind_is_repaired_by_a_snapshot(seed: int) -> None:
-    """RA-6, ZB-7: the log it would need is gone, and it holds the same state soon after."""
-    ensemble, away, applied, kept = away_while_written(seed, 400)
-    assert kept.first_index > applied + 1, "the leader could not send entries"
-    log = ensemble.hosts[away].core.replica.engine.statistics()
-    assert log.first_index > applied + 1, "it did not get entries either"
-    client = Client(ensemble, away).ready()
-    assert client.call(get(OpCode.GET_DATA, b"/n")).data() == b"399" * 20
-
-
-@pytest.mark.parametrize("seed", range(4))
-def test_zb_7_follower_that_is_a_little_behind_gets_the_entries(seed: int) -> None:
-    """ZB-7: what the leader still has in its log is sent as entries, and no snapshot."""
-    ensemble, away, applied, kept = away_while_written(seed, 4)
-    assert kept.first_index <= applied + 1
-    assert ensemble.hosts[away].core.replica.engine.statistics().first_index <= applied + 1
+# ---- RA-6 --------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("seed", range(3))
@@ -168,16 +130,17 @@ def test_ra_12_at_saturation_many_writes_share_one_fsync(seed: int) -> None:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_ra_12_lone_write_costs_one_round_trip_and_one_fsync(seed: int) -> None:
-    """RA-12: one client, one write at a time: one fsync a write and node, and no timer in it."""
+    """RA-12: one write at a time takes one round trip to the followers and one fsync per node."""
     ensemble = started(seed)
+    # Links so slow that clients, disks and the test's polling cannot hide another round trip.
+    one_way_us = 10_000
+    ensemble.cluster.link_quality(LinkQuality((one_way_us, one_way_us), ordered=True))
     client = Client(ensemble, ensemble.leader()).ready()
     client.call(create(b"/n"))
     before, start_us = syncs(ensemble), ensemble.world.now_us
     for number in range(100):
         assert client.call(set_data(b"/n", b"%d" % number)).error == 0
-    # To and from the client 0.25 ms on average, to the followers and back 0.4 ms, their disks
-    # 0.55 ms; and up to 1 ms because the test looks once a millisecond.
-    assert (ensemble.world.now_us - start_us) / 100 < 2_500
+    assert 2 * one_way_us < (ensemble.world.now_us - start_us) / 100 < 2 * one_way_us + 2_500
     for node, count in syncs(ensemble).items():
         per_write = (count - before[node]) / 100
-        assert per_write <= 1.1, f"node {node}: {per_write}"
+        assert 1 <= per_write <= 1.1, f"node {node}: {per_write}"

@@ -13,7 +13,7 @@ from quorate.consensus.settings import EngineSettings
 from quorate.protocol.zookeeper_client import create, set_data
 from quorate.replication.turn import Channel, ReplicaSettings
 from quorate.service.server import ServerSettings
-from support.ensemble_stories import agree, digests, followers, others, settle, started
+from support.ensemble_stories import agree, followers, others, settle, started
 from support.virtual_client import Client, RoamingClient
 
 SLOW = ServerSettings(
@@ -67,14 +67,6 @@ class Story:
         """Let time pass until so many more pieces were sent to the one that is behind."""
         before = len(self.sent)
         self.ensemble.run_until(lambda: len(self.sent) >= before + count)
-
-    @property
-    def installed(self) -> bool:
-        host = self.ensemble.hosts[self.away]
-        return host.alive and host.core.replica.applied_index > 0 and len(self.digests()) == 1
-
-    def digests(self) -> set[int]:
-        return digests(self.ensemble)
 
     def end(self) -> None:
         agree(self.ensemble)
@@ -169,8 +161,7 @@ def test_ra_6_log_is_compacted_while_a_snapshot_travels(seed: int) -> None:
     first = story.sent[-1]
     before = leader.core.replica.engine.statistics().first_index
     story.write(150)
-    if leader.core.replica.leadership.established:
-        assert leader.core.replica.engine.statistics().first_index > before, "compacted meanwhile"
+    assert leader.core.replica.engine.statistics().first_index > before, "compacted meanwhile"
     story.end()
     begun = {piece.meta.index for piece in story.sent}
     ended = {piece.meta.index for piece in story.sent if piece.is_last}

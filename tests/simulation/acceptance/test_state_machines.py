@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import time
 import zlib
+from collections.abc import Iterable
+from dataclasses import replace
 
 import pytest
 from hypothesis import given, settings
@@ -199,10 +201,15 @@ class RememberingCells(Cells):
     def __init__(self, log: dict[int, bytes]) -> None:
         super().__init__()
         self.log = log
+        self.is_restored = False
 
     def apply(self, payload: bytes, context: ApplyContext) -> object:
         assert self.log.setdefault(len(self.identities), payload) == payload
         return super().apply(payload, context)
+
+    def restore(self, chunks: Iterable[bytes]) -> None:
+        super().restore(chunks)
+        self.is_restored = True
 
 
 class RememberingWorkload(CellsWorkload):
@@ -216,16 +223,21 @@ class RememberingWorkload(CellsWorkload):
         return RememberingCells(self.log)
 
 
-@pytest.mark.parametrize("seed", range(6))
-def test_th_11_replay_of_the_whole_log_is_snapshot_and_tail(seed: int) -> None:
-    """TH-11, ZB-8: nodes restored from snapshots hold what the whole log gives from nothing."""
-    workload = RememberingWorkload()
-    wishes = ScenarioOptions(workload="cells", duration_us=10_000_000)
-    run = Run(draw_scenario(seed, wishes, workload_named), workload=workload)
-    run.run()
-    fresh = Cells()
-    for position in sorted(workload.log):
-        fresh.apply(workload.log[position], ApplyContext())
-    for host in run.cluster.members():
-        assert host.core.machine.digest() == fresh.digest()
-        assert host.core.machine.inner.values == fresh.values
+def test_th_11_replay_of_the_whole_log_is_snapshot_and_tail() -> None:
+    """TH-11: nodes restored from snapshots hold what the whole log gives from nothing."""
+    restored = 0
+    for seed in range(4):
+        workload = RememberingWorkload()
+        wishes = ScenarioOptions(workload="cells", duration_us=10_000_000)
+        scenario = draw_scenario(seed, wishes, workload_named)
+        often = replace(scenario.settings, snapshot_bytes_min=200, log_keep_entries=2)
+        run = Run(replace(scenario, settings=often), workload=workload)
+        run.run()
+        fresh = Cells()
+        for position in sorted(workload.log):
+            fresh.apply(workload.log[position], ApplyContext())
+        for host in run.cluster.members():
+            assert host.core.machine.digest() == fresh.digest()
+            assert host.core.machine.inner.values == fresh.values
+            restored += host.core.machine.inner.is_restored
+    assert restored >= 2
