@@ -6,6 +6,7 @@ closed within the bound, so that the client goes elsewhere with its outcome unkn
 """
 
 from dataclasses import dataclass, field
+from itertools import product
 
 import pytest
 
@@ -147,13 +148,15 @@ def test_majority_answers_and_minority_refuses_th_5(layout, seed):
 
 @pytest.mark.parametrize("is_deaf", [True, False], ids=["hears nobody", "reaches nobody"])
 @pytest.mark.parametrize("is_leader", [True, False], ids=["leader", "follower"])
-def test_one_way_cuts_never_give_a_wrong_value_th_5(is_deaf, is_leader):
-    """A node that only hears, or only speaks, answers nothing wrong, and the others go on."""
+@pytest.mark.parametrize("size", [1, 2])
+def test_one_way_cuts_never_give_a_wrong_value_th_5(is_deaf, is_leader, size):
+    """A minority that only hears, or only speaks, answers nothing wrong, and the others go on."""
     story = Story()
-    odd = story.leader if is_leader else story.followers[0]
-    others = [node for node in story.ensemble.hosts if node != odd]
-    for other in others:
-        story.ensemble.network.cut(*((other, odd) if is_deaf else (odd, other)))
+    minority = ([story.leader, *story.followers] if is_leader else story.followers)[:size]
+    others = [node for node in story.ensemble.hosts if node not in minority]
+    for one, other in product(minority, others):
+        story.ensemble.network.cut(*((other, one) if is_deaf else (one, other)))
+    odd = minority[0]
     assert story.local_read(odd) == b"old"
     assert story.write(others[0], b"new")
     assert story.fresh_read(odd) is None
@@ -209,9 +212,7 @@ def given_up(writing_side, kind_of_read, *, is_cut=True):
 @pytest.mark.parametrize(("side", "kind"), DOCUMENTED)
 def test_exactly_one_is_given_up_and_it_is_the_documented_one_th_6(side, kind):
     """Each operation gives up availability or atomicity, never both, as documented."""
-    lost = given_up(side, kind)
-    assert lost == DOCUMENTED[side, kind]
-    assert len(lost) == 1
+    assert given_up(side, kind) == DOCUMENTED[side, kind]
 
 
 @pytest.mark.parametrize(("side", "kind"), DOCUMENTED)

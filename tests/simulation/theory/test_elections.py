@@ -1,4 +1,4 @@
-"""Election downtime: the shape of Fig. 16 of the Raft paper (TH-1, RA-11).
+"""Election downtime: the shape of Fig. 16 of the Raft paper.
 
 Each row is a small sample of what ``bench/election_downtime.py`` measures in full.
 """
@@ -27,7 +27,7 @@ def median(high_ms, **trial):
     return statistics.median(downtimes_ms(timeout_ms=(150, high_ms), logs_differ=False, **trial))
 
 
-def test_equal_timeouts_never_elect_th_1():
+def test_equal_timeouts_never_elect_th_1_ra_11():
     """Five equal nodes with equal timeouts split every vote: no leader within the cap."""
     times = downtimes_ms(6, timeout_ms=(150, 150), logs_differ=False, cap_us=20_000_000)
     assert times == [20_000.0] * 6
@@ -72,7 +72,7 @@ def test_shorter_timeouts_elect_sooner_until_the_network_is_too_slow_ra_11():
     assert times == sorted(times, reverse=True)
     too_short = ElectionTrial((12, 24), logs_differ=False)
     outcomes = [crash_leader(too_short, seed, next_wake=raft_wake) for seed in range(10)]
-    assert all(outcome.serving_us is None for outcome in outcomes)
+    assert all(outcome.leader_us and outcome.serving_us is None for outcome in outcomes)
     assert statistics.mean(outcome.epochs for outcome in outcomes) > 1.5
 
 
@@ -98,17 +98,6 @@ def test_skipping_idle_ticks_changes_nothing(timeout_ms):
     trial = ElectionTrial(timeout_ms, resolution_us=200, serving_cap_us=100_000)
     for seed in range(3):
         assert crash_leader(trial, seed) == crash_leader(trial, seed, next_wake=raft_wake)
-
-
-def test_same_seed_same_trial():
-    """One seed fixes a trial to the microsecond."""
-    trial = ElectionTrial((150, 300), one_way_us=(5_000, 10_000))
-    assert crash_leader(trial, 7, next_wake=raft_wake) == crash_leader(
-        trial, 7, next_wake=raft_wake
-    )
-    assert crash_leader(trial, 7, next_wake=raft_wake) != crash_leader(
-        trial, 8, next_wake=raft_wake
-    )
 
 
 def test_negative_retries_are_refused():

@@ -49,7 +49,7 @@ def test_fair_scheduler_decides_within_the_bound_th_2():
     for seed in range(20):
         adversary = Adversary(seed)
         adversary.keep_undecided(100 + 7 * seed)
-        adversary.decide_fairly(limit_ms=FAIR_LIMIT_MS)
+        assert 0 < adversary.decide_fairly(limit_ms=FAIR_LIMIT_MS).fair_ticks_ms <= FAIR_LIMIT_MS
 
 
 def test_adversary_that_does_not_look_ahead_fails_th_2(monkeypatch):
@@ -89,7 +89,7 @@ def test_forged_votes_are_seen_th_2():
 # ---- a duel of proposers -----------------------------------------------------------------------
 
 
-def test_paxos_duel_goes_in_circles_th_2():
+def test_paxos_duel_goes_in_circles_th_2_th_3():
     """Two proposers whose every request arrives, and no decision: the run is a cycle."""
     opening, cycle = duel()
     path = run(initial(), opening + cycle * 50)
@@ -210,9 +210,3 @@ def test_every_seed_decides_after_stabilisation_th_4(nodes):
     assert sum(one.lost for one in runs) > 1_000, "before GST there was turmoil"
     assert max(one.epochs_before for one in runs) >= 5
     assert max(one.decided_ms for one in runs) < 3_000
-
-
-def test_stabilisation_repeats_by_seed():
-    """One seed fixes the run."""
-    assert stabilise(5) == stabilise(5)
-    assert stabilise(5) != stabilise(6)

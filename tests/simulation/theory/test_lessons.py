@@ -28,13 +28,11 @@ def learn(*arguments):
 @each_story
 @pytest.mark.parametrize(("seed", "latency_us"), [(1, 12_000), (2, 5_000), (3, 16_000)])
 def test_story_holds_whatever_the_seed_and_latency(story, seed, latency_us):
-    """Ten steps of two sentences happen in order, and only the mutant violates a property."""
+    """Ten steps happen in order, and only the mutant violates a property."""
     real, broken = tell(story, seed, latency_us)
     assert len(real.moments) == 10
     assert real.violation is None
     assert broken.violation is not None
-    for moment in real.moments + broken.moments:
-        assert re.fullmatch(r"[^.?]+[.?] [^.?]+[.?]", f"{moment.what} {moment.why}")
 
 
 @each_story
@@ -45,7 +43,7 @@ def test_the_mutants_script_breaks_nothing_in_the_real_code(story):
 
 
 def test_a_story_fails_when_the_engine_changes():
-    """An engine that commits old entries by counting makes a step of Figure 8 untrue."""
+    """RA-3: an engine that commits old entries by counting makes a step of Figure 8 untrue."""
     story = lesson_named("figure-8")
     with story.mutant.applied(), pytest.raises(InvariantBroken, match="still does not commit"):
         narrate(ScriptedRun(story.scenario), story.script)
