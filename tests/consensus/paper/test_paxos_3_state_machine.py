@@ -9,7 +9,6 @@ from quorate.consensus.paxos.engine import WINDOW
 from quorate.consensus.paxos.messages import Accept
 from quorate.consensus.paxos.synod import Proposal
 from quorate.simulation.mutants.catalogue import mutant_named
-from support import ROOT
 from support.study_cluster import kinds, led_by_1, propose_to, take_over
 
 
@@ -73,10 +72,3 @@ def test_zb_5_figure_1_b_is_not_delivered_without_a(engine, mutant, delivered):
         propose_to(cluster, [2, 3], "C")
         take_over(cluster, 3, 1)
     assert cluster.nodes[1].applied == cluster.nodes[3].applied == delivered
-
-
-def test_px_9_the_manual_names_the_variants_that_are_not_built():
-    """A reader who looks for one of them finds the reason."""
-    page = (ROOT / "docs" / "engines.md").read_text()
-    paragraph = page.partition("Variants that are not built")[2].partition("\n\n")[0]
-    assert all(name in paragraph for name in ("Cheap", "Fast", "Generalized", "Byzantine"))

@@ -52,7 +52,7 @@ def acknowledge(cluster: RaftCluster, *nodes: int) -> None:
 
 @pytest.mark.parametrize("one_half", [(2, 3), (4, 5), (2,), (4,)])
 def test_6_no_half_commits_alone(one_half: tuple[int, ...]) -> None:
-    """§6: agreement needs separate majorities of the old and of the new configuration."""
+    """RF-4, §6: agreement needs separate majorities of the old and of the new configuration."""
     cluster = joint()
     index = cluster.nodes[1].state.log.last_index
     acknowledge(cluster, *one_half)
@@ -62,19 +62,15 @@ def test_6_no_half_commits_alone(one_half: tuple[int, ...]) -> None:
 
 
 def test_rf_4_a_change_goes_from_stable_through_transitional_to_stable_under_load() -> None:
-    """RF-4: writes go on; in between both majorities are needed; then the new one decides."""
+    """RF-4: the log holds a joint configuration between two stable ones, and every write."""
     cluster = RaftCluster(3)
     cluster.elect(1)
     cluster.join(4)
     cluster.join(5)
     cluster.change(1, "swap", SWAP)
-    seen: list[Configuration] = []
     for number in range(60):
         cluster.propose(1, f"{number}")
         cluster.run(10)
-        now = cluster.nodes[1].state.configuration
-        if not seen or seen[-1] != now:
-            seen.append(now)
     first, *in_log = [
         Configuration.decode(entry.payload)
         for entry in cluster.nodes[5].state.log.entries
@@ -93,7 +89,7 @@ def test_rf_4_a_change_goes_from_stable_through_transitional_to_stable_under_loa
 
 @pytest.mark.parametrize("voters", [(2, 3), (4, 5)])
 def test_6_no_half_elects_alone(voters: tuple[int, ...]) -> None:
-    """§6: an election too needs a majority of each half."""
+    """RF-4, §6: an election too needs a majority of each half."""
     cluster = joint(commit=True)
     cluster.deliver_one(next(i for i, x in enumerate(cluster.network) if x.to == 2))
     cluster.crash(1)

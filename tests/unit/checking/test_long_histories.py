@@ -46,6 +46,21 @@ def check_until(history: History, deadline: int) -> tuple[Verdict, int]:
     return verdict, next(model.clock)
 
 
+@pytest.mark.parametrize("is_stale", [False, True], ids=["correct", "stale at the end"])
+@pytest.mark.parametrize(("keys", "clients"), [(100, 20), (1, 5)])
+def test_th_7_ten_thousand_operations_cost_a_few_steps_each(
+    keys: int, clients: int, is_stale: bool
+) -> None:
+    """Concurrent clients get the right verdict, with work in proportion to the history."""
+    text = "".join(map(line, events(10_000, keys=keys, clients=clients, is_stale=is_stale)))
+    history, model = read_history(text.encode(), "h"), Timed()
+    verdict = check(history, model, budget=Budget(configurations_max=200_000))
+    assert verdict.answer is (Answer.NOT_LINEARIZABLE if is_stale else Answer.LINEARIZABLE)
+    assert verdict.operations >= 10_000
+    assert verdict.configurations < 100_000
+    assert next(model.clock) < 100_000
+
+
 @pytest.mark.parametrize("search", ["depth-first", "just-in-time"])
 @pytest.mark.parametrize("values", [0, 5])
 def test_a_late_violation_gets_a_short_explanation(

@@ -1,4 +1,4 @@
-"""Every model rejects the mistake it exists for, and accepts the same history repaired (TH-8)."""
+"""Every model rejects the mistake it exists for, and accepts the same history repaired."""
 
 from __future__ import annotations
 
@@ -227,7 +227,7 @@ def one_after_the_other(calls: list[tuple[str, Any, Any, Any]]) -> History:
 
 
 @pytest.mark.parametrize("story", STORIES)
-def test_th_8_a_mistake_is_rejected_and_its_repaired_twin_accepted(story: str) -> None:
+def test_th_8_th_9_a_mistake_is_rejected_and_its_repaired_twin_accepted(story: str) -> None:
     """One operation after the other leaves no way out."""
     name, bad, good = STORIES[story]
     model = model_named(name)

@@ -81,6 +81,7 @@ def test_the_drawing_is_well_formed_and_points_lie_on_their_bars(found: Countere
 def test_every_point_lies_between_call_and_return(found: Counterexample) -> None:
     """The longest order can be read off the picture because each point is on its own bar."""
     picture = Picture(Window(found, MODEL))
+    assert len(picture._points) == len(found.longest)
     for x, operation, _ in picture._points:
         left, right = picture._span(operation)
         assert left < x < right
