@@ -56,7 +56,7 @@ def test_a_hung_leader_is_replaced_and_comes_back_as_follower(tmp_path: Path) ->
 
 
 def test_no_acknowledged_write_is_lost_and_none_applied_twice(tmp_path: Path) -> None:
-    """kill -9 of all nodes under load, three times: everything acknowledged is there, once."""
+    """RA-4: after kill -9 of all nodes under load, everything acknowledged is there, once."""
     results: list[RoundResult] = []
     problems = crash_rounds(
         tmp_path, rounds=3, seed=7, report=lambda _, result: results.append(result)

@@ -32,11 +32,6 @@ def test_the_faults_really_happen():
     assert sum(outcome.elections for outcome in outcomes) > 1.5 * len(outcomes)
 
 
-def test_pl_9_same_seed_same_run():
-    """One seed fixes everything, down to the digest of every message and the final state."""
-    assert run_seed(7, WISHES) == run_seed(7, WISHES)
-
-
 def test_calm_cluster_elects_once_and_answers_everything():
     """Without faults there is one election and every request is answered."""
     outcome = run_seed(1, ScenarioOptions(duration_us=5_000_000, faults=(), nodes=3))

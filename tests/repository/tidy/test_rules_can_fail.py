@@ -108,7 +108,7 @@ def name(case: object) -> str:
 
 @pytest.mark.parametrize(("rule", "path", "text"), VIOLATIONS, ids=name)
 def test_a_planted_violation_is_found(rule: Rule, path: str, text: str) -> None:
-    """The rule reports the planted line."""
+    """The rule reports the planted line (TH-10 for the determinism rules)."""
     assert rule(Source.parse(path, text)), text
 
 

@@ -18,7 +18,7 @@ both = pytest.mark.parametrize("engine", ["paxos", "zab"])
 
 @both
 def test_a_change_of_members_is_refused(engine):
-    """The answer names the engine and the reason."""
+    """The answer names the engine and the reason (PX-8)."""
     cluster = led_by_1(engine)
     cluster.change(1, "c", add(4))
     (answer,) = cluster.answers["c"]

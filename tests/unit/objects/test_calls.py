@@ -80,7 +80,7 @@ def test_only_an_error_after_a_change_costs_a_rebuild() -> None:
     ],
 )
 def test_a_bug_is_an_answer_and_changes_nothing(call: tuple, error: type, words: str) -> None:
-    """No error of a class leaves apply, where it would stop every node."""
+    """No error of a class leaves apply, where it would stop every node (TH-11)."""
     replicas = Replicas(Awkward)
     replicas.call("share")
     before = replicas.get(), replicas.tree.digest()

@@ -91,7 +91,7 @@ REFUSED = {
 
 @pytest.mark.parametrize(("words", "body"), [(w, b) for w, all_ in REFUSED.items() for b in all_])
 def test_or_4_what_would_differ_between_nodes_is_refused(load: Load, words: str, body: str) -> None:
-    """With file, line and remedy."""
+    """With file, line and remedy (TH-10)."""
     with pytest.raises(quorate.InvalidClass, match=rf"boxes_0.py:(9|20|21): .*{words}"):
         load(box(body))
 

@@ -108,7 +108,7 @@ def explore(story, draws: int, make_disk=lambda: VirtualDisk(sector_bytes=64)) -
             recover_and_go_on(twin, random.Random(operations * 1000 + number).randrange)
 
 
-def test_a_crash_at_every_operation_loses_nothing_acknowledged_ra_4():
+def test_a_crash_at_every_operation_loses_nothing_acknowledged_ra_4_rf_5():
     """Whatever the crash leaves of un-synced bytes and names, acknowledged state comes back."""
     explore(full_story, draws=6)
 

@@ -1,4 +1,4 @@
-"""TH-12, PL-11: every declared property is safety or liveness, and each has been seen to fail."""
+"""PL-11: every declared property is safety or liveness, and each has been seen to fail."""
 
 import pytest
 
@@ -119,7 +119,7 @@ def test_an_old_election_that_is_won_late_hides_no_later_leader():
 
 
 def test_different_deliveries_break_state_machine_safety():
-    """Another entry at an index, or a gap."""
+    """Another entry at an index, or a gap (RA-1, ZB-1)."""
     found = judge()
     found.on_committed(1, [entry(1, 1)], 0, 1)
     with broken("state machine safety"):
