@@ -1,0 +1,126 @@
+"""Rules of holds that lie outside the client's core, and so outside the simulator.
+
+Each scenario passes as the code is, and fails with its mutant.
+"""
+
+import asyncio
+from contextlib import suppress
+
+import pytest
+
+import quorate
+from quorate.client.caller import Interruption
+from quorate.client.recipes import election
+from quorate.client.recipes.lock import Lock
+from quorate.client.transaction import Transaction
+from quorate.testing import QuorateServer
+
+pytestmark = pytest.mark.process
+
+
+@pytest.fixture(scope="module")
+def hosts():
+    with QuorateServer() as server:
+        yield server.hosts
+
+
+async def depose(client, hold):
+    """Delete the holder's znode, and let the loop run everything that the loss has scheduled."""
+    await client.delete(hold.path)
+    await hold.wait_over()
+    for _ in range(10):
+        await asyncio.sleep(0)
+
+
+async def a_loss_stops_the_block(client, path):
+    went_on = False
+    with suppress(quorate.HoldLostMeanwhile):
+        async with client.lock(path) as hold:
+            await depose(client, hold)
+            went_on = True
+    return not went_on
+
+
+def never_cancels_the_block(patch):
+    patch.setattr(Interruption, "_cancel", lambda _self: None)
+
+
+async def a_loss_is_raised_although_the_block_ends_well(client, path):
+    try:
+        async with client.lock(path) as hold:
+            with suppress(asyncio.CancelledError):
+                await depose(client, hold)
+    except quorate.HoldLostMeanwhile:
+        return True
+    return False
+
+
+def keeps_a_loss_to_itself(patch):
+    leave = Lock.__aexit__
+
+    async def quietly(*args):
+        with suppress(quorate.HoldLostMeanwhile):
+            await leave(*args)
+
+    patch.setattr(Lock, "__aexit__", quietly)
+
+
+async def a_deposed_leader_stands_again(client, path):
+    fences = []
+
+    async def work(term):
+        fences.append(term.fence)
+        if len(fences) == 1:
+            await depose(client, term)
+
+    with suppress(quorate.HoldLost):
+        await client.election(path).run(work)
+    return len(set(fences)) == 2
+
+
+def retires_after_a_lost_term(patch):
+    patch.setattr(election, "_comes_with_a_loss", lambda _error: False)
+
+
+async def the_service_refuses_a_write_of_a_holder_that_is_still_sure(client, path):
+    hold = await client.lock(path).acquire()
+    deletion = asyncio.ensure_future(client.delete(hold.path))
+    await asyncio.sleep(0)  # the deletion is ahead in the queue, and not yet answered
+    assert hold.is_sure
+    with suppress(quorate.HoldLostBefore):
+        async with client.transaction(under=hold) as change:
+            change.create(f"{path}-late")
+    await deletion
+    return await client.exists(f"{path}-late") is None
+
+
+def checks_a_hold_only_by_the_clock(patch):
+    call_under = Transaction._call_under
+
+    async def unguarded(self, hold, multi):
+        if not hold.is_sure:
+            return await call_under(self, hold, multi)
+        return await self._engine.call(type(multi)(multi.parts[1:]))
+
+    patch.setattr(Transaction, "_call_under", unguarded)
+
+
+RULES = [
+    (a_loss_stops_the_block, never_cancels_the_block),
+    (a_loss_is_raised_although_the_block_ends_well, keeps_a_loss_to_itself),
+    (a_deposed_leader_stands_again, retires_after_a_lost_term),
+    (the_service_refuses_a_write_of_a_holder_that_is_still_sure, checks_a_hold_only_by_the_clock),
+]
+
+
+@pytest.mark.parametrize(("scenario", "mutant"), RULES, ids=[rule[1].__name__ for rule in RULES])
+def test_each_rule_is_needed(hosts, monkeypatch, scenario, mutant):
+    """What the scenario's name claims is true with the rule, and false without it."""
+
+    async def run(path):
+        async with asyncio.timeout(60), quorate.connect(hosts) as client:
+            return await scenario(client, path)
+
+    assert asyncio.run(run(f"/{scenario.__name__}"))
+    mutant(monkeypatch)
+    assert not asyncio.run(run(f"/{mutant.__name__}"))

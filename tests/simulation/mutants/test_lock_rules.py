@@ -1,0 +1,416 @@
+"""Rules of locks that the simulator's judges do not reach: here the test plays the service.
+
+Each scenario passes as the code is, and fails with its mutant. The other mutants of locks are in
+``quorate.simulation.mutants.locks``.
+"""
+
+from types import SimpleNamespace
+
+import pytest
+
+import quorate
+from quorate.client.core import contender as contender_module
+from quorate.client.core import requests
+from quorate.client.core.contender import ContenderCore
+from quorate.client.core.lease import Lease
+from quorate.client.core.participant import Participant, Stage
+from quorate.client.core.participants import Participants
+from quorate.client.core.session import SessionCore
+from quorate.client.core.traffic import Traffic
+from quorate.client.engine import Engine
+from quorate.protocol import recipe_layout as layout
+from quorate.protocol.extensions import OWN_SESSION_PREFIX, Granted, encode_granted
+from quorate.protocol.jute import Reader, encode_buffer, encode_strings
+from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode
+from quorate.service.hangups import HangupTimers
+from support.known_bugs import Mutants, must_notice
+from support.scripted_service import PASSWORD, Story, stat
+
+MUTANTS = Mutants()
+
+QUORATE, ZOOKEEPER = OWN_SESSION_PREFIX.ljust(16, b"x"), PASSWORD
+TIMEOUT_MS, HANGUP_MS = 9_000, 500
+OTHER = b"other__lock__0000000004"
+
+
+def ephemeral(session_id=7, czxid=1, ctime=0):
+    return STAT.pack(czxid, czxid, ctime, ctime, 0, 0, 0, session_id, 0, 0, czxid)
+
+
+class Contest(Story):
+    """A client in session 7 whose contender has sent its create."""
+
+    def __init__(self, service=QUORATE, **options):
+        super().__init__(hangup_timeout_ms=HANGUP_MS, request_timeout_ms=100_000)
+        self.service, self.contender = service, ContenderCore("/l", **options)
+        self.resume()
+        self.core.enter(self.contender, self.now_ms)
+        (create,) = self.turn()
+        self.name = Reader(create.body).string().removeprefix(b"/l/") + b"0000000005"
+
+    def resume(self, session_id=7):
+        """Answer a handshake, and the requests that restore the session."""
+        self.accept(session_id, TIMEOUT_MS, self.service)
+        while OpCode.NEGOTIATE in self.opcodes():
+            is_next = self.opcodes()[0] == OpCode.NEGOTIATE
+            self.answer(encode_granted(Granted(HANGUP_MS, 1 << 20, 1 << 20)) if is_next else stat())
+
+    def created(self, number=b"0000000005", **own):
+        """Answer the create, and the watch on that znode; the listing is next."""
+        self.name = self.name[:-10] + number
+        self.answer(encode_buffer(b"/l/" + self.name) + ephemeral(**own))
+        self.answer()
+        return self
+
+    def listed(self, *others):
+        self.answer(encode_strings([*others, self.name]))
+        return self
+
+    def idle(self, duration_ms):
+        """Let time pass with a node that answers pings, and holds back all else."""
+        for _ in range(duration_ms // 100):
+            self.pass_time(100)
+            self.pong()
+
+    def write(self):
+        return self.submit(requests.set_data(b"/a", "/a", b"", None))
+
+    def expire(self):
+        """The next handshake finds the session gone, and the one after it opens session 8."""
+        self.accept(0)
+        self.pass_time(0)
+        self.resume(8)
+
+    def opcodes(self):
+        return [asked.opcode for asked in self.asked]
+
+    @property
+    def sure_for_ms(self):
+        return self.contender.sure_for_ms(self.now_ms)
+
+
+def holding(service=QUORATE):
+    contest = Contest(service).created().listed()
+    assert contest.sure_for_ms
+    return contest
+
+
+def wrap(patch, owner, name, replacement):
+    """Replace a method by a function that gets the original as its first argument."""
+    original = getattr(owner, name)
+    patch.setattr(owner, name, lambda *args, **named: replacement(original, *args, **named))
+
+
+# ---- the queue ---------------------------------------------------------------------------------
+
+
+def test_a_contender_that_the_listing_lacks_does_not_hold():
+    """Its znode was deleted before it was watched, so others no longer wait for it."""
+    contest = Contest().created()
+    contest.answer(encode_strings([]))
+    assert not contest.contender.was_granted
+
+
+@MUTANTS.breaks(test_a_contender_that_the_listing_lacks_does_not_hold)
+def holds_without_finding_itself(patch):
+    def with_itself(original, self, watch=()):
+        return [*(yield from original(self, watch)), self._name]
+
+    wrap(patch, Participant, "_list", with_itself)
+
+
+def test_a_contender_waits_for_one_from_before_the_counter_wrapped():
+    """Its own number is the lower one, but the other contender holds."""
+    contest = Contest().created(b"-2147483648").listed(b"other__lock__2147483647")
+    assert not contest.contender.was_granted
+
+
+@MUTANTS.breaks(test_a_contender_waits_for_one_from_before_the_counter_wrapped)
+def orders_by_the_signed_number(patch):
+    wrap(patch, layout, "queue", lambda original, *args: sorted(original(*args)))
+
+
+def test_a_semaphore_does_not_hold_beside_an_exclusive_lock():
+    """A living contender with another number of permits is an error."""
+    contest = Contest(permits=2).created().listed(OTHER)
+    assert not contest.contender.was_granted
+    contest.answer(ephemeral(9))
+    assert isinstance(contest.contender.error, quorate.UsageError)
+
+
+@MUTANTS.breaks(test_a_semaphore_does_not_hold_beside_an_exclusive_lock)
+def ignores_other_numbers_of_permits(patch):
+    def all_alike(_self, places, *_):
+        yield from ()
+        return places
+
+    patch.setattr(Participant, "_alike", all_alike)
+
+
+def test_a_waiter_does_not_hold_with_the_znode_of_an_expired_session():
+    """The node of its new session lags, and still lists that znode."""
+    contest = Contest().created()
+    contest.break_off()
+    contest.expire()
+    assert contest.opcodes() == [OpCode.GET_CHILDREN]
+    contest.listed()
+    assert not contest.contender.was_granted
+
+
+@MUTANTS.breaks(test_a_waiter_does_not_hold_with_the_znode_of_an_expired_session)
+def holds_in_another_session(patch):
+    is_present = property(lambda self: self.stage is not Stage.LEAVING and self._owner is not None)
+    patch.setattr(Participant, "_is_present", is_present)
+
+
+def test_the_search_for_an_unanswered_create_sees_beyond_a_lagging_node():
+    """The node lists the znode only after a sync; left behind, it would block the lock."""
+    contest = Contest()
+    contest.core.leave(contest.contender, contest.now_ms)
+    contest.break_off()
+    contest.resume()
+    contest.answer()
+    contest.answer(stat(pzxid=9))  # another child has changed, so the create stays in doubt
+    contest.pass_time(100)
+    has_synced = contest.opcodes() == [OpCode.SYNC]
+    if has_synced:
+        contest.answer()
+    contest.answer(encode_strings([contest.name] if has_synced else []))
+    assert contest.opcodes() == [OpCode.DELETE]
+
+
+@MUTANTS.breaks(test_the_search_for_an_unanswered_create_sees_beyond_a_lagging_node)
+def searches_without_a_sync(patch):
+    def search(self):
+        for name in (yield from self._list()):
+            if name.startswith(self._prefix):
+                yield from self._delete(name)
+
+    patch.setattr(Participant, "_search", search)
+
+
+def test_a_date_that_went_back_does_not_shorten_a_delay():
+    """A contender that came before the marker's stamp deducts nothing, whatever the dates say."""
+    contest = Contest().created(czxid=5, ctime=60_000).listed(OTHER + b".delay2000")
+    contest.answer()
+    contest.answer(stat(zxid=6, version=1))
+    contest.idle(1_900)
+    assert contest.opcodes() == []
+    contest.idle(100)
+    contest.listed(OTHER + b".delay2000").answer(stat(zxid=6, version=1))
+    assert contest.opcodes() == [OpCode.DELETE]
+
+
+@MUTANTS.breaks(test_a_date_that_went_back_does_not_shorten_a_delay)
+def orders_a_stamp_by_its_date(patch):
+    def end_of_delay(original, self, marker, found):
+        return original(self, marker, SimpleNamespace(version=1, mtime=found.mtime, mzxid=0))
+
+    wrap(patch, ContenderCore, "_end_of_delay", end_of_delay)
+
+
+# ---- the lease ---------------------------------------------------------------------------------
+
+
+def test_a_hold_does_not_begin_with_the_rest_of_a_lease():
+    """A long wait leaves 100 ms of it, and a healthy node takes 200 ms for the next write."""
+    contest = Contest().created()
+    contest.idle(8_000)
+    contest.listed().idle(200)
+    while contest.asked:
+        contest.answer(b"" if contest.opcodes()[0] == OpCode.MULTI else ephemeral())
+    assert (contest.contender.lost, contest.contender.stage) == ("", Stage.HOLDING)
+
+
+@MUTANTS.breaks(test_a_hold_does_not_begin_with_the_rest_of_a_lease)
+def holds_with_the_rest_of_a_lease(patch):
+    def is_fresh(self, now_ms):
+        return self._lapsed_ms is None and self.until_ms > now_ms
+
+    patch.setattr(Lease, "is_fresh", is_fresh)
+
+
+def test_one_write_after_a_lapse_does_not_grant_a_hold():
+    """The leader may have ordered it just before an expiry that it had already decided."""
+    contest = Contest().created()
+    contest.idle(TIMEOUT_MS)
+    contest.listed()
+    assert contest.answer().opcode == OpCode.MULTI
+    assert not contest.sure_for_ms
+    contest.answer()
+    assert contest.sure_for_ms
+
+
+@MUTANTS.breaks(test_one_write_after_a_lapse_does_not_grant_a_hold)
+def trusts_the_first_write_after_a_lapse(patch):
+    def prove(self, sent_ms, _now_ms):
+        self.proved_ms = max(self.proved_ms, sent_ms)
+
+    patch.setattr(Lease, "prove", prove)
+
+
+def test_reads_and_refused_writes_do_not_renew_the_lease():
+    """A node that is cut off gives these answers while the leader expires the session."""
+    contest = holding()
+    contest.pass_time(1_000)
+    left_ms = contest.sure_for_ms
+    contest.submit(requests.exists(b"/a", "/a"))
+    contest.write()
+    contest.answer(stat())
+    contest.answer(error=ErrorCode.THROTTLED_OP)
+    assert contest.sure_for_ms == left_ms
+
+
+def renew_with(patch, kind):
+    def receive(original, self, frame, now_ms):
+        if self._sent and self._sent[0].kind is kind:
+            self.lease.prove(now_ms, now_ms)
+        original(self, frame, now_ms)
+
+    wrap(patch, Traffic, "receive", receive)
+
+
+@MUTANTS.breaks(test_reads_and_refused_writes_do_not_renew_the_lease)
+def renews_its_lease_with_reads(patch):
+    renew_with(patch, requests.Kind.READ)
+
+
+@MUTANTS.breaks(test_reads_and_refused_writes_do_not_renew_the_lease)
+def renews_its_lease_with_refusals(patch):
+    renew_with(patch, requests.Kind.WRITE)
+
+
+def test_on_zookeeper_a_hold_lasts_half_a_timeout():
+    """Its leader may hear of the client's last write only half a timeout later."""
+    assert holding(ZOOKEEPER).sure_for_ms == TIMEOUT_MS // 2
+
+
+@MUTANTS.breaks(test_on_zookeeper_a_hold_lasts_half_a_timeout)
+def takes_zookeeper_for_quorate(patch):
+    def attached(original, *args, **named):
+        original(*args, **named | {"is_quorate": True})
+
+    wrap(patch, Lease, "attached", attached)
+
+
+def test_a_hold_that_outlasted_its_lease_does_not_come_back():
+    """After a pause, the answer to an earlier probe is read before any timer runs."""
+    contest = holding()
+    contest.pass_time(2_100)
+    contest.now_ms += contest.sure_for_ms
+    assert contest.answer().opcode == OpCode.MULTI
+    assert not contest.sure_for_ms
+
+
+@MUTANTS.breaks(test_a_hold_that_outlasted_its_lease_does_not_come_back)
+def revives_a_lapsed_hold(patch):
+    patch.setattr(Participants, "check_lease", lambda _self: None)
+
+
+def test_a_hold_and_its_writes_end_with_the_session():
+    """A session that ends early, as after a restore, hands neither on to the next one."""
+    contest = holding()
+    contest.break_off()
+    write = contest.write()
+    contest.expire()
+    assert (contest.sure_for_ms, contest.contender.lost) == (0, "the session has expired")
+    assert isinstance(contest.outcome(write), quorate.ExpiredBefore)
+
+
+@MUTANTS.breaks(test_a_hold_and_its_writes_end_with_the_session)
+def keeps_a_hold_at_an_expiry(patch):
+    patch.setattr(Participants, "end_session", lambda _self: None)
+    patch.setattr(Lease, "end", lambda _self: None)
+
+
+@MUTANTS.breaks(test_a_hold_and_its_writes_end_with_the_session)
+def sends_a_holders_write_in_the_next_session(patch):
+    def submit(original, self, request, now_ms):
+        original(self, request, now_ms)
+        request.is_bound = False
+
+    wrap(patch, SessionCore, "submit", submit)
+
+
+def test_a_lost_holder_has_time_to_stop_before_its_znode_goes():
+    """The session lives on, so the deletion would let the next contender in at once."""
+    contest = holding()
+    contest.core.closed("reset", contest.now_ms, by_node=False)
+    contest.pass_time(HANGUP_MS)
+    contest.resume()
+    assert contest.contender.lost
+    for is_due in (False, True):
+        while contest.asked and OpCode.DELETE not in contest.opcodes():
+            contest.answer(stat())
+        assert (OpCode.DELETE in contest.opcodes()) is is_due
+        contest.pass_time(TIMEOUT_MS // 10)
+
+
+@MUTANTS.breaks(test_a_lost_holder_has_time_to_stop_before_its_znode_goes)
+def deletes_a_lost_znode_at_once(patch):
+    patch.setattr(contender_module, "MARGIN_PARTS", 1 << 30)
+
+
+# ---- hang-up timeouts --------------------------------------------------------------------------
+
+
+def test_a_hangup_timeout_counts_before_it_is_confirmed():
+    """The node may have granted it, and started its timer at the reset that lost the answer."""
+    contest = holding()
+    contest.break_off()
+    contest.accept(password=QUORATE)
+    contest.core.closed("reset", contest.now_ms, by_node=False)
+    assert contest.sure_for_ms < HANGUP_MS
+
+
+@MUTANTS.breaks(test_a_hangup_timeout_counts_before_it_is_confirmed)
+def waits_for_the_grant_of_a_hangup_timeout(patch):
+    def negotiate(original, self):
+        original(self)
+        self.lease.hangup_timeout_ms = 0
+
+    wrap(patch, SessionCore, "_negotiate", negotiate)
+
+
+def test_the_reset_of_an_abandoned_connection_shortens_the_lease():
+    """It owns the session until another does, so its node may have started the timer."""
+    contest, abandoned = holding(), object()
+    while not contest.core.is_lingering:
+        contest.idle(100)
+    assert contest.sure_for_ms > HANGUP_MS
+    engine = Engine(contest.core.settings)
+    engine.core, engine._lingering, engine._turn = contest.core, abandoned, contest.turn
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("quorate.client.engine.now_ms", lambda: contest.now_ms)
+        engine.on_closed(abandoned, "reset", by_node=False)
+    assert contest.sure_for_ms < HANGUP_MS
+
+
+@MUTANTS.breaks(test_the_reset_of_an_abandoned_connection_shortens_the_lease)
+def overlooks_the_reset_of_an_abandoned_connection(patch):
+    def on_closed(original, self, link, reason, *, by_node=True):
+        original(self, link, reason, by_node=by_node or link is self._lingering)
+
+    wrap(patch, Engine, "on_closed", on_closed)
+
+
+def test_a_hangup_timer_starts_at_the_next_tick():
+    """Time from before the hang-up would end the session while its holder is still sure."""
+    timers = HangupTimers(1)
+    timers.start(7, 1, HANGUP_MS)
+    assert [timers.advance(passed_ms) for passed_ms in (400, HANGUP_MS, 1)] == [[], [], [(7, 1)]]
+
+
+@MUTANTS.breaks(test_a_hangup_timer_starts_at_the_next_tick)
+def counts_a_hangup_from_the_last_tick(patch):
+    def start(original, self, *args):
+        original(self, *args)
+        self.advance(0)
+
+    wrap(patch, HangupTimers, "start", start)
+
+
+@pytest.mark.parametrize(("patch", "scenario"), MUTANTS.params)
+def test_scenario_notices_the_missing_rule(patch, scenario):
+    """Without its rule the scenario fails."""
+    must_notice(patch, scenario)
