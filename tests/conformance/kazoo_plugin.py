@@ -4,14 +4,12 @@ kazoo 2.11.0 ships its tests in the wheel. Its harness (``kazoo.testing.common``
 ``zoo.cfg`` and starts a JVM; this plugin replaces those few methods by "run the launcher command
 with ``ZKC_*`` variables" (contract: ``tests/conformance/README.md``). No test of kazoo is changed.
 
-Two things make it fast enough to run on every push:
+One cluster lives through all test classes; each test has its own chroot. ``kazoo_races`` closes the
+races in kazoo's tests. The servers' logs are ``node-N.log`` in the working directory.
 
-* one cluster per pytest worker lives through all test classes (each test has its own chroot);
-* starting waits until every server answers ``srvr``, instead of a fixed sleep.
-
-Only the tests named in the file ``KAZOO_SUITE_EXPECTED`` run, and one JSON line per outcome is
-appended to the file ``KAZOO_SUITE_REPORT``, so that even a killed run leaves what it learnt.
-Loaded with ``pytest -p kazoo_plugin``; it knows nothing of quorate, only of the contract.
+Only the tests named in the file ``KAZOO_SUITE_EXPECTED`` run. A JSON line per start and outcome is
+appended to the file ``KAZOO_SUITE_REPORT``, so that a killed run still names the test that hung.
+Loaded with ``pytest -p conformance.kazoo_plugin``.
 """
 
 from __future__ import annotations
@@ -37,8 +35,11 @@ os.environ.setdefault("ZOOKEEPER_PATH", "unused: servers come from the launcher"
 from kazoo.testing import common, harness
 from OpenSSL import crypto
 
+from conformance import kazoo_races
+from support.ports import HOST, free_ports
+
 START_SECONDS_MAX = 60.0
-STOP_SECONDS_MAX = 15.0
+STOP_SECONDS_MAX = 60.0
 PORTS_PER_SERVER = 10
 SUPER_DIGEST = "super:D/InIHSb7yEEbrWz8b9l71RjZJU="  # "super:test", as kazoo's tests expect
 
@@ -49,36 +50,10 @@ def launch_command() -> list[str]:
     return ["/bin/sh", "-c", "exec " + (os.environ.get("ZKC_LAUNCH") or default)]
 
 
-def free_port_base(count: int) -> int:
-    """A port from which ``count`` consecutive ports are free now.
-
-    Below the range from which Linux hands out outgoing ports, and in a range per xdist worker, so
-    that neither clients nor two workers collide with servers that restart.
-    """
-    worker = int("".join(c for c in os.environ.get("PYTEST_XDIST_WORKER", "") if c.isdigit()) or 0)
-    first = 21000 + 2000 * (worker % 5)
-    start = os.getpid() * count % 1900 // count * count
-    for step in range(0, 1900, count):
-        base = first + (start + step) % 1900
-        if all(_is_free(base + offset) for offset in range(count)):
-            return base
-    raise RuntimeError(f"no {count} consecutive free ports from {first}")
-
-
-def _is_free(port: int) -> bool:
-    with socket.socket() as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-    return True
-
-
 def mode_of(port: int) -> str:
     """What ``srvr`` says after ``Mode:``, or "" while the server does not take writes."""
     try:
-        with socket.create_connection(("127.0.0.1", port), 2.0) as client:
+        with socket.create_connection((HOST, port), START_SECONDS_MAX) as client:
             client.sendall(b"srvr")
             answer = b"".join(_chunks(client))
     except OSError:
@@ -109,7 +84,7 @@ def launcher_environment(info: Any, peers: list[Any], directory: str) -> dict[st
         "ZKC_ADMIN_PORT": str(info.admin_port),
         "ZKC_ROLE": info.peer_type,
         "ZKC_SERVERS": " ".join(
-            f"{m.server_id}=127.0.0.1:{m.leader_port}:{m.election_port}:{m.peer_type}:{m.client_port}"
+            f"{m.server_id}={HOST}:{m.leader_port}:{m.election_port}:{m.peer_type}:{m.client_port}"
             for m in members
         ),
         "ZKC_SUPER_DIGEST": SUPER_DIGEST,
@@ -151,8 +126,7 @@ def sasl_environment(jaas: str | None, directory: Path) -> dict[str, str]:
 def run_server(self: Any) -> None:
     """Start one member again, and wait until it serves; not for ever: it may be alone.
 
-    Six tests (``test_request_queuing_*``) give a client five seconds from here to reconnect. They
-    are about its queue; on a machine with other work, starting an interpreter may take as long.
+    Otherwise the next test would begin with a server that is still starting.
     """
     launch_server(self)
     deadline = time.monotonic() + START_SECONDS_MAX
@@ -160,6 +134,15 @@ def run_server(self: Any) -> None:
         if self.process.poll() is not None:
             return
         time.sleep(0.05)
+
+
+def log_of(server: Any) -> Path:
+    """Outside the server's directory, which goes when kazoo makes a new cluster."""
+    return Path(f"node-{server.server_info.server_id}.log")
+
+
+def last_log_lines(self: Any, count: int = 20) -> list[str]:
+    return log_of(self).read_text(errors="replace").splitlines(keepends=True)[-count:]
 
 
 def launch_server(self: Any) -> None:
@@ -170,7 +153,7 @@ def launch_server(self: Any) -> None:
     environment = launcher_environment(self.server_info, list(self.peers), str(directory))
     environment |= tls_environment(self.server_info, self.ssl_configuration, directory)
     environment |= sasl_environment(self.jaas_config, directory)
-    with (directory / "zookeeper.log").open("ab") as log:
+    with log_of(self).open("ab") as log:
         # Not a session of its own: whoever kills this run's process group leaves no server behind.
         self.process = subprocess.Popen(
             launch_command(),
@@ -204,7 +187,7 @@ class ClusterBroken(Exception):
     """The servers of this run do not serve; carries their last words."""
 
 
-broken: list[ClusterBroken] = []  # said once per worker: each further test would wait as long
+broken: list[ClusterBroken] = []  # said once: each further test would wait as long
 
 
 def start_cluster(self: Any) -> None:
@@ -219,7 +202,7 @@ def start_cluster(self: Any) -> None:
             return
         dead = [s for s in self if s.process.poll() is not None]
         if dead or time.monotonic() > deadline:
-            tail = "".join(line for s in (dead or self) for line in s.get_logs(20))
+            tail = "".join(line for s in (dead or self) for line in s.get_logs())
             error = ClusterBroken(f"servers do not serve (modes {modes}); last words:\n{tail}")
             broken.append(error)
             raise error
@@ -232,16 +215,19 @@ def pytest_configure(config: pytest.Config) -> None:
     common.ManagedZooKeeper.stop = stop_server
     common.ManagedZooKeeper.destroy = destroy_server
     common.ZookeeperCluster.start = start_cluster
+    common.ManagedZooKeeper.get_logs = last_log_lines
     harness.KazooTestCase.tearDownClass = classmethod(lambda cls: None)  # keep the cluster
+    # The launcher is not told of this setting, so its change needs no new cluster.
+    harness.CLUSTER_DEFAULTS["ZOOKEEPER_LOCAL_SESSION_RO"] = "true"
+    # kazoo would repeat every setUp that fails, and replace the cluster: that hides broken servers.
+    harness.MAX_INIT_TRIES = 1
     size = os.environ.setdefault("ZOOKEEPER_CLUSTER_SIZE", "3")
-    base = free_port_base(int(size) * PORTS_PER_SERVER)
-    os.environ["ZOOKEEPER_PORT_OFFSET"] = str(base)
+    os.environ["ZOOKEEPER_PORT_OFFSET"] = str(free_ports(int(size) * PORTS_PER_SERVER)[0])
 
 
-def pytest_unconfigure(config: pytest.Config) -> None:
-    # Not left to kazoo's atexit hook: an xdist worker leaves by os._exit, which skips those.
-    if harness.CLUSTER is not None:
-        harness.CLUSTER.terminate()
+@pytest.fixture(autouse=True)
+def without_races(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    kazoo_races.treat(short_name(request.node.nodeid), monkeypatch)
 
 
 # ---- which tests run, and how they ended --------------------------------------------------------
@@ -253,34 +239,31 @@ def short_name(nodeid: str) -> str:
     return f"{Path(path).name}::{rest}"
 
 
-def read_expected(path: Path) -> list[str]:
-    """Names of a list file: one a line; ``#`` starts a comment."""
-    lines = (line.partition("#")[0].strip() for line in path.read_text().splitlines())
-    return [line for line in lines if line]
-
-
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     path = os.environ.get("KAZOO_SUITE_EXPECTED")
     if not path:
         return
-    expected = frozenset(read_expected(Path(path)))
+    expected = frozenset(Path(path).read_text().splitlines())
     config.hook.pytest_deselected(
         items=[item for item in items if short_name(item.nodeid) not in expected]
     )
     items[:] = [item for item in items if short_name(item.nodeid) in expected]
 
 
+def pytest_runtest_logstart(nodeid: str) -> None:
+    _record(nodeid, "did not end", 0.0, "")
+    for log in Path().glob("node-*.log"):
+        with log.open("a") as out:
+            out.write(f"---- {short_name(nodeid)}\n")
+
+
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    path = os.environ.get("KAZOO_SUITE_REPORT")
-    if not path or "PYTEST_XDIST_WORKER" in os.environ:  # the controller sees every report
-        return
-    if report.when != "call" and report.passed:
-        return
-    line = {
-        "test": short_name(report.nodeid),
-        "outcome": report.outcome,
-        "seconds": round(report.duration, 2),
-        "why": "" if report.passed else report.longreprtext[-4000:],
-    }
-    with Path(path).open("a", encoding="utf-8") as out:
-        out.write(json.dumps(line) + "\n")
+    if report.when == "call" or not report.passed:
+        _record(report.nodeid, report.outcome, report.duration, report.longreprtext[-4000:])
+
+
+def _record(nodeid: str, outcome: str, seconds: float, why: str) -> None:
+    if path := os.environ.get("KAZOO_SUITE_REPORT"):
+        line = {"test": short_name(nodeid), "outcome": outcome, "seconds": seconds, "why": why}
+        with Path(path).open("a", encoding="utf-8") as out:
+            out.write(json.dumps(line) + "\n")

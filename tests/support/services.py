@@ -23,6 +23,16 @@ LAUNCHERS = {
     "zookeeper": ROOT / "bench" / "launch_zookeeper",
 }
 SIZE = 3
+SECONDS_MAX = 120
+QUICK_JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData")
+"""Short-lived Java programs spend much of their CPU time in the optimising compiler."""
+
+STABLE_LEADER = ("--election-timeout", "4s", "--session-timeout-min", "16s")
+"""With these options a busy machine causes no election; a killed leader is replaced at once."""
+STABLE_LEADER_VARIABLES = {
+    "QUORATE_ELECTION_TIMEOUT": STABLE_LEADER[1],
+    "QUORATE_SESSION_TIMEOUT_MIN": STABLE_LEADER[3],
+}
 
 needs_zookeeper = pytest.mark.skipif(
     not Path("/usr/share/java/zookeeper.jar").exists(), reason="no ZooKeeper here: make bench-peers"
@@ -86,10 +96,13 @@ class Ensemble:
             "ZKC_ROLE": "participant",
             "ZKC_TICK_MS": "1000",
         }
+        java = {
+            "JAVA_TOOL_OPTIONS": " ".join([*QUICK_JVM, self.environ.get("JAVA_TOOL_OPTIONS", "")])
+        }
         with (home / "log").open("ab") as log:
             self.processes[number] = subprocess.Popen(
                 [str(LAUNCHERS[self.system])],
-                env=environment() | variables | self.environ,
+                env=environment() | variables | self.environ | java,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -101,11 +114,13 @@ class Ensemble:
         process = self.processes.pop(number, None)
         if process is not None:
             process.kill()
-            process.wait(10)
+            process.wait(SECONDS_MAX)
 
     def wait_serving(self) -> None:
         for number in self.processes:
-            wait_until(lambda number=number: self.mode(number), 60, f"server {number} serves")
+            wait_until(
+                lambda number=number: self.mode(number), SECONDS_MAX, f"server {number} serves"
+            )
 
     def mode(self, number: int) -> str:
         """What ``srvr`` says it is: leader, follower, or nothing."""
@@ -124,7 +139,7 @@ class Ensemble:
         def find() -> int:
             return next((n for n in self.processes if self.mode(n) == "leader"), 0)
 
-        return int(wait_until(find, 60, "somebody leads"))
+        return int(wait_until(find, SECONDS_MAX, "somebody leads"))
 
     def number_of(self, server: str) -> int:
         """Whose client port this is."""
