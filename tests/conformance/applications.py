@@ -21,11 +21,10 @@ import pytest
 from support import ROOT
 from support.harness import Cluster, wait_until
 from support.ports import HOST
+from support.services import QUICK_JVM, SECONDS_MAX
 
 INSTALLED = Path(sys.prefix, "applications")
 PROGRAMS = Path(__file__).with_name("programs")
-SECONDS_MAX = 120
-QUICK_JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData")
 
 _GO_PATH = "/usr/share/gocode"
 _JARS = [
@@ -87,7 +86,8 @@ def running(
     """Run a program in the directory of its log; kill it and its process group at the end."""
     with log.open("ab") as file:
         options = {"stdin": subprocess.PIPE, "stdout": file, "stderr": file} | options
-        process = subprocess.Popen(command, cwd=log.parent, start_new_session=True, **options)
+        options.setdefault("cwd", log.parent)
+        process = subprocess.Popen(command, start_new_session=True, **options)
     with process:
         try:
             yield process
@@ -95,6 +95,12 @@ def running(
             if process.poll() is None:
                 os.killpg(process.pid, signal.SIGKILL)
             print(f"---- {log}\n{log.read_text(errors='replace')[-4000:]}")
+
+
+def link_logs(shared: Path, own: Path) -> None:
+    """Let a test's directory show the logs of servers that several tests share."""
+    for log in shared.glob("*/log"):
+        (own / f"{log.parent.name}.log").symlink_to(log)
 
 
 def eventually(condition: Callable[[], Any], what: str) -> Any:

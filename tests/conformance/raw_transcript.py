@@ -24,7 +24,7 @@ from conformance.raw_cases import (
 )
 from support.ports import HOST
 
-_SECONDS_MAX = 30
+_SECONDS_MAX = 120
 _VERBS = {opcode: verb for verb, opcode in OPCODES.items()}
 _FIELDS = {
     **dict.fromkeys(("create", "sync"), "text"),

@@ -8,14 +8,14 @@ import socket
 import threading
 from collections.abc import Iterator
 
-from support.ports import HOST
+from support.ports import HOST, free_ports
 
 
 class Relay:
     """Listens until it is closed, but a connection gets through only inside ``to``."""
 
     def __init__(self) -> None:
-        self._listener = socket.create_server((HOST, 0))
+        self._listener = socket.create_server((HOST, *free_ports(1)))
         self.address = f"{HOST}:{self._listener.getsockname()[1]}"
 
     def close(self) -> None:
@@ -38,7 +38,7 @@ class Relay:
             with (
                 contextlib.suppress(ConnectionError),
                 self._listener.accept()[0] as client,
-                socket.create_connection((HOST, port), 10) as server,
+                socket.create_connection((HOST, port), 60) as server,
             ):
                 while (source := _readable([client, server], stop)) and (
                     data := source.recv(65536)

@@ -11,6 +11,7 @@ import pytest
 from conformance.applications import eventually, example, http, require, running
 from support.harness import Cluster
 from support.ports import HOST, free_ports
+from support.services import SECONDS_MAX, STABLE_LEADER
 
 pytestmark = pytest.mark.conformance
 
@@ -61,12 +62,12 @@ def rows(port: int) -> list[str]:
 def test_replicas_get_every_row_once(tmp_path: Path) -> None:
     """Inserts reach the other replica; a repeated one is discarded, also by a new leader."""
     require(SERVER)
-    with Cluster(tmp_path) as cluster:
-        cluster.start()
+    with Cluster(tmp_path, options=STABLE_LEADER) as cluster:
+        cluster.start(SECONDS_MAX)
         with replica("first", cluster) as first, replica("second", cluster) as second:
             insert(first, 1)
             eventually(lambda: rows(second) == ["1"], "the row is replicated")
-            cluster.leader().kill()
+            cluster.leader(SECONDS_MAX).kill()
             insert(second, 1)
             insert(second, 2)
             insert(first, 3)

@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 import quorate
-from conformance.applications import PROGRAMS, build, example, output_of
+from conformance.applications import PROGRAMS, build, example, link_logs, output_of
 from support.harness import Cluster
+from support.services import SECONDS_MAX, STABLE_LEADER
 
 pytestmark = pytest.mark.conformance
 
@@ -18,10 +19,17 @@ GO_LEADER, GO_FOLLOWER = 1, 2
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with Cluster(tmp_path_factory.mktemp("nodes"), options=["--four-letter-words", "*"]) as nodes:
-        nodes.start()
+def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    options = ["--four-letter-words", "*", *STABLE_LEADER]
+    with Cluster(tmp_path_factory.mktemp("nodes"), options=options) as nodes:
+        nodes.start(SECONDS_MAX)
         yield nodes
+
+
+@pytest.fixture
+def cluster(shared_cluster: Cluster, tmp_path: Path) -> Cluster:
+    link_logs(shared_cluster.directory, tmp_path)
+    return shared_cluster
 
 
 @pytest.mark.parametrize(

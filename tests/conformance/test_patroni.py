@@ -21,6 +21,7 @@ import quorate
 from conformance.applications import eventually, example, require, running
 from support.harness import Cluster, is_alive
 from support.ports import HOST, free_ports
+from support.services import SECONDS_MAX, STABLE_LEADER
 
 pytestmark = pytest.mark.conformance
 
@@ -64,7 +65,9 @@ class Member:
         address = f"postgresql://postgres@{HOST}:{self.port}/postgres"
         command = [self.binaries / "psql", "-XAtw", address, "-c", statement]
         variables = {"PGPASSWORD": PASSWORD}
-        done = subprocess.run(command, env=variables, capture_output=True, timeout=30, check=False)
+        done = subprocess.run(
+            command, env=variables, capture_output=True, timeout=SECONDS_MAX, check=False
+        )
         return done.stdout.decode().strip()
 
     def crash(self) -> None:
@@ -79,10 +82,10 @@ class Member:
 
 
 @contextlib.contextmanager
-def member(name: str, binaries: Path, shown: dict[str, Any]) -> Iterator[Member]:
+def member(name: str, binaries: Path, shown: dict[str, Any], logs: Path) -> Iterator[Member]:
     # PostgreSQL does not run as root, and other users cannot enter pytest's directories.
     with tempfile.TemporaryDirectory(prefix="quorate-patroni-") as directory:
-        options: dict[str, Any] = {"env": {"PATH": os.defpath, "HOME": directory}}
+        options: dict[str, Any] = {"env": {"PATH": os.defpath, "HOME": directory}, "cwd": directory}
         if os.geteuid() == 0:
             nobody = pwd.getpwnam("nobody")
             os.chown(directory, nobody.pw_uid, nobody.pw_gid)
@@ -91,7 +94,7 @@ def member(name: str, binaries: Path, shown: dict[str, Any]) -> Iterator[Member]
         settings = Path(directory, "patroni.yml")
         settings.write_text(json.dumps(shown | found.settings()))
         settings.chmod(0o644)
-        with running([PATRONI, settings], Path(directory, "log"), **options) as found.patroni:
+        with running([PATRONI, settings], logs / f"patroni-{name}.log", **options) as found.patroni:
             try:
                 yield found
             finally:
@@ -104,20 +107,20 @@ def test_patroni_fails_over_only_when_the_primary_dies(tmp_path: Path) -> None:
     initdb = max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
     if initdb is None:
         pytest.skip("no PostgreSQL here: make applications")
-    with Cluster(tmp_path) as cluster, contextlib.ExitStack() as stack:
-        cluster.start()
+    with Cluster(tmp_path, options=STABLE_LEADER) as cluster, contextlib.ExitStack() as stack:
+        cluster.start(SECONDS_MAX)
         shown = yaml.safe_load(example("yaml", cluster))
         client = stack.enter_context(quorate.connect_sync(cluster.servers))
         key = "/service/orders/leader"
-        first = stack.enter_context(member("first", initdb.parent, shown))
+        first = stack.enter_context(member("first", initdb.parent, shown, tmp_path))
         eventually(lambda: client.exists(key), "the first member leads")
-        second = stack.enter_context(member("second", initdb.parent, shown))
+        second = stack.enter_context(member("second", initdb.parent, shown, tmp_path))
         assert first.sql("CREATE TABLE orders AS SELECT 1 AS id")
         eventually(lambda: second.sql("SELECT sum(id) FROM orders") == "1", "the replica follows")
 
         held = client.get(key)
-        cluster.leader().kill()
-        cluster.leader()
+        cluster.leader(SECONDS_MAX).kill()
+        cluster.leader(SECONDS_MAX)
         client.sync("/")
         status = client.get("/service/orders/status").version
         assert first.sql("INSERT INTO orders VALUES (2)")

@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from conformance.applications import link_logs
 from conformance.raw_transcript import transcripts
 from support import ROOT
 from support.harness import Cluster
-from support.services import Ensemble, needs_zookeeper
+from support.services import SECONDS_MAX, Ensemble, needs_zookeeper
 
 PAGE = ROOT / "docs" / "moving-from-zookeeper.md"
 Answers = dict[str, list[str]]
@@ -68,10 +69,17 @@ def listed(answers: Answers) -> dict[str, str]:
 
 
 @pytest.fixture(scope="module")
-def ours(tmp_path_factory: pytest.TempPathFactory) -> Answers:
+def node_run(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Answers]:
     with Cluster(tmp_path_factory.mktemp("raw"), 1, ["--tick", "1s"]) as cluster:
-        cluster.start()
-        return transcripts(cluster.nodes[1].client_port)
+        cluster.start(SECONDS_MAX)
+        return cluster.directory, transcripts(cluster.nodes[1].client_port)
+
+
+@pytest.fixture
+def ours(node_run: tuple[Path, Answers], tmp_path: Path) -> Answers:
+    directory, answers = node_run
+    link_logs(directory, tmp_path)
+    return answers
 
 
 @pytest.mark.conformance

@@ -13,17 +13,10 @@ from typing import Any
 import pytest
 
 import quorate
-from conformance.applications import (
-    INSTALLED,
-    QUICK_JVM,
-    eventually,
-    example,
-    http,
-    require,
-    running,
-)
+from conformance.applications import INSTALLED, eventually, example, http, require, running
 from support.harness import Cluster
 from support.ports import HOST, free_ports
+from support.services import QUICK_JVM, SECONDS_MAX, STABLE_LEADER
 
 pytestmark = pytest.mark.conformance
 
@@ -58,8 +51,8 @@ def ask(port: int, path: str, body: object = None) -> Any:
 def test_a_collection_survives_both_leaders(tmp_path: Path) -> None:
     """Solr finds the ensemble healthy, and elects a shard leader after quorate's leader died."""
     require("java", SOLR)
-    with Cluster(tmp_path) as cluster, contextlib.ExitStack() as stack:
-        cluster.start()
+    with Cluster(tmp_path, options=STABLE_LEADER) as cluster, contextlib.ExitStack() as stack:
+        cluster.start(SECONDS_MAX)
         client = stack.enter_context(quorate.connect_sync(cluster.servers))
         servers = dict(stack.enter_context(server(cluster)) for _ in range(2))
         port = min(servers)
@@ -69,10 +62,11 @@ def test_a_collection_survives_both_leaders(tmp_path: Path) -> None:
         assert "success" in ask(port, f"admin/collections?{create}")
         assert ask(port, "books/update?commit=true", [{"id": "1"}])["responseHeader"]["rf"] == 2
 
+        client.sync("/")
         leader = client.get("/solr/collections/books/leaders/shard1/leader").data.decode()
         (survivor,) = (port for port in servers if f":{port}_solr" not in leader)
-        cluster.leader().kill()
-        cluster.leader()
+        cluster.leader(SECONDS_MAX).kill()
+        cluster.leader(SECONDS_MAX)
         eventually(lambda: all(ask(each, "admin/info/health") for each in servers), "reconnected")
         (stopped,) = (process for port, process in servers.items() if port != survivor)
         stopped.terminate()

@@ -16,12 +16,12 @@ import pytest
 from kazoo.client import KazooClient
 
 import quorate
-from conformance.applications import PROGRAMS, build, running
+from conformance.applications import PROGRAMS, build, link_logs, running
 from conformance.relay import Relay
 from quorate.client import OPEN_ACL, AclEntry, sync
 from support.harness import started, wait_until
 from support.ports import HOST
-from support.services import SYSTEMS, Ensemble
+from support.services import SECONDS_MAX, STABLE_LEADER_VARIABLES, SYSTEMS, Ensemble
 
 pytestmark = pytest.mark.conformance
 
@@ -72,12 +72,18 @@ def servers(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Ensemble]:
     size = 3 if request.param == "quorate" else 1
-    with Ensemble(request.param, tmp_path_factory.mktemp("servers"), size) as ensemble:
+    # Sessions last at least two ticks: they must outlive the gap between two connections.
+    variables = STABLE_LEADER_VARIABLES | {
+        "ZKC_TICK_MS": "30000",
+        "QUORATE_SESSION_TIMEOUT_MIN": "60s",
+    }
+    with Ensemble(request.param, tmp_path_factory.mktemp("servers"), size, **variables) as ensemble:
         yield ensemble
 
 
 @pytest.fixture(params=["", ":".join(USER)], ids=["anonymous", "auth"])
-def story(request: pytest.FixtureRequest, servers: Ensemble) -> Iterator[Story]:
+def story(request: pytest.FixtureRequest, servers: Ensemble, tmp_path: Path) -> Iterator[Story]:
+    link_logs(servers.directory, tmp_path)
     # The writer uses the node of the second connection, which has thus applied all missed changes.
     with (
         quorate.connect_sync(f"{HOST}:{servers.ports[1][0]}", auth=USER) as writer,
@@ -105,7 +111,7 @@ def test_every_missed_event_arrives_once(
 
     def lines(count: int) -> list[str]:
         with contextlib.suppress(TimeoutError):  # the assertion shows which are missing
-            wait_until(lambda: printed.read_text().count("\n") >= count, 30, "all events")
+            wait_until(lambda: printed.read_text().count("\n") >= count, SECONDS_MAX, "all events")
         return printed.read_text().splitlines()
 
     with printed.open("wb") as file, running(command, tmp_path / "log", stdout=file):
@@ -141,9 +147,13 @@ def test_kazoo_reads_every_new_state(story: Story) -> None:
                     kazoo.DataWatch(path, lambda data, *_, name=name: states[name].append(data))
         story.cause_missed()
         with story.second_connection, stack:
-            wait_until(lambda: all(states[name][1:] for name in MISSED), 30, "missed changes")
+            wait_until(
+                lambda: all(states[name][1:] for name in MISSED), SECONDS_MAX, "missed changes"
+            )
             story.cause_later()
-            wait_until(lambda: all(states[name][1:] for name in LATER), 30, "later changes")
+            wait_until(
+                lambda: all(states[name][1:] for name in LATER), SECONDS_MAX, "later changes"
+            )
             assert kazoo.client_id == session
     assert states == {
         "changed": [b"old", b"new"],

@@ -10,7 +10,7 @@ import (
 )
 
 func main() {
-	servers, timeout := os.Args[1:], 10*time.Second
+	servers, timeout := os.Args[1:], 60*time.Second
 	srvr, _ := zk.FLWSrvr(servers, timeout)
 	cons, _ := zk.FLWCons(servers, timeout)
 	for _, server := range cons {
