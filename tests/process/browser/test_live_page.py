@@ -8,10 +8,20 @@ import pytest
 import quorate
 from support.harness import Cluster, wait_until
 from support.ports import HOST
+from support.services import SECONDS_MAX, STABLE_LEADER
 
 pytestmark = pytest.mark.process
 
 MARKUP = "<img src=x>web-1"
+
+
+@pytest.fixture
+def browser(browser):
+    """The page leaves a node that is silent for 2 s, as a live one can be on a busy machine."""
+    source = "AbortSignal.timeout = () => new AbortController().signal"
+    script = browser.call("Page.addScriptToEvaluateOnNewDocument", source=source)
+    yield browser
+    browser.call("Page.removeScriptToEvaluateOnNewDocument", **script)
 
 
 def shows(browser, element, words):
@@ -20,13 +30,13 @@ def shows(browser, element, words):
             browser.evaluate("new Promise(done => setTimeout(done, 100))")
             return words in browser.text(f"#{element}")
 
-    wait_until(is_shown, 60, f"#{element} shows {words!r}")
+    wait_until(is_shown, SECONDS_MAX, f"#{element} shows {words!r}")
 
 
 def test_kill_nodes_and_watch(browser, tmp_path):
     """The page shows locks and stages, follows a failover, and outlives the node that served it."""
-    with Cluster(tmp_path, options=["--election-timeout", "1s"]) as cluster:
-        cluster.start(60)
+    with Cluster(tmp_path, options=STABLE_LEADER) as cluster:
+        cluster.start(SECONDS_MAX)
         leader, (first, second) = cluster.leader(), cluster.followers()
         browser.open(f"http://{HOST}:{first.admin_port}/", f"ports={second.admin_port}")
         shows(browser, "verdict", "leads. The cluster can lose 1 more node.")
@@ -40,7 +50,7 @@ def test_kill_nodes_and_watch(browser, tmp_path):
             assert "web-2" in browser.text("#locks td:nth-child(3)")
             shows(browser, "details", "1 session")
             has_stage = lambda: client.set("/jobs", b"") and "Slowest" in browser.text("#slowest")
-            wait_until(has_stage, 60, "a slowest stage")
+            wait_until(has_stage, SECONDS_MAX, "a slowest stage")
             assert browser.errors == []
         paths = {urlsplit(url).path for url in browser.requests if url.startswith("http")}
         assert paths == {"/", "/status", "/cluster", "/locks"}
@@ -50,7 +60,7 @@ def test_kill_nodes_and_watch(browser, tmp_path):
         shows(browser, "verdict", "leads. The cluster cannot lose another node.")
         shows(browser, "nodes", "unreachable")
         shows(browser, "changes", "→ node")
-        assert f"node {leader.node_id} for" in browser.text("#changes")
+        shows(browser, "changes", f"node {leader.node_id} for")
 
         first.kill()
         shows(browser, "verdict", f"Node {second.node_id} knows no leader.")

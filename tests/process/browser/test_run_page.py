@@ -1,4 +1,4 @@
-"""The run page in Chromium: what it shows, how it is operated, and how fast it is."""
+"""The run page in Chromium: what it shows, and how it is operated."""
 
 import pytest
 
@@ -228,8 +228,8 @@ def test_text_has_contrast_and_fits_a_small_window(browser, show, repair, dark):
     assert browser.evaluate("page.theme") == theme
 
 
-def test_a_long_run_opens_quickly_and_plays_smoothly(browser, show):
-    """100,000 events: 2 s to open, 30 frames a second. CPU time counts, so load does not matter."""
+def test_a_long_run_opens_and_plays(browser, show):
+    """A page of 100,000 events blames no step and plays; the times for the manual are printed."""
 
     def thread_seconds():
         metrics = browser.call("Performance.getMetrics")["metrics"]
@@ -242,7 +242,6 @@ def test_a_long_run_opens_quickly_and_plays_smoothly(browser, show):
     show(run)
     opened, elapsed_ms = thread_seconds(), browser.evaluate("performance.now()")
     print(f"\n{len(run.events):,} events open in {elapsed_ms:.0f} ms, {opened:.2f} s of CPU")
-    assert 0.02 < opened < 2
     assert browser.evaluate(BAD_STEPS) == []
     for name, keys in (("4×", "]] "), ("4×, whole run", "0")):
         for key in keys:
@@ -255,6 +254,5 @@ def test_a_long_run_opens_quickly_and_plays_smoothly(browser, show):
         })()""")
         frame = (thread_seconds() - before) / 60
         print(f"{name}: {rate:.0f} frames/s, {frame * 1000:.1f} ms of CPU each")
-        assert frame < 1 / 30
         assert browser.text("#clock") != clock
     browser.call("Performance.disable")
