@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import signal
+import subprocess
+import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -13,7 +16,7 @@ import pytest
 from kazoo.client import KazooClient
 
 import quorate
-from support.harness import wait_until
+from support.harness import environment, wait_until
 from support.services import SYSTEMS, Ensemble
 
 pytestmark = pytest.mark.process
@@ -90,7 +93,7 @@ async def test_ch_2_fences_and_versions_only_grow(ann, bob):
     async def work(lock):
         async with lock as hold:
             inside.append(hold)
-            await asyncio.sleep(0.002)
+            await ann.sync()  # time for a second holder to come in
             assert inside == [hold]
             fences.append(inside.pop().fence)
         assert not hold.is_sure
@@ -101,9 +104,14 @@ async def test_ch_2_fences_and_versions_only_grow(ann, bob):
         await ann.delete("/a/b", missing_ok=True)
     assert len(fences) == 40
     assert fences == sorted(set(fences))
-    assert (await ann.create("/a/b")).fence > fences[-1]
-    assert (await ann.set("/a/b", b"x")).version == 1
-    assert (await ann.set_acl("/a/b", quorate.OPEN_ACL)).aversion == 1
+    for _ in range(2):
+        fences.append((await ann.create("/a/b")).fence)
+        for number, client in enumerate((ann, bob, ann), 1):
+            assert (await client.set("/a/b", b"same")).version == number
+            stat = await client.set_acl("/a/b", quorate.OPEN_ACL)
+            assert (stat.czxid, stat.version, stat.aversion) == (fences[-1], number, number)
+        await ann.delete("/a/b")
+    assert fences == sorted(set(fences))
     assert len(ann._engine.core.watching) == len(ann._engine.core.participants) == 0
 
 
@@ -117,6 +125,8 @@ async def test_ch_3_locks_are_shared_or_exclusive_and_advisory(ann, bob):
         assert await ann.lock("/l", shared=True).try_acquire() is None
         assert not writer.done()
     assert (await writer).is_sure
+    for shared in (False, True):
+        assert await ann.lock("/l", shared=shared).try_acquire() is None
     await ann.set("/l", b"advisory")
     await ann.create("/closed", acl=quorate.READ_ACL)
     for path in ("/closed", "/closed/below"):
@@ -152,23 +162,56 @@ async def test_ch_4_a_late_write_of_the_old_holder_is_refused(ann, bob):
     assert (await bob.get("/data")).data == b"ann"
 
 
-@with_two_clients
-async def test_ch_5_a_dead_holders_lock_is_withheld(ann, bob):
-    """A release frees at once; after a death, waiters and pollers wait for the holder's delay."""
-    async with ann.lock("/l", delay_ms=600_000):
+DELAY_MS = 1_500
+HOLDER = f"""
+import sys, quorate
+with quorate.connect_sync(sys.argv[1], session_timeout_ms=4_000) as client:
+    with client.lock("/released", delay_ms=600_000):
         pass
-    await (await bob.lock("/l").try_acquire()).release()
-    for path in ("/l", "/polled"):
-        await ann.lock(path, delay_ms=400).acquire()
-    began = time.monotonic()
-    await ann.close()
-    async with bob.lock("/l"):
-        assert time.monotonic() - began >= 0.39
-    began = time.monotonic()
-    while await bob.lock("/polled").try_acquire() is None:
-        await asyncio.sleep(0.02)
-    assert time.monotonic() - began >= 0.35
-    await queued(bob, "/l", 0)
+    client.lock("/withheld", delay_ms=600_000).acquire()
+    client.lock("/polled", delay_ms={DELAY_MS}).acquire()
+    print(client.lock("/awaited", delay_ms={DELAY_MS}).acquire().path, flush=True)
+    sys.stdin.read()
+"""
+
+
+def test_ch_5_a_dead_holders_lock_is_withheld(hosts, blocking):
+    """After kill -9 of the holder, waiters and pollers wait for its delay, unless it released."""
+    command, pipe = [sys.executable, "-c", HOLDER, hosts], subprocess.PIPE
+    with subprocess.Popen(command, env=environment(), stdin=pipe, stdout=pipe, text=True) as holder:
+        try:
+            znode = holder.stdout.readline().strip()
+            last_seen = time.monotonic()
+        finally:
+            holder.kill()
+    assert holder.returncode == -signal.SIGKILL
+
+    def is_gone():
+        # The last time at which the session lived: a slow machine only makes it earlier.
+        nonlocal last_seen
+        asked = time.monotonic()
+        blocking.sync()
+        if blocking.exists(znode) is None:
+            return True
+        last_seen = asked
+        return False
+
+    def granted_at(acquire):
+        wait_until(acquire, 60, "the lock is granted")
+        return time.monotonic()
+
+    ways = [
+        functools.partial(blocking.lock("/awaited").acquire, timeout_ms=60_000),
+        blocking.lock("/polled").try_acquire,
+    ]
+    with ThreadPoolExecutor(2) as pool:
+        grants = pool.map(granted_at, ways)
+        wait_until(is_gone, 60, "the holder's session ends")
+        # Pollers go by the service's dates, which are coarser than this clock.
+        assert (min(grants) - last_seen) * 1000 >= 0.8 * DELAY_MS
+    assert blocking.count("/awaited") == 1
+    assert blocking.lock("/withheld").try_acquire() is None
+    assert blocking.lock("/released").try_acquire() is not None
 
 
 @with_two_clients
@@ -382,6 +425,24 @@ async def test_ch_7_follow_never_shows_an_old_value(ann, bob):
 
 
 @with_two_clients
+async def test_ch_7_follow_never_goes_back_and_reaches_the_last_value(ann, bob):
+    """While another client writes without a pause, versions only rise."""
+
+    async def write():
+        for number in range(40):
+            await bob.set("/v", b"%d" % number)
+
+    async with ann.follow("/v") as values:
+        await bob.ensure("/v")
+        writing, versions = asyncio.create_task(write()), []
+        while versions[-1:] != [40]:
+            if (value := await anext(values)) is not None or versions:
+                versions.append(value.stat.version)
+        await writing
+    assert versions == sorted(set(versions))
+
+
+@with_two_clients
 async def test_a_counter_loses_no_addition(ann, bob):
     """Every caller gets a number of its own."""
     assert await ann.counter("/a/n").get() == 0
@@ -449,7 +510,7 @@ def test_locks_exclude_kazoos_on_the_same_path(blocking, kazoo):
         for _ in range(15):
             with make("/l"):
                 inside.append(make)
-                time.sleep(0.002)
+                blocking.sync()  # time for a second holder to come in
                 assert len(inside) == 1
                 inside.pop()
 

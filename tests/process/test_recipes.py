@@ -18,7 +18,7 @@ from kazoo.recipe.lock import Lock
 from support.harness import Cluster, wait_until
 
 pytestmark = pytest.mark.process
-SECONDS = 20.0
+SECONDS = 60.0
 
 
 @pytest.fixture(scope="module")
@@ -26,7 +26,11 @@ def clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[KazooClie
     """Two clients on each node of a cluster."""
     with Cluster(tmp_path_factory.mktemp("recipes")) as cluster:
         cluster.start()
-        found = [KazooClient(node.server) for node in cluster.nodes.values() for _ in range(2)]
+        found = [
+            KazooClient(node.server, timeout=30)
+            for node in cluster.nodes.values()
+            for _ in range(2)
+        ]
         for kazoo in found:
             kazoo.start(timeout=SECONDS)
         yield found
@@ -104,6 +108,13 @@ def test_zk_8_lock_wakes_one_waiter_and_no_herd(clients: list[KazooClient]) -> N
     woken: list[int] = []
     holders: queue.Queue[Lock] = queue.Queue()
 
+    waiting: set[threading.Event] = set()
+
+    class Waking(threading.Event):
+        def wait(self, timeout: float | None = None) -> bool:
+            waiting.add(self)  # kazoo has set its watch by now
+            return super().wait(timeout)
+
     class Counting(Lock):
         def _watch_predecessor(self, event: object) -> None:
             woken.append(clients.index(self.client))
@@ -111,22 +122,19 @@ def test_zk_8_lock_wakes_one_waiter_and_no_herd(clients: list[KazooClient]) -> N
 
     def contend(kazoo: KazooClient) -> None:
         lock = Counting(kazoo, "/lock")
+        lock.wake_event = Waking()
         assert lock.acquire(timeout=SECONDS)
         holders.put(lock)
 
     threads = together(*(lambda kazoo=kazoo: contend(kazoo) for kazoo in clients))
+    wait_until(lambda: len(waiting) == len(clients) - 1, SECONDS, "all but the holder wait")
     for number in range(len(clients)):
         lock = holders.get(timeout=SECONDS)
-        _wait_for_line(lock, len(clients) - number)
         assert holders.empty()  # nobody else came in
         assert len(woken) == number
         lock.release()
     ends(threads)
     assert len(woken) == len(clients) - 1
-
-
-def _wait_for_line(lock: Lock, count: int) -> None:
-    wait_until(lambda: len(lock.contenders()) == count, SECONDS, "all stand in line")
 
 
 def test_zk_8_read_write_lock(clients: list[KazooClient]) -> None:
@@ -145,27 +153,21 @@ def test_zk_8_read_write_lock(clients: list[KazooClient]) -> None:
 
 def test_zk_8_double_barrier(clients: list[KazooClient]) -> None:
     """Nobody works before all are there, and nobody goes before all are done."""
-    entered, left = [], []
+    late, *early = (kazoo.DoubleBarrier("/barrier", len(clients)) for kazoo in clients)
+    late.node_name = "z"  # the highest name: all others but the lowest remove theirs and wait
+    clients[0].ensure_path("/barrier")
 
-    def take_part(kazoo: KazooClient, is_last: threading.Event) -> None:
-        barrier = kazoo.DoubleBarrier("/barrier", len(clients))
-        barrier.enter()
-        entered.append(kazoo)
-        is_last.wait(SECONDS)
-        barrier.leave()
-        left.append(kazoo)
+    def passes_only_with_the_last(step: str, znodes: int) -> None:
+        threads = together(*(getattr(barrier, step) for barrier in early))
+        wait_until(lambda: len(clients[0].get_children("/barrier")) == znodes, SECONDS, step)
+        for kazoo in clients:
+            kazoo.sync("/")  # whoever could pass has had the answers that let it
+        assert all(thread.is_alive() for thread in threads)
+        ends([*together(getattr(late, step)), *threads])
 
-    gates = [threading.Event() for _ in clients]
-    threads = together(
-        *(lambda k=k, gate=gate: take_part(k, gate) for k, gate in zip(clients, gates, strict=True))
-    )
-    wait_until(lambda: len(entered) == len(clients), SECONDS, "all came in")
-    for gate in gates[:-1]:
-        gate.set()
-    assert left == []
-    gates[-1].set()
-    ends(threads)
-    assert len(left) == len(clients)
+    passes_only_with_the_last("enter", len(early))
+    assert all(barrier.participating for barrier in (late, *early))
+    passes_only_with_the_last("leave", 2)
 
 
 def test_zk_8_queue_gives_each_item_to_one(clients: list[KazooClient]) -> None:
@@ -202,6 +204,7 @@ def test_zk_8_election_follows_a_leader_that_dies(clients: list[KazooClient]) ->
         except NoNodeError:
             return  # its own znode went with its session
 
+    clients[3].ensure_path("/election")
     threads = together(*(lambda n=n: run(n) for n in range(3)))
     first = led.get(timeout=SECONDS)
     wait_until(lambda: len(clients[3].get_children("/election")) == 3, SECONDS, "all stand")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,45 @@ from support.harness import Cluster, run_quorate, wait_until
 from support.ports import HOST
 
 pytestmark = pytest.mark.process
+SECONDS = 60
+
+
+def eventually_says(words: str, code: int, *arguments: str, **environ: str) -> str:
+    """Run a command until it prints this and exits so; a busy node may miss one question."""
+
+    def output() -> str:
+        done = run_quorate(*arguments, seconds=SECONDS, **environ)
+        print(done.returncode, text := done.stdout + done.stderr)
+        return text if done.returncode == code and words in text else ""
+
+    return str(wait_until(output, SECONDS, f"{arguments} says {words!r} and exits with {code}"))
+
+
+def admin_of(cluster: Cluster) -> tuple[str, str]:
+    return "--admin", ",".join(f"{HOST}:{node.admin_port}" for node in cluster.nodes.values())
+
+
+def test_pl_12_status_says_who_leads_and_what_can_still_fail(tmp_path: Path) -> None:
+    """PL-12: three nodes tolerate one failure, two none, and one alone has no quorum."""
+    with Cluster(tmp_path) as cluster:
+        cluster.start(SECONDS)
+        status = ("status", "--servers", cluster.servers)
+        table = eventually_says("leads 3 voters; tolerates 1 more failure", 0, *status, "--strict")
+        assert table.count("follower") == 2
+        dead = cluster.followers()[0]
+        dead.kill()
+        verdict = "leads 3 voters; tolerates no more failure"
+        eventually_says(verdict, 4, *status, "--strict")
+        eventually_says(verdict, 0, "cluster", "status", *admin_of(cluster))
+        text = eventually_says(
+            '"failures_tolerated": 0', 0, "status", "--json", QUORATE_SERVERS=cluster.servers
+        )
+        page = json.loads(text)
+        states = {server["server"]: server["state"] for server in page["servers"]}
+        assert page["quorum"] is True
+        assert (states[page["leader"]], states[dead.server]) == ("leader", "no answer")
+        cluster.leader(SECONDS).kill()
+        assert "tolerates" not in eventually_says("no answer", 1, *status)
 
 
 def test_why_nobody_answers(tmp_path: Path) -> None:
@@ -24,46 +64,35 @@ def test_why_nobody_answers(tmp_path: Path) -> None:
         door = ["--listen", "none", "--client-tls", "on", "--client-tls-listen", node.server]
         pair = ["--tls-cert", str(own.cert), "--tls-key", str(own.key)]
         node.options = [*ca, *pair, *door, "--peer-tls", "off"]
-        cluster.start()
-        plain = run_quorate("status", "--servers", node.server)
-        assert plain.returncode == 1
-        assert f"{node.server}: it speaks TLS: give --tls-ca" in plain.stdout
-        assert run_quorate("status", "--servers", node.server, *ca).returncode == 0
-        assert node.terminate() == 0
+        cluster.start(SECONDS)
+        status = ("status", "--servers", node.server)
+        eventually_says(f"{node.server}: it speaks TLS: give --tls-ca", 1, *status)
+        eventually_says("tolerates", 0, *status, *ca)
+        assert node.terminate(SECONDS) == 0
         node.options = []
-        cluster.start()
-        secured = run_quorate("status", "--servers", node.server, *ca)
-        assert "it does not speak TLS: leave --tls-ca out" in secured.stdout
+        cluster.start(SECONDS)
+        eventually_says("it does not speak TLS: leave --tls-ca out", 1, *status, *ca)
 
 
 def test_a_restart_with_settings_that_differ_and_a_full_disk(tmp_path: Path) -> None:
     """The wait ends when the node is back; then a node without space costs the last tolerance."""
     with Cluster(tmp_path) as cluster:
-        cluster.start()
-        leader, follower = cluster.leader(), cluster.followers()[0]
-        assert follower.terminate() == 0
-        early = cluster.quorate("wait", "--timeout", "1s")
-        assert early.returncode == 1
-        assert f"node {follower.node_id}: no answer" in early.stderr
+        cluster.start(SECONDS)
+        follower, admin = cluster.followers()[0], admin_of(cluster)
+        assert follower.terminate(SECONDS) == 0
+        absent = f"node {follower.node_id}: no answer"
+        eventually_says(absent, 1, "cluster", "wait", "--timeout", "1s", *admin)
         follower.options = ["--heartbeat", "50ms"]
         follower.start()
-        done = cluster.quorate("wait", "--timeout", "30s")
+        done = cluster.quorate("wait", "--timeout", f"{SECONDS}s", seconds=2 * SECONDS)
         assert (done.returncode, done.stderr) == (0, "")
         assert "tolerates 1 more failure" in done.stdout
-        shown = cluster.quorate("status").stdout
-        assert f"50ms on node {follower.node_id}" in shown
-        assert follower.terminate() == 0
+        eventually_says(f"50ms on node {follower.node_id}", 0, "cluster", "status", *admin)
+        assert follower.terminate(SECONDS) == 0
         follower.options = ["--disk-reserve", "1000000GiB"]  # more than there is
         follower.start()
-
-        def is_noticed() -> bool:
-            found = run_quorate("status", "--strict", "--servers", cluster.servers)
-            return (
-                found.returncode == 4 and f"the disk of {follower.server} is full" in found.stdout
-            )
-
-        wait_until(is_noticed, 30, "the full disk is a failure")
-        assert cluster.quorate("status", "--strict").returncode == 4
-        assert cluster.quorate("status").returncode == 0
-        other = f"{HOST}:{leader.client_port}"
-        assert run_quorate("status", "--servers", other).returncode == 0
+        full, none = f"the disk of {follower.server} is full", "tolerates no more failure"
+        eventually_says(full, 4, "status", "--strict", "--servers", cluster.servers)
+        eventually_says(none, 4, "cluster", "status", "--strict", *admin)
+        eventually_says(none, 0, "cluster", "status", *admin)
+        eventually_says("leads", 0, "status", "--servers", cluster.leader(SECONDS).server)

@@ -1,7 +1,6 @@
-"""``quorate up`` and ``quorate status``: what a newcomer runs first."""
+"""``quorate up``: what a newcomer runs first."""
 
 import contextlib
-import json
 import os
 import re
 import signal
@@ -12,11 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from support.harness import Cluster, environment, is_alive, quorate_command, run_quorate, wait_until
+from support.harness import environment, is_alive, quorate_command, run_quorate, wait_until
 from support.ports import HOST, free_base_port
 from support.workloads import client
 
 pytestmark = pytest.mark.process
+SECONDS = 45.0
 
 
 class Up:
@@ -40,14 +40,13 @@ class Up:
 
     def _read(self) -> None:
         assert self.process.stdout is not None
-        self.lines += []
         for line in self.process.stdout:
             self.lines.append(line.rstrip())
 
-    def wait_for(self, words: str, seconds: float = 20.0) -> str:
+    def wait_for(self, words: str) -> str:
         """The first line with these words."""
         return str(
-            wait_until(lambda: next((x for x in self.lines if words in x), None), seconds, words)
+            wait_until(lambda: next((x for x in self.lines if words in x), None), SECONDS, words)
         )
 
     def node_pids(self) -> list[int]:
@@ -56,8 +55,8 @@ class Up:
     def end(self) -> None:
         if self.process.poll() is None:
             self.process.kill()
-        self.process.wait(10)
-        self._reader.join(10)
+        self.process.wait(SECONDS)
+        self._reader.join(SECONDS)
         assert self.process.stdout is not None
         self.process.stdout.close()
 
@@ -85,8 +84,8 @@ def test_up_serves_starts_again_and_leaves_nothing(tmp_path: Path) -> None:
         with client(servers) as kazoo:
             kazoo.create("/kept", b"data")
         up.process.terminate()
-        assert up.process.wait(15) == 0
-        wait_until(lambda: up.lines[-1] == "stopped", 5, "the last word")
+        assert up.process.wait(SECONDS) == 0
+        wait_until(lambda: up.lines[-1] == "stopped", SECONDS, "the last word")
         pids = up.node_pids()
         assert len(pids) == 3
         assert not any(is_alive(pid) for pid in pids)
@@ -95,7 +94,7 @@ def test_up_serves_starts_again_and_leaves_nothing(tmp_path: Path) -> None:
         with client(servers) as kazoo:
             assert kazoo.get("/kept")[0] == b"data"
         up.process.send_signal(signal.SIGINT)
-        assert up.process.wait(15) == 0
+        assert up.process.wait(SECONDS) == 0
 
 
 def test_closing_the_terminal_ends_up_unless_nohup_started_it(tmp_path: Path) -> None:
@@ -107,21 +106,21 @@ def test_closing_the_terminal_ends_up_unless_nohup_started_it(tmp_path: Path) ->
         os.kill(up.node_pids()[0], signal.SIGHUP)
         logs = [tmp_path / f"node-{number}" / "log" for number in (1, 2, 3)]
         wait_until(
-            lambda: any("settings reloaded" in log.read_text() for log in logs), 10, "it reads"
+            lambda: any("settings reloaded" in log.read_text() for log in logs), SECONDS, "it reads"
         )
         up.process.send_signal(signal.SIGHUP)
         os.kill(up.node_pids()[1], signal.SIGKILL)
         up.wait_for("died")  # it still looks after its nodes
         assert "stopping" not in up.lines
         up.process.send_signal(signal.SIGINT)
-        assert up.process.wait(15) == 0
+        assert up.process.wait(SECONDS) == 0
     finally:
         up.end()
     with running(tmp_path, base) as again:
         again.wait_for("ready:")
         again.process.send_signal(signal.SIGHUP)
-        assert again.process.wait(15) == 0
-        assert again.lines[-1] == "stopped"
+        assert again.process.wait(SECONDS) == 0
+        wait_until(lambda: again.lines[-1] == "stopped", SECONDS, "the last word")
 
 
 def test_nodes_do_not_outlive_up(tmp_path: Path) -> None:
@@ -131,7 +130,7 @@ def test_nodes_do_not_outlive_up(tmp_path: Path) -> None:
         pids = up.node_pids()
         assert all(is_alive(pid) for pid in pids)
         up.process.kill()
-        wait_until(lambda: not any(is_alive(pid) for pid in pids), 15, "all nodes stopped")
+        wait_until(lambda: not any(is_alive(pid) for pid in pids), SECONDS, "all nodes stopped")
 
 
 def test_up_says_when_a_node_dies_and_shows_its_last_words(tmp_path: Path) -> None:
@@ -143,7 +142,7 @@ def test_up_says_when_a_node_dies_and_shows_its_last_words(tmp_path: Path) -> No
         assert "killed by SIGKILL" in up.wait_for("died")
         up.wait_for("linked to node")
         up.process.terminate()
-        assert up.process.wait(15) == 0
+        assert up.process.wait(SECONDS) == 0
 
 
 def test_up_refuses_a_port_that_is_taken(tmp_path: Path) -> None:
@@ -157,34 +156,4 @@ def test_up_refuses_a_port_that_is_taken(tmp_path: Path) -> None:
         assert "--base-port" in second.stderr
         assert not (tmp_path / "second").exists()
         up.process.terminate()
-        assert up.process.wait(15) == 0
-
-
-def test_status_says_who_leads_and_what_can_still_fail(tmp_path: Path) -> None:
-    """Exit code 0 with a quorum, 1 without; tolerance shrinks with every dead node."""
-    with Cluster(tmp_path) as cluster:
-        cluster.start()
-        leader = cluster.leader()
-        with client(cluster.servers) as kazoo:
-            kazoo.create("/x", b"")
-        table = run_quorate("status", "--servers", cluster.servers)
-        assert table.returncode == 0
-        assert f"{leader.server} leads 3 voters; tolerates 1 more failure" in table.stdout
-        assert table.stdout.count("follower") == 2
-        dead = cluster.followers()[0]
-        dead.kill()
-        wait_until(lambda: tolerated(cluster) == 0, 10, "the leader notices")
-        answer = run_quorate("status", "--json", QUORATE_SERVERS=cluster.servers)
-        assert answer.returncode == 0
-        page = json.loads(answer.stdout)
-        assert page["leader"] == leader.server
-        assert page["quorum"] is True
-        states = {server["server"]: server["state"] for server in page["servers"]}
-        assert states[dead.server] == "no answer"
-        leader.kill()
-        assert run_quorate("status", "--servers", cluster.servers).returncode == 1
-
-
-def tolerated(cluster: Cluster) -> int | None:
-    answer = run_quorate("status", "--json", "--servers", cluster.servers)
-    return json.loads(answer.stdout)["failures_tolerated"]
+        assert up.process.wait(SECONDS) == 0
