@@ -51,7 +51,7 @@ def passed(given):
 
 
 def test_random_runs_pass():
-    """Under all kinds of fault every property holds, and the runs are not idle."""
+    """OR-2, OR-10: under all faults calls are linearizable and happen once; no run is idle."""
     totals = Counter()
     for seed in range(6):
         totals.update(passed(draw_scenario(seed, OPTIONS, workload_named)).figures)

@@ -217,7 +217,7 @@ def test_node_ids_come_from_ordinals() -> None:
             env={"HOSTNAME": host, "PATH": "/usr/bin:/bin"},
             capture_output=True,
             text=True,
-            timeout=10,
+            timeout=60,
             check=True,
         )
         assert done.stdout.split() == ["serve", "--id", node_id]

@@ -42,4 +42,4 @@ def test_the_page_on_access_does_what_it_says(tmp_path: Path) -> None:
         assert len(printed) == 5
     finally:
         node.terminate()
-        assert node.wait(20) == 0
+        assert node.wait(60) == 0

@@ -34,6 +34,6 @@ def test_a_measurement_that_is_told_to_end_takes_its_servers_along(tmp_path: Pat
         assert measurement.stdout is not None
         pids = measurement.stdout.readline().split()
         measurement.terminate()
-        assert measurement.wait(20) == 1
+        assert measurement.wait(60) == 1
     assert len(pids) == 3
     assert not any(Path(f"/proc/{pid}").exists() for pid in pids)

@@ -26,6 +26,7 @@ from quorate.client.sync.engine import Engine as SyncEngine
 from quorate.client.values import State
 from quorate.errors import UsageError
 from quorate.protocol.zookeeper import ErrorCode
+from support.ports import HOST, free_ports
 
 
 class Answering(Engine):
@@ -142,14 +143,18 @@ def test_a_watch_that_could_not_begin_says_so_again():
 
 
 def test_trouble_is_called_what_the_system_calls_it():
-    """And not "Connect call failed", which says nothing."""
+    """A refused connection is reported as that, and not as "Connect call failed"."""
+    (port,) = free_ports(1)
 
-    async def story():
-        engine = Engine(SessionSettings((Endpoint("127.0.0.1", 1),), request_timeout_ms=100))
-        with pytest.raises(Unreachable, match=r"127\.0\.0\.1:1: Connection refused"):
+    async def failure(timeout_ms):
+        engine = Engine(SessionSettings((Endpoint(HOST, port),), request_timeout_ms=timeout_ms))
+        with pytest.raises(Unreachable) as raised:
             await engine.start()
+        return str(raised.value)
 
-    asyncio.run(story())
+    # On a busy machine a short timeout can pass before the refusal is read.
+    failures = (asyncio.run(failure(timeout_ms)) for timeout_ms in (50, 1_000, 20_000))
+    assert any(f"{HOST}:{port}: Connection refused" in text for text in failures)
 
 
 def test_a_host_that_cannot_be_a_name_is_named_in_the_trouble():

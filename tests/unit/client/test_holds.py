@@ -75,7 +75,7 @@ def test_only_a_successful_write_renews_the_lease_and_from_its_sending():
 
 @pytest.mark.parametrize(("outage_ms", "survives"), [(3_000, True), (60_000, False)])
 def test_ch_8_a_hold_survives_a_short_outage_only(outage_ms, survives):
-    """Calls wait meanwhile; after the expiry those made under the hold fail."""
+    """Calls wait meanwhile; after the expiry those made while it held fail."""
     story, contender = holding()
     story.break_off()
     waiting = write(story)

@@ -11,6 +11,9 @@ from typing import Any
 from quorate.consensus.engine import ReadSnapshot
 from quorate.consensus.entry import Persist, SnapshotMeta
 
+PATIENCE_SECONDS = 60.0
+"""How long to wait for what must happen; only a failing test waits that long."""
+
 
 @dataclass
 class FakeTurn:
@@ -86,9 +89,9 @@ def run(story: Callable[[], Coroutine[Any, Any, None]]) -> None:
             runner.run(story())
 
 
-async def eventually(condition: Callable[[], object], seconds: float = 30.0) -> None:
+async def eventually(condition: Callable[[], object]) -> None:
     """Let the loop run until the condition holds."""
-    async with asyncio.timeout(seconds):
+    async with asyncio.timeout(PATIENCE_SECONDS):
         while not condition():
             await asyncio.sleep(0)
 

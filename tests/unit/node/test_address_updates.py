@@ -84,7 +84,7 @@ def test_a_member_that_moved_is_written_down(caplog: pytest.LogCaptureFixture) -
 
     async def story() -> None:
         async with linked() as tale:
-            await tale.look(Server(), SECONDS - 1)
+            await tale.look(Server(), SECONDS / 2)
             assert tale.asked == []
             await tale.look(Server())
             there = str(at(tale.two.port))

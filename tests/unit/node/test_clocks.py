@@ -21,8 +21,9 @@ def test_a_clock_is_as_far_ahead_as_its_file_says(tmp_path: Path) -> None:
     for text, ahead_ms in ((None, 0), ("", 0), ("86400000", DAY_MS), ("-5000", -5_000)):
         if text is not None:
             path.write_text(text)
-        assert abs(clock.wall_ms() - time.time() * 1000 - ahead_ms) < 1_000
-        assert abs(clock.now_ms() - Clock().now_ms()) < 1_000
+        before_ms = time.time() * 1000 - 1  # the clock rounds to milliseconds
+        assert before_ms <= clock.wall_ms() - ahead_ms <= time.time() * 1000 + 1
+        assert Clock().now_ms() <= clock.now_ms() <= Clock().now_ms()
     assert type(clock_of({})) is Clock
 
 

@@ -241,25 +241,28 @@ def test_news_of_a_commit_travels_alone_only_when_nothing_else_does(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Asked for soon, the announcement comes by itself once, and not when entries carry it."""
-
-    # long enough that the second turn comes first on any machine
-    monkeypatch.setattr("quorate.node.driver.MOMENT_SECONDS", 0.2)
+    now = [100.0]
+    monkeypatch.setattr("quorate.node.driver.monotonic", lambda: now[0])
 
     async def story() -> None:
-        server = FakeServer()
-        server.turns.append(FakeTurn(announce_soon=True))
-        server.turns.append(FakeTurn(persists=[Persist(1)]))
+        server, timers = FakeServer(), []
         driver, _ = build(server, [])
-        driver.wake()
-        await eventually(lambda: server.takes == 1)
-        driver.wake()
-        await eventually(lambda: not driver._announce_armed)
-        assert server.named("announce") == []
-        server.turns.append(FakeTurn(announce_soon=True))
-        driver.wake()
-        await eventually(lambda: server.named("announce"))
-        await eventually(lambda: not driver._announce_armed)
-        assert len(server.named("announce")) == 1
+        driver._loop = SimpleNamespace(  # type: ignore[assignment]
+            call_later=lambda _, callback: timers.append(callback), call_soon=lambda _: None
+        )
+
+        def announcements_after(*turns: FakeTurn) -> int:
+            for turn in turns:
+                server.turns.append(turn)
+                driver._turn()
+            while timers:
+                now[0] += 1
+                timers.pop()()
+            return len(server.named("announce"))
+
+        soon = FakeTurn(announce_soon=True)
+        assert announcements_after(soon, FakeTurn(persists=[Persist(1)])) == 0
+        assert announcements_after(soon, soon) == 1
 
     run(story)
 

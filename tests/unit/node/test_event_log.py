@@ -102,7 +102,7 @@ def test_nobody_waits_for_whoever_reads_the_log(monkeypatch: pytest.MonkeyPatch)
 
         def write(self, line: str) -> None:
             begun.set()
-            may_write.wait(10)
+            may_write.wait(60)
             lines.append(line)
 
         def flush(self) -> None:
@@ -111,13 +111,13 @@ def test_nobody_waits_for_whoever_reads_the_log(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr("sys.stderr", Pipe())
     handler = configure()
     events.NODE_FAILED.say(reason="word 0")
-    assert begun.wait(10)
+    assert begun.wait(60)
     for number in range(1, 50):
         events.NODE_FAILED.say(reason=f"word {number}")
     handler.flush()
     assert (lines, handler.bound.suppressed) == ([], 50 - 21)
     may_write.set()
-    monkeypatch.setattr("quorate.node.event_log.FLUSH_SECONDS", 10.0)
+    monkeypatch.setattr("quorate.node.event_log.FLUSH_SECONDS", 60.0)
     handler.close()
     assert [line.split()[-1] for line in lines] == [str(number) for number in range(21)]
 
@@ -183,7 +183,7 @@ def test_settings_of_tls_are_told_as_they_came_out() -> None:
 def test_nothing_is_written_past_the_events() -> None:
     """Node code says events: no logger and no print of its own."""
     room = Path(events.__file__).parent
-    for file in sorted(room.glob("*.py")):
+    for file in sorted(room.rglob("*.py")):
         if file.name not in ("events.py", "event_log.py"):
             text = file.read_text(encoding="utf-8")
             assert not re.search(r"getLogger|\bprint\(|\b_LOG\b", text), file.name

@@ -22,8 +22,9 @@ from quorate.node.peers.requests import REQUEST_CHANNEL, Request, ask
 from quorate.node.settings.units import Address
 from quorate.node.tls.security import PeerSecurity
 from quorate.protocol.peer import HELLO_CHANNEL, PEER_PROTOCOL_VERSION, Hello, encode_frame
+from support.ports import free_ports
 
-from .fakes import FakeServer, dialled, eventually, run, settle
+from .fakes import PATIENCE_SECONDS, FakeServer, dialled, eventually, run, settle
 
 
 def hello(node_id: int, **changes: object) -> Hello:
@@ -134,7 +135,7 @@ def at(port: int) -> Address:
     return Address("127.0.0.1", port)
 
 
-NOBODY = at(1)
+NOBODY = at(*free_ports(1))
 
 
 def test_a_member_that_moved_is_answered_where_it_says_that_it_is() -> None:
@@ -494,13 +495,13 @@ def test_a_node_asks_and_is_answered() -> None:
 
             one.network._answer = answer
             asker = hello(7, cluster_id="elsewhere")
-            who, found = await ask(address, asker, {"ask": "status"}, 5)
+            who, found = await ask(address, asker, {"ask": "status"}, PATIENCE_SECONDS)
             assert (who.node_id, who.cluster_id) == (1, "c1u5te2")
             assert (asked, found) == ([{"ask": "status"}], {"code": 200, "words": "ja"})
             assert 7 not in one.network._links
             await eventually(lambda: not one.network._unidentified)
             with pytest.raises(NoQuorum, match="cannot be reached"):
-                await ask(Address("127.0.0.1", 1), asker, {}, 5)
+                await ask(NOBODY, asker, {}, PATIENCE_SECONDS)
 
     run(story)
 
@@ -532,7 +533,7 @@ def test_who_asks_nonsense_is_dropped(frames: list[tuple[int, bytes]]) -> None:
                 for channel, payload in frames:
                     writer.writelines(encode_frame(channel, payload))
                 with contextlib.suppress(ConnectionError):
-                    await asyncio.wait_for(reader.read(), 5)
+                    await asyncio.wait_for(reader.read(), PATIENCE_SECONDS)
             assert not one.server.named("peer_received")
             never.set()
             await settle()
@@ -605,7 +606,7 @@ def test_an_address_that_cannot_be_looked_up_is_trouble_of_one_link() -> None:
             await eventually(lambda: link._retry is not None)
             assert "cannot be reached" in link._said[nowhere]
         with pytest.raises(NoQuorum, match="cannot be reached"):
-            await ask(nowhere, hello(7), {}, 5)
+            await ask(nowhere, hello(7), {}, PATIENCE_SECONDS)
         gc.collect()
         assert troubles == []
 

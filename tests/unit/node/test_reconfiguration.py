@@ -17,7 +17,7 @@ from quorate.protocol.members_text import ServerLine
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.service.reconfigurations import ReconfigRequest
 
-from .fakes import run
+from .fakes import eventually, run
 from .test_membership_api import Leader, answers, desk_of
 
 NOW = Configuration.of((1, 2, 3), (4,), addresses={1: "a:1", 2: "b:1", 3: "c:1", 4: "d:1"})
@@ -166,17 +166,13 @@ def test_a_request_waits_for_a_leader_and_always_comes_back() -> None:
 
         relay = ReconfigRelay(told, ask, lambda: None)
         relay.begin(ReconfigRequest(-1, "", "1", "", -1))
-        async with asyncio.timeout(5):
-            while not told.done:
-                await asyncio.sleep(0)
+        await eventually(lambda: told.done)
         assert told.done == [(-1, ErrorCode.OK, 5)]
         assert len(asked) == 2
         relay.begin(ReconfigRequest(-2, "", "2", "", -1))
         await asyncio.sleep(0)
         relay.stop()
-        async with asyncio.timeout(5):
-            while len(told.done) < 2:
-                await asyncio.sleep(0)
+        await eventually(lambda: len(told.done) == 2)
         assert told.done[1] == (-2, None, 0)
 
     run(story)

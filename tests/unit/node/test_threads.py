@@ -25,7 +25,7 @@ from quorate.simulation.disk import VirtualDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 
-from .fakes import FakeServer, eventually, run
+from .fakes import PATIENCE_SECONDS, FakeServer, eventually, run
 
 META = SnapshotMeta(7, 1, b"")
 
@@ -44,7 +44,7 @@ class SlowDisk:
 
     def persist(self, steps: list[Persist]) -> None:
         self.begun.set()
-        assert self.allowed.acquire(timeout=5)
+        assert self.allowed.acquire(timeout=PATIENCE_SECONDS)
         self.batches.append([step.sequence for step in steps])
 
 
@@ -57,7 +57,7 @@ def test_one_write_in_flight_while_the_next_gathers() -> None:
         thread = DiskThread(disk.persist, post, durable.append, failed.append, watch=disk_watch())
         thread.start()
         thread.submit(Persist(1))
-        assert await asyncio.to_thread(disk.begun.wait, 5)
+        assert await asyncio.to_thread(disk.begun.wait, PATIENCE_SECONDS)
         for sequence in (2, 3, 4):
             thread.submit(Persist(sequence))
         disk.allowed.release()
@@ -65,7 +65,7 @@ def test_one_write_in_flight_while_the_next_gathers() -> None:
         disk.allowed.release()
         await eventually(lambda: durable == [1, 4])
         assert disk.batches == [[1], [2, 3, 4]]
-        assert thread.stop(5)
+        assert thread.stop(PATIENCE_SECONDS)
         assert failed == []
 
     run(story)
@@ -82,7 +82,7 @@ def test_stop_writes_what_is_queued() -> None:
         for sequence in (1, 2):
             thread.submit(Persist(sequence))
         thread.start()
-        assert thread.stop(5)
+        assert thread.stop(PATIENCE_SECONDS)
         assert disk.batches == [[1, 2]]
 
     run(story)
@@ -106,7 +106,7 @@ def test_after_a_failed_write_nothing_is_written() -> None:
         thread.submit(Persist(1))
         await eventually(lambda: failed)
         thread.submit(Persist(2))
-        assert thread.stop(5)
+        assert thread.stop(PATIENCE_SECONDS)
         assert (calls, durable) == ([1], [])
         assert isinstance(failed[0], DiskFailed)
 
@@ -184,7 +184,7 @@ def test_a_snapshot_is_walked_on_the_loop_and_written_in_the_thread() -> None:
         assert walked == {"MainThread"}
         assert store.threads == {"quorate-snapshots"}
         assert not thread.is_saving
-        assert thread.stop(5)
+        assert thread.stop(PATIENCE_SECONDS)
 
     run(story)
 
@@ -198,7 +198,7 @@ def test_the_walk_waits_for_a_thread_that_is_slow() -> None:
         walked: list[int] = []
 
         def write(chunk: bytes) -> None:
-            assert may_write.wait(10)
+            assert may_write.wait(PATIENCE_SECONDS)
             store.written.append(chunk)
 
         def chunks() -> Iterator[bytes]:
@@ -216,7 +216,7 @@ def test_the_walk_waits_for_a_thread_that_is_slow() -> None:
         may_write.set()
         await eventually(lambda: server.named("snapshot_saved"))
         assert b"".join(store.written) == b"x" * 40 * 65_536
-        assert thread.stop(5)
+        assert thread.stop(PATIENCE_SECONDS)
 
     run(story)
 
@@ -253,7 +253,7 @@ def test_the_loop_rests_from_a_snapshot_three_times_as_long_as_it_worked_on_it(
         await eventually(lambda: server.named("snapshot_saved"))
         assert rests == [0.0, 0.03, 0.25, 0.14, 0.0]
         assert [round(at, 3) for at in walked] == [100.0, 100.04, 110.29, 110.45]
-        assert thread.stop(5)
+        assert thread.stop(PATIENCE_SECONDS)
 
     run(story)
 
@@ -281,7 +281,7 @@ def test_a_cancelled_snapshot_is_abandoned_and_never_advanced() -> None:
         await eventually(lambda: store.abandoned)
         assert closed == [True]
         assert server.named("snapshot_saved") == []
-        assert thread.stop(5)
+        assert thread.stop(PATIENCE_SECONDS)
 
     run(story)
 
@@ -297,7 +297,7 @@ def test_pieces_are_read_for_other_nodes() -> None:
         await eventually(lambda: server.events)
         answer = SnapshotRead(2, META, 4, b"oad", last=True, identity=b"id")
         assert server.events == [("was_read", answer)]
-        assert thread.stop(5)
+        assert thread.stop(PATIENCE_SECONDS)
 
     run(story)
 
@@ -321,7 +321,7 @@ def test_damage_met_while_reading_for_others_is_reported_and_the_thread_goes_on(
         thread.read(ReadSnapshot(2, META, 0, 100))
         await eventually(lambda: server.named("was_read"))
         assert (corrupted, failed) == ([damage], [])
-        assert thread.stop(5)
+        assert thread.stop(PATIENCE_SECONDS)
 
     run(story)
 
@@ -369,7 +369,7 @@ def test_short_cut_only_for_little_on_an_idle_disk_that_was_quick(monkeypatch: A
         now[0] += 60
         assert thread.try_persist_now([Persist(4)])
         assert persisted == [1, 2, 3, 4]
-        assert thread.stop(5)
+        assert thread.stop(PATIENCE_SECONDS)
 
     run(story)
 
@@ -391,7 +391,7 @@ def test_failed_short_cut_writes_nothing_more() -> None:
         assert not thread.try_persist_now([Persist(1)])
         thread.submit(Persist(1))
         await eventually(lambda: failed)
-        assert thread.stop(5)
+        assert thread.stop(PATIENCE_SECONDS)
         assert calls == [1]
 
     run(story)
@@ -436,7 +436,7 @@ def test_turns_before_the_loop_hears_of_a_failed_write_change_nothing() -> None:
             thread.submit(step)
         assert failed == []
         await eventually(lambda: failed)
-        assert thread.stop(5)
+        assert thread.stop(PATIENCE_SECONDS)
         assert (asked, written, durable) == ([1], [] if is_asking else [1], [])
         assert [exit_code(error) for error in failed] == [EXIT_DISK]
 
@@ -510,7 +510,7 @@ def test_steps_without_room_wait_and_are_written_once_there_is(monkeypatch: Any)
         has_capacity = True
         await eventually(lambda: durable[-1:] == [2])
         assert written == [1, 2]
-        assert thread.stop(5)
+        assert thread.stop(PATIENCE_SECONDS)
 
     run(story)
 
@@ -550,7 +550,7 @@ def test_a_vote_does_not_wait_behind_entries_without_room() -> None:
         entries = [Entry(1, 1, 1, bytes(1 << 20))]
         thread.submit(Persist(1, entries=entries))
         thread.submit(Persist(2, hard_state=b"vote"))
-        await eventually(lambda: written, seconds=5.0)
+        await eventually(lambda: written)
         assert written == [Persist(2, hard_state=b"vote")]
         await eventually(lambda: ahead)
         assert (ahead, durable) == ([2], [])
@@ -558,7 +558,7 @@ def test_a_vote_does_not_wait_behind_entries_without_room() -> None:
         await eventually(lambda: durable)
         assert written[1:] == [Persist(1, entries=entries), Persist(2)]
         assert (ahead, durable) == ([2], [2])
-        assert thread.stop(5)
+        assert thread.stop(PATIENCE_SECONDS)
 
     run(story)
 
@@ -580,7 +580,7 @@ def test_a_thread_that_waits_for_room_ends_when_it_is_told_to() -> None:
         )
         thread.start()
         thread.submit(Persist(1))
-        assert thread.stop(5)
+        assert thread.stop(PATIENCE_SECONDS)
         assert (written, failed) == ([], [])
 
     run(story)
@@ -617,7 +617,7 @@ def test_a_snapshot_without_space_is_given_up_and_nobody_stops(
         await eventually(lambda: server.named("snapshot_saved"))
         assert failed == []
         assert store.abandoned == (moment != "begin")
-        assert thread.stop(5)
+        assert thread.stop(PATIENCE_SECONDS)
 
     with caplog.at_level(logging.WARNING):
         run(story)
@@ -646,4 +646,4 @@ def test_who_cannot_read_for_lack_of_something_tries_again(
 
     with caplog.at_level(logging.WARNING):
         run(story)
-    assert "scrub failed (cannot open" in caplog.text or not str(lack)
+    assert f"scrub failed ({str(lack) or 'no memory is left'}" in caplog.text

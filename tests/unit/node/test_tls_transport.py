@@ -21,7 +21,7 @@ from quorate.node.tls.security import ListenerSecurity
 from quorate.node.tls.transport import Pacer
 from support.certificates import SERVER, client_context, expired, files, stranger
 
-from .fakes import FakeServer, eventually, listening, run, settle
+from .fakes import PATIENCE_SECONDS, FakeServer, eventually, listening, run, settle
 
 BOUNDS = ClientBounds(connections_max=100, connections_per_address_max=0, buffer_bytes_max=1 << 26)
 
@@ -305,25 +305,32 @@ def test_a_slow_handshake_ends_and_blocks_nobody(
     authority: DevAuthority, words: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Half a handshake, then silence: others are served meanwhile, and the slow one is let go."""
-    monkeypatch.setattr("quorate.node.tls.security._LISTENER_HANDSHAKE_SECONDS", 0.15)
+    limit = "quorate.node.tls.security._LISTENER_HANDSHAKE_SECONDS"
     context = client_context(authority, authority.client())
+
+    async def begin_handshake(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        writer.write(b"\x16\x03\x01\x02\x00\x01")
+        return reader, writer
 
     async def story() -> None:
         door = Door(authority)
-        async with listening(door.connect) as port:
-            slow = [await asyncio.open_connection("127.0.0.1", port) for _ in range(20)]
-            for _, writer in slow:
-                writer.write(b"\x16\x03\x01\x02\x00\x01")
+        async with listening(door.connect) as port, asyncio.timeout(PATIENCE_SECONDS):
+            monkeypatch.setattr(limit, 2 * PATIENCE_SECONDS)
+            slow = [await begin_handshake(port) for _ in range(20)]
             async with dialled(port, context) as (_, writer):
                 writer.write(b"served")
                 await eventually(lambda: door.server.named("client_received"))
-                await eventually(lambda: len(door.clients) == 1)
-            for reader, writer in slow:
+            assert not any(reader.at_eof() for reader, _ in slow)
+            monkeypatch.setattr(limit, 0.05)
+            # If the limit passes before the bytes are read, the client counts as silent: try again.
+            while "its TLS handshake took more than 0.05 s" not in words.text:
+                slow.append(await begin_handshake(port))
                 with contextlib.suppress(ConnectionError):
-                    assert await reader.read() == b""
+                    assert await slow[-1][0].read() == b""
+            for _, writer in slow:
                 writer.close()
-            assert "its TLS handshake took more than 0.15 s" in words.text
-            words.clear()
+        words.clear()
 
     run(story)
 

@@ -101,7 +101,7 @@ class Chaos(Story):
 
 @pytest.mark.parametrize("block", range(8))
 def test_everybody_has_one_answer_whatever_the_service_does(block):
-    """Thousands of services that no client should have to meet (ZK-6)."""
+    """Every request ends exactly once, however the service misbehaves."""
     kinds = set()
     for seed in range(block * 40, block * 40 + 40):
         story = Chaos(seed)

@@ -12,6 +12,7 @@ from quorate.consensus.engine import (
     MembershipAnswer,
     Propose,
     ReadBarrier,
+    SnapshotSaved,
 )
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
 from quorate.consensus.membership import Configuration
@@ -291,6 +292,21 @@ def test_snapshot_restores_state_time_and_applied_batches():
     bench.commit_sub(b"b", node=2, number=2)
     bench.replica.take()
     assert other.replica.digest() == bench.replica.digest()
+
+
+def test_pl_7_the_log_is_kept_until_a_snapshot_is_saved():
+    """PL-7: the engine hears of no snapshot that is running or has failed; that one is retried."""
+    bench = Bench(node_id=1, snapshot_bytes_min=1, snapshot_retry_ms=100)
+    bench.commit_sub(b"a", node=2)
+    assert b"".join(bench.replica.take().save_snapshot.chunks)
+    bench.replica.snapshot_failed()
+    assert bench.replica.take().save_snapshot is None
+    bench.replica.tick(10_000, 0)
+    job = bench.replica.take().save_snapshot
+    size_bytes = len(b"".join(job.chunks))
+    assert bench.engine.of(SnapshotSaved) == []
+    bench.replica.snapshot_saved(job.meta, size_bytes)
+    assert bench.engine.of(SnapshotSaved) == [SnapshotSaved(job.meta, size_bytes)]
 
 
 def test_a_snapshot_waits_for_what_was_delivered_and_not_applied_yet():
