@@ -36,7 +36,7 @@ def test_ra_10_leadership_moves_on_request_without_a_gap(tmp_path: Path) -> None
 
 
 def test_a_hung_leader_is_replaced_and_comes_back_as_follower(tmp_path: Path) -> None:
-    """SIGSTOP of the leader: the others go on without an error; SIGCONT disturbs nobody."""
+    """PL-10: SIGSTOP of the leader: the others go on without an error; SIGCONT disturbs nobody."""
     with Cluster(tmp_path) as cluster:
         cluster.start()
         hung = cluster.leader()

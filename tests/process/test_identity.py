@@ -15,7 +15,7 @@ pytestmark = pytest.mark.process
 
 
 def test_a_wiped_node_is_refused_by_the_others_and_stops(tmp_path: Path) -> None:
-    """A node that lost its disk must not vote again under its old id (faults: lost directory)."""
+    """PL-4: a node that lost its disk must not vote again under its old id."""
     with Cluster(tmp_path) as cluster:
         cluster.start()
         victim = cluster.followers()[0]
