@@ -22,16 +22,19 @@ from types import TracebackType
 from typing import Any, Self
 
 import quorate
+from quorate.node.versions import LEVEL_VARIABLE
 from support.ports import HOST, free_ports
 
 SOURCE = Path(quorate.__file__).parents[1]
+PATIENCE = 60.0
+"""Seconds to wait for what must happen. It ends a test that hangs, and claims no speed."""
 
 
 @contextlib.contextmanager
 def started(client: Any) -> Iterator[Any]:
     """Start a kazoo client, and take it away whatever happens."""
     try:
-        client.start(10)
+        client.start(PATIENCE)
         yield client
     finally:
         client.stop()
@@ -47,14 +50,16 @@ def end_on_sigterm() -> None:
 
 def wait_until(condition: Callable[[], Any], seconds: float, what: str) -> Any:
     """Poll until the condition gives something true; returns that."""
-    deadline = time.monotonic() + seconds
+    begun = time.monotonic()
     while True:
         found = condition()
         if found:
             return found
-        if time.monotonic() > deadline:
+        waited = time.monotonic() - begun
+        if waited > seconds:
             raise TimeoutError(f"after {seconds} s still not: {what}")
-        time.sleep(0.005)
+        # Each poll costs the nodes CPU time. Benchmarks that time a wait are off by 2 % at most.
+        time.sleep(min(max(0.005, waited / 50), 0.1))
 
 
 def environment() -> dict[str, str]:
@@ -69,7 +74,7 @@ def quorate_command(*arguments: str) -> list[str]:
 
 
 def run_quorate(
-    *arguments: str, seconds: float = 30.0, **environ: str
+    *arguments: str, seconds: float = PATIENCE, **environ: str
 ) -> subprocess.CompletedProcess[str]:
     """Run a command to its end."""
     return subprocess.run(
@@ -84,11 +89,16 @@ def run_quorate(
 
 def is_alive(pid: int) -> bool:
     """Whether a process runs (a zombie does not)."""
+    return _state_of(pid) not in "ZX"
+
+
+def _state_of(pid: int) -> str:
+    """The letter of proc(5); X if the process is gone."""
     try:
         stat = Path(f"/proc/{pid}/stat").read_text()
     except OSError:
-        return False
-    return stat.rpartition(")")[2].split()[0] not in "ZX"
+        return "X"
+    return stat.rpartition(")")[2].split()[0]
 
 
 class Node:
@@ -100,6 +110,7 @@ class Node:
         self.client_port, self.peer_port, self.admin_port = ports
         self.cluster = ""
         self.join = ""  # instead of ``cluster``: peer addresses of members
+        self.timing: list[str] = []  # of a ``SteadyCluster``; ``options`` take precedence
         self.options: list[str] = []
         self.files_max = 0  # most open files that the system gives it; 0: as many as us
         self.environ: dict[str, str] = {}
@@ -118,6 +129,10 @@ class Node:
     def log(self) -> str:
         return (self.directory / "log").read_text()
 
+    def wait_logged(self, words: str) -> None:
+        """Wait for words in the log; a running node writes its lines some time after the event."""
+        wait_until(lambda: words in self.log, PATIENCE, f"node {self.node_id} logs {words!r}")
+
     def start(self) -> None:
         assert self.process is None or self.process.poll() is not None
         self.directory.mkdir(parents=True, exist_ok=True)
@@ -127,6 +142,7 @@ class Node:
             *("--admin-listen", f"{HOST}:{self.admin_port}"),
             *(("--cluster", self.cluster) if self.cluster else ()),
             *(("--join", self.join) if self.join else ()),
+            *self.timing,
             *self.options,
         )
         if self.files_max:
@@ -142,21 +158,24 @@ class Node:
             )
 
     def send(self, number: signal.Signals) -> None:
+        """Send a signal; after SIGSTOP the node stands still when this returns."""
         assert self.process is not None
         self.process.send_signal(number)
+        if number == signal.SIGSTOP:
+            wait_until(lambda: self.is_paused or not self.is_running, PATIENCE, "it stands still")
 
     def kill(self) -> None:
         """kill -9, and wait for the end."""
         assert self.process is not None
         self.process.kill()
-        self.process.wait(10)
+        self.process.wait(PATIENCE)
 
-    def terminate(self, seconds: float = 15.0) -> int:
+    def terminate(self, seconds: float = PATIENCE) -> int:
         """SIGTERM; returns the exit code."""
         self.send(signal.SIGTERM)
         return self.wait(seconds)
 
-    def wait(self, seconds: float = 15.0) -> int:
+    def wait(self, seconds: float = PATIENCE) -> int:
         assert self.process is not None
         return self.process.wait(seconds)
 
@@ -164,9 +183,15 @@ class Node:
     def is_running(self) -> bool:
         return self.process is not None and self.process.poll() is None
 
+    @property
+    def is_paused(self) -> bool:
+        return self.process is not None and _state_of(self.process.pid) == "T"
+
     def page(self, path: str) -> tuple[int, str] | None:
         """Code and body of an admin page; None without an answer."""
-        connection = http.client.HTTPConnection(HOST, self.admin_port, timeout=1)
+        if self.is_paused:
+            return None
+        connection = http.client.HTTPConnection(HOST, self.admin_port, timeout=PATIENCE / 4)
         try:
             connection.request("GET", path)
             answer = connection.getresponse()
@@ -178,7 +203,7 @@ class Node:
 
     def post(self, path: str) -> int:
         """Ask for something on the admin address, such as a snapshot; returns the status code."""
-        connection = http.client.HTTPConnection(HOST, self.admin_port, timeout=10)
+        connection = http.client.HTTPConnection(HOST, self.admin_port, timeout=PATIENCE)
         try:
             connection.request("POST", path, "{}", {"Content-Type": "application/json"})
             return connection.getresponse().status
@@ -199,7 +224,7 @@ class Node:
 
     def word(self, word: str) -> str:
         """Ask a four-letter word."""
-        with socket.create_connection((HOST, self.client_port), timeout=2) as sock:
+        with socket.create_connection((HOST, self.client_port), timeout=PATIENCE) as sock:
             sock.sendall(word.encode())
             answer = b""
             while chunk := sock.recv(65536):
@@ -252,20 +277,25 @@ class Cluster:
         self.nodes[node_id] = node
         return node
 
-    def quorate(self, *arguments: str, seconds: float = 60.0) -> subprocess.CompletedProcess[str]:
+    def quorate(
+        self, *arguments: str, seconds: float = PATIENCE
+    ) -> subprocess.CompletedProcess[str]:
         """``quorate cluster ...``, asking whichever node runs."""
         running = [node for node in self.nodes.values() if node.is_running]
         admin = ",".join(f"{HOST}:{node.admin_port}" for node in running)
         return run_quorate("cluster", *arguments, "--admin", admin, seconds=seconds)
 
-    def wait_member(self, node: Node, role: str = "voters", seconds: float = 30.0) -> None:
-        """Wait until a node is what it is to become, and no change is under way."""
+    def wait_member(self, node: Node, role: str = "voters", seconds: float = PATIENCE) -> None:
+        """Wait until the leader and the node itself know its role, and no change is under way."""
 
-        def is_member() -> bool:
-            page = self.leader().status() or {"change_under_way": "?"}
+        def knows(asked: Node) -> bool:
+            page = asked.status()
+            if not (page and page["serving"]):
+                return False
             return not page["change_under_way"] and node.node_id in page[role]
 
-        wait_until(is_member, seconds, f"node {node.node_id} is among {role}")
+        what = f"node {node.node_id} is among {role}"
+        wait_until(lambda: knows(self.leader()) and knows(node), seconds, what)
 
     @property
     def members(self) -> str:
@@ -275,31 +305,38 @@ class Cluster:
     def servers(self) -> str:
         return ",".join(node.server for node in self.nodes.values())
 
-    def start(self, seconds: float = 20.0) -> None:
-        """Start whoever does not run and wait until all serve."""
+    def start(self, seconds: float = PATIENCE) -> None:
+        """Start whoever does not run; wait until all serve, and a new cluster's log is quiet."""
+        is_new = not any(node.is_running or node.data.exists() for node in self.nodes.values())
         for node in self.nodes.values():
             if not node.is_running:
                 node.start()
         self.wait_serving(seconds)
+        if is_new:  # an old one may have clients that write all the time
+            self.wait_quiet_log(seconds)
 
-    def wait_serving(self, seconds: float = 20.0) -> None:
+    def wait_serving(self, seconds: float = PATIENCE) -> None:
         for node in self.nodes.values():
             if node.is_running:
                 wait_until(node.is_serving, seconds, f"node {node.node_id} serves")
 
-    def wait_quiet_log(self, seconds: float = 30.0) -> None:
-        """Wait until all nodes have applied the entries that a new cluster writes by itself."""
+    def wait_quiet_log(self, seconds: float = PATIENCE) -> None:
+        """Wait until all running nodes have applied the whole log.
+
+        That includes what a new cluster writes by itself, of which the feature level comes last.
+        """
+        is_held_back = any(node.environ.get(LEVEL_VARIABLE) == "0" for node in self.nodes.values())
 
         def is_quiet() -> bool:
-            pages = [node.status() for node in self.nodes.values()]
-            if not all(page and page["feature_level"] for page in pages):  # the last of them
+            pages = [node.status() for node in self.nodes.values() if node.is_running]
+            if not all(page and (page["feature_level"] or is_held_back) for page in pages):
                 return False
             indexes = {page[key] for page in pages for key in ("last_index", "applied_index")}
             return len(indexes) == 1
 
         wait_until(is_quiet, seconds, "the log is quiet")
 
-    def leader(self, seconds: float = 10.0) -> Node:
+    def leader(self, seconds: float = PATIENCE) -> Node:
         """The node that leads and says so."""
 
         def find() -> Node | None:
@@ -323,4 +360,30 @@ class Cluster:
         for node in running:
             node.send(signal.SIGKILL)
         for node in running:
-            node.wait(10)
+            node.wait(PATIENCE)
+
+
+class SteadyCluster(Cluster):
+    """A cluster that keeps its leader and its sessions while a busy machine stalls it.
+
+    With the default of 500 ms, any stall is an election. A leader that is killed or terminated is
+    still replaced at once; only a silent one costs one to two times ``election_seconds``.
+    """
+
+    def __init__(
+        self, directory: Path, size: int = 3, options: Iterable[str] = (), election_seconds: int = 5
+    ) -> None:
+        super().__init__(directory, size, options)
+        session_seconds = max(20, 4 * election_seconds)  # nodes demand four election timeouts
+        self._timing = [
+            *("--election-timeout", f"{election_seconds}s"),
+            *("--session-timeout-min", f"{session_seconds}s"),
+            *("--session-timeout-max", f"{max(60, session_seconds)}s"),
+        ]
+        for node in self.nodes.values():
+            node.timing = self._timing
+
+    def newcomer(self, node_id: int, options: Iterable[str] = ()) -> Node:
+        node = super().newcomer(node_id, options)
+        node.timing = self._timing
+        return node

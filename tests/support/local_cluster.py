@@ -18,8 +18,8 @@ from kazoo.client import KazooClient
 from support.harness import environment, quorate_command
 from support.ports import free_base_port
 
-START_SECONDS_MAX = 20
-STOP_SECONDS_MAX = 20
+START_SECONDS_MAX = 60
+STOP_SECONDS_MAX = 60
 README_PORTS = re.compile(r":(2[123]8[1-4])\b")  # clients', nodes' and admin ports of four nodes
 
 
