@@ -236,7 +236,7 @@ class Cluster:
     """Nodes 1 to N. A context manager: everything is dead at the end."""
 
     def __init__(self, directory: Path, size: int = 3, options: Iterable[str] = ()) -> None:
-        ports = free_ports(3 * size)
+        ports = free_ports(3 * size) if size else []
         self.directory, self.options = directory, list(options)
         self.nodes = {
             number: Node(
