@@ -30,6 +30,7 @@ COMMANDS = {
     "recording": "80 s      what --record costs, and whether its replay has the node's digest",
     "client-cpu": "1 min     CPU of a read in the client's process, ours and kazoo's",
     "server-cpu": "10 s      CPU of a write on three nodes, and in which functions",
+    "load-cost": "3 s       CPU of the load generator itself, against its limit",
     "election-downtime": "5 min     elections beside the Raft paper's, in virtual time",
     "theory-figures": "2 min     the figures of docs/theory-measurements.md",
 }

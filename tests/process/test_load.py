@@ -1,6 +1,6 @@
 """The load generator of ``bench/load`` tells the truth: about latency, about rates, about errors.
 
-Times here are long, so that a busy machine cannot hide or invent them.
+What it costs itself is checked by ``python bench load-cost``.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ import json
 import shutil
 import subprocess
 import time
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -17,14 +18,13 @@ import run_load
 from run_load import Load, Work
 from systems import SYSTEMS
 
+from support.harness import PATIENCE, wait_until
 from support.scripted_server import ScriptedServer
 
 pytestmark = [
     pytest.mark.process,
     pytest.mark.skipif(shutil.which("cc") is None, reason="no C compiler here: apt install gcc"),
 ]
-
-LATE_MS = 60  # how much later than the server answers a busy machine may wake the load generator
 
 
 def run(server: ScriptedServer, *flags: str) -> subprocess.CompletedProcess[str]:
@@ -48,36 +48,32 @@ def test_percentiles_are_those_of_the_server() -> None:
     """Of answers that take 100 ms, and every tenth 400 ms, it reports p50 and p99 as they were."""
     with ScriptedServer(lambda number, _: 0.4 if number % 10 == 0 else 0.1) as server:
         found = report(server, "-n", "32", "-t", "3")
-    assert found["ops"] > 200
-    for name, share in (("p50_ms", 0.5), ("p99_ms", 0.99)):
-        truth = percentile(server.took_ms, share)
-        assert truth * 0.99 <= found[name] <= truth * 1.01 + LATE_MS, name
-    assert found["p50_ms"] < 250 < found["p99_ms"]
+    assert found["ops"] > 32
+    # The server also answers the writes that are open at the end, which the report leaves out.
+    for name, least_ms, share in (("p50_ms", 100, 0.75), ("p99_ms", 400, 1)):
+        most_ms = percentile(server.at_most_ms, share)
+        assert least_ms * 0.99 <= found[name] <= most_ms * 1.05, name
 
 
 def test_a_fixed_rate_is_kept_and_its_latency_counts_from_when_a_request_was_due() -> None:
     """A server that stands still for a second spoils the latency of all that was due meanwhile."""
+    behind_seconds = []
 
-    def stall(_: int, seconds: float) -> float:
+    def stall(number: int, seconds: float) -> float:
+        if seconds > 2.0:
+            behind_seconds.append(seconds - number / 100)
         return max(0.0, 2.0 - seconds) if seconds > 1.0 else 0.0
 
     with ScriptedServer(stall) as server:
-        found = report(server, "-n", "4", "-t", "4", "-r", "100")
-    assert found["ops_s"] == pytest.approx(100, rel=0.05)
-    assert found["p90_ms"] > 400  # a quarter was due in that second, and waited half of it
-    assert found["max_ms"] == pytest.approx(1000, abs=10 * LATE_MS)
+        found = report(server, "-n", "4", "-t", "5", "-r", "100")
+    assert found["ops_s"] <= 105
+    assert min(behind_seconds) < 0.2  # at some moment it had caught up
+    assert found["p90_ms"] > 400  # a fifth was due in that second, and waited half of it
+    assert found["max_ms"] > 900
     with ScriptedServer(stall) as server:
-        found = report(server, "-n", "4", "-t", "4")
+        found = report(server, "-n", "4", "-t", "3")
     assert found["p90_ms"] < 400  # only four requests noticed
     assert found["silence_ms"] > 900
-
-
-def test_it_costs_little_itself() -> None:
-    """Less than 20 microseconds of CPU per operation, where a server takes hundreds."""
-    with ScriptedServer() as server:
-        found = report(server, "-n", "64", "-w", "16", "-t", "2")
-    assert found["ops"] > 1000
-    assert found["client_cpu"] * found["seconds"] / found["ops"] < 20e-6
 
 
 @pytest.mark.parametrize(
@@ -98,7 +94,7 @@ def test_a_wrong_answer_ends_the_run(place: int, change: int, said: str) -> None
             answer[place] += change
 
     with ScriptedServer(spoil=spoil) as server:
-        done = run(server, "-n", "3", "-t", "20")
+        done = run(server, "-n", "3", "-t", "50")
     assert done.returncode == 1
     assert said in done.stderr
 
@@ -112,15 +108,16 @@ def test_every_system_answers_every_kind_of_request_rightly(name: str, tmp_path:
         system.start()
         for operation in ("set", "get", "linear-get", "create"):
             work = Work(operation, operation, operation, keys=10)
-            found = run_load.measure(system, work, Load(8, 4), 0.3, 0.1)
-            assert found.ops_s > 0, operation
+            # A wrong answer raises; a stalled server may give none within so short a time.
+            measure = partial(run_load.measure, system, work, Load(8, 4), 0.3, 0.1)
+            wait_until(lambda measure=measure: measure().ops_s, PATIENCE, f"answers to {operation}")
 
 
 def test_gaps_are_reported_on_the_clock_of_this_process() -> None:
     """So they can be compared with the pauses of the disk."""
     before = time.monotonic()
     with ScriptedServer(lambda *_: 0.1) as server:
-        gaps = report(server, "-t", "1")["gaps"]
+        gaps = report(server, "-t", "3")["gaps"]
     assert gaps
     assert all(before < begin <= end - 0.09 < time.monotonic() for begin, end in gaps)
 

@@ -1,7 +1,7 @@
 """A server that speaks just enough of ZooKeeper's protocol to judge a load generator.
 
 It answers each write when the script says so, rightly unless told otherwise, and keeps account of
-how long it really took. It runs in a thread of its own.
+how long it can have taken. It runs in a thread of its own.
 """
 
 from __future__ import annotations
@@ -32,6 +32,8 @@ class Client:
         self.socket = sock
         self.buffer = b""
         self.is_greeted = False
+        self.answered_at = 0.0
+        self.asked_after = 0.0  # the open write was sent after this; 0: none is open
 
 
 class ScriptedServer:
@@ -51,13 +53,15 @@ class ScriptedServer:
         self._selector = selectors.DefaultSelector()
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=1000)
         self._selector.register(self._listener, selectors.EVENT_READ)
-        self._due: list[tuple[float, int, float, Client, bytes]] = []
+        self._due: list[tuple[float, int, Client, bytes]] = []
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, name="scripted-server")
         self._versions: Counter[bytes] = Counter()
         self._first = 0.0
         self._zxid = self._writes = self._order = 0
-        self.took_ms: list[float] = []
+        # For a client with one request at a time: from the answer before a write to the request
+        # after it. The client's own reading lies within, however busy the machine is.
+        self.at_most_ms: list[float] = []
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
 
     def __enter__(self) -> Self:
@@ -75,9 +79,8 @@ class ScriptedServer:
         while not self._stop.is_set():
             now = time.monotonic()
             while self._due and self._due[0][0] <= now:
-                _, _, came, client, answer = heapq.heappop(self._due)
+                _, _, client, answer = heapq.heappop(self._due)
                 self._send(client, answer)
-                self.took_ms.append((time.monotonic() - came) * 1000)
             wait = min(0.05, self._due[0][0] - now) if self._due else 0.05
             for key, _ in self._selector.select(wait):
                 if key.data is None:
@@ -87,12 +90,16 @@ class ScriptedServer:
                     self._receive(key.data)
 
     def _send(self, client: Client, answer: bytes) -> None:
+        client.answered_at = time.monotonic()
         try:
             client.socket.sendall(answer)
         except OSError:
             self._stop.wait(0)  # it has left with a request on its way
 
     def _receive(self, client: Client) -> None:
+        if client.asked_after:
+            self.at_most_ms.append((time.monotonic() - client.asked_after) * 1000)
+            client.asked_after = 0.0
         try:
             chunk = client.socket.recv(1 << 18)
         except OSError:
@@ -122,6 +129,7 @@ class ScriptedServer:
         if opcode != SET:
             body = frame[12 : 16 + length] if opcode == CREATE else b""
             return REPLY.pack(16 + len(body), xid, self._zxid, 0) + body
+        client.asked_after = client.answered_at
         self._versions[path] += 1
         answer = [xid, self._zxid, 0, self._versions[path]]
         self._spoil(self._writes, answer)
@@ -136,5 +144,5 @@ class ScriptedServer:
         if not delay:
             return reply
         self._order += 1
-        heapq.heappush(self._due, (now + delay, self._order, now, client, reply))
+        heapq.heappush(self._due, (now + delay, self._order, client, reply))
         return b""
