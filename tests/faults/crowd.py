@@ -91,6 +91,10 @@ class Crowd:
         """Until so many sessions are connected."""
         self._run_until(lambda: self.open >= count, seconds, "sessions")
 
+    def wait_moves(self, count: int, seconds: float = 60.0) -> None:
+        """Until so many sessions have lost their connections."""
+        self._run_until(lambda: self.moves >= count, seconds, "moves")
+
     def ask_all(self, part: Part, xid: int, seconds: float = 60.0) -> None:
         """Everybody sends this request; returns when all answers have come."""
         frame = part.frame(xid)

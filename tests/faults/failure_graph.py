@@ -30,12 +30,13 @@ from command_line import parser
 
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import REPLY_HEADER, OpCode
-from support.harness import Cluster
+from support.harness import PATIENCE, Cluster, wait_until
 
 RING, WRITES_OF_TEN = 1000, 3
 HELLO = struct.pack(">iiqiqi16s", 44, 0, 0, 10_000, 0, 16, bytes(16))
 BUCKET_SECONDS = 0.1
 REST_MS_MAX = 2000
+WRITES_MIN = 50  # between two events
 POINTS = 200
 
 
@@ -105,7 +106,9 @@ class Load:
     """All callers, and when they were answered."""
 
     servers: list[str]
+    callers: int
     window: int
+    written: int = 0
     selector: selectors.BaseSelector = field(default_factory=selectors.DefaultSelector)
     answers: Counter[int] = field(default_factory=Counter)  # by tenth of a second
     writes: Counter[int] = field(default_factory=Counter)
@@ -120,6 +123,7 @@ class Load:
         self.answers[bucket] += 1
         if is_write:
             self.writes[bucket] += 1
+            self.written += 1
             self._end_rest(now)
 
     def end(self) -> None:
@@ -151,8 +155,9 @@ class BrokenOff(Exception):
 class Story:
     """Kills nodes and starts them again, and notes when."""
 
-    def __init__(self, cluster: Cluster, seconds_each: float) -> None:
-        self._cluster, self._seconds = cluster, seconds_each
+    def __init__(self, cluster: Cluster, load: Load, seconds_each: float) -> None:
+        self._cluster, self._load, self._seconds = cluster, load, seconds_each
+        self._rng = random.Random(0)
         self._begun = time.monotonic()
         self._is_over = threading.Event()
         self.marks: list[Mark] = []
@@ -162,14 +167,19 @@ class Story:
         self._is_over.set()
 
     def _pause(self) -> None:
-        if self._is_over.wait(self._seconds):
+        """Let time pass, and more writes be answered than can have been under way."""
+        goal = self._load.written + 2 * self._load.window * self._load.callers + WRITES_MIN
+        self._is_over.wait(self._seconds)
+        is_done = lambda: self._is_over.is_set() or self._load.written >= goal
+        wait_until(is_done, PATIENCE, "writes go on")
+        if self._is_over.is_set():
             raise BrokenOff
 
     def tell(self) -> None:
         """From the beginning to the end.
 
         Raises:
-            TimeoutError: a node that was started again does not serve.
+            TimeoutError: a node that was started again does not serve, or writes do not go on.
         """
         self._pause()
         for words, count in (("a follower", 1), ("a follower", 1), ("the leader", 0)):
@@ -178,10 +188,10 @@ class Story:
         self._act("the leader", 0)
 
     def _act(self, words: str, followers: int) -> None:
-        self._cluster.wait_serving(30)  # who was killed before, too: a majority must remain
-        leader = self._cluster.leader(30)
+        self._cluster.wait_serving()  # who was killed before, too: a majority must remain
+        leader = self._cluster.leader()
         others = [node for node in self._cluster.nodes.values() if node is not leader]
-        victims = random.sample(others, followers) or [leader]
+        victims = self._rng.sample(others, followers) or [leader]
         self._mark(f"{words} killed")
         for victim in victims:
             victim.kill()
@@ -204,9 +214,9 @@ def measure(
         client = Client(cluster.leader().client_port)
         client.pipeline([wire.create(b"/graph-%d" % number) for number in range(callers)])
         client.close()
-        load = Load(cluster.servers.split(","), window)
+        load = Load(cluster.servers.split(","), callers, window)
         crowd = [Caller(load, number) for number in range(callers)]
-        story = Story(cluster, seconds_each)
+        story = Story(cluster, load, seconds_each)
         with ThreadPoolExecutor(1) as pool:
             telling = pool.submit(story.tell)
             try:

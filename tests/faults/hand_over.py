@@ -23,7 +23,7 @@ from command_line import names, parser
 import quorate
 from faults.locking.judges import holds
 from faults.locking.testbed import Route, Testbed
-from support.harness import wait_until
+from support.harness import PATIENCE, wait_until
 
 SIGNALS = {
     "kill": signal.SIGKILL,
@@ -40,13 +40,17 @@ def limit_ms(fault: str, session_timeout_ms: int) -> int:
 
 
 def measure(
-    directory: Path, faults: list[str], rounds: int, session_timeout_ms: int
+    directory: Path,
+    faults: list[str],
+    rounds: int,
+    session_timeout_ms: int,
+    hangup_timeout_ms: int | None = None,
 ) -> dict[str, list[float]]:
     """The milliseconds of each round, by fault. Each waiter is the holder in the next fault."""
     paths = [f"/lock-{number}" for number in range(rounds)]
     timeout_seconds = session_timeout_ms / 1000
-    times = {}
-    with Testbed(directory, session_timeout_ms) as bed:
+    times, rng = {}, random.Random(0)
+    with Testbed(directory, session_timeout_ms, hangup_timeout_ms=hangup_timeout_ms) as bed:
         bed.start(relay_peers=False)
         observer = bed.enter_context(quorate.connect_sync(bed.cluster.servers))
 
@@ -54,20 +58,23 @@ def measure(
             route = bed.route() if fault == "cut-off" else Route(bed.cluster.servers)
             pid = bed.contend(route.hosts, path)
             is_queued = lambda: observer.exists(path) and len(observer.children(path)) == place
-            wait_until(is_queued, 30, f"contender {place} of {path}")
+            wait_until(is_queued, PATIENCE, f"contender {place} of {path}")
             return pid, route
 
         def working_since(pid: int) -> float:
-            return wait_until(lambda: bed.first_sure.get(pid), timeout_seconds + 30, "a holder")
+            return wait_until(
+                lambda: bed.first_sure.get(pid), timeout_seconds + PATIENCE, "a holder"
+            )
 
         holders = [enqueue(path, faults[0], 1) for path in paths]
         for fault, following in zip(faults, [*faults[1:], ""], strict=True):
             waiters = [enqueue(path, following, 2) for path in paths]
             struck = {}
             # In the order of their grants, all would be struck at the same point of a heartbeat.
-            for pid, route in random.sample(holders, rounds):
+            for pid, route in rng.sample(holders, rounds):
                 working_since(pid)
-                time.sleep(timeout_seconds / 3 / rounds)
+                if struck:
+                    time.sleep(timeout_seconds / 3 / rounds)
                 struck[pid] = time.monotonic()
                 if fault == "cut-off":
                     bed.cut(route)

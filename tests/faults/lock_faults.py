@@ -29,7 +29,7 @@ import quorate
 from faults.hand_over import limit_ms
 from faults.locking import judges
 from faults.locking.testbed import BUGS, Route, Testbed, pause
-from support.harness import wait_until
+from support.harness import PATIENCE, wait_until
 
 PATHS = ("/lock", "/election")
 HOLDER_FAULTS = ("kill", "pause", "cut-off", "sigterm")
@@ -61,8 +61,8 @@ def draw_steps(seed: int, minutes: float, timeout_seconds: float) -> Iterator[St
 class Run:
     """Plays steps and judges them."""
 
-    def __init__(self, bed: Testbed) -> None:
-        self.bed = bed
+    def __init__(self, bed: Testbed, vacant_seconds_max: float = judges.VACANT_SECONDS_MAX) -> None:
+        self.bed, self._vacant_seconds_max = bed, vacant_seconds_max
         self.routes: dict[int, Route] = {}
         self.allowed: list[judges.Span] = []
         self.problems: list[str] = []
@@ -89,7 +89,9 @@ class Run:
             self.problems.append(str(error))
         self.span = begin, time.monotonic()
         for path in PATHS:
-            found = judges.judge(self.events(path), self.span, self.allowed)
+            found = judges.judge(
+                self.events(path), self.span, self.allowed, self._vacant_seconds_max
+            )
             self.problems += [f"{path}: {problem}" for problem in found]
         if "Traceback" in (log := bed.log.read_text()):
             self.problems.append(f"a contender raised: {log[log.index('Traceback') :][:3000]}")
@@ -105,7 +107,7 @@ class Run:
 
     def _replace(self, pid: int) -> None:
         if process := self.bed.processes.get(pid):
-            wait_until(lambda: process.poll() is not None, 60, f"{pid} exits after SIGTERM")
+            wait_until(lambda: process.poll() is not None, PATIENCE, f"{pid} exits after SIGTERM")
             self.bed.kill(pid)
         self._contend(self.routes.pop(pid))
 
@@ -161,7 +163,7 @@ class Run:
     def _wait_for_holders(self) -> None:
         latest, now = self.bed.latest, time.monotonic()
         are_held = lambda: all(path in latest and latest[path].time > now for path in PATHS)
-        wait_until(are_held, 60, "the lock and the election have holders")
+        wait_until(are_held, PATIENCE, "the lock and the election have holders")
         for node in self.bed.cluster.nodes.values():
             if not node.is_running:
                 self.problems.append(f"node {node.node_id} exited: {node.log[-1000:]}")
@@ -176,7 +178,9 @@ class Run:
                     return sorted(map(int, notes)) == sorted(self.routes)
                 return False
 
-            wait_until(lambda: all(map(is_complete, PATHS)), 60, "each process is queued once")
+            wait_until(
+                lambda: all(map(is_complete, PATHS)), PATIENCE, "each process is queued once"
+            )
 
     def summary(self) -> str:
         rows = [

@@ -10,7 +10,9 @@ fails, and the members end with equal objects. Exit code 1 on any violation.
 
 from __future__ import annotations
 
+import fcntl
 import json
+import signal
 import subprocess
 import sys
 import tempfile
@@ -135,6 +137,16 @@ class Run:
         time.sleep(0.02)
         stats = [self.client.exists(f"{PATH}/{name}") for name in self.client.children(PATH)]
         return sum(stat is not None and stat.version == 0 for stat in stats)
+
+    @contextmanager
+    def busy(self, node: Node, number: signal.Signals) -> Iterator[None]:
+        """Keep an embedded member's program busy during the block; ``tally.py`` says how."""
+        with self._report.open("rb") as report:
+            fcntl.flock(report, fcntl.LOCK_EX)
+            before = node.log.count(tally.BUSY)
+            node.send(number)
+            wait_until(lambda: node.log.count(tally.BUSY) > before, PATIENCE_SECONDS, tally.BUSY)
+            yield
 
     def open_gate(self) -> None:
         """Wake the parked calls."""

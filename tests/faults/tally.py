@@ -3,14 +3,16 @@
     python tally.py REPORT RATE HOSTS           a client of hosted objects
     python tally.py REPORT RATE SETTINGS-JSON   a member
 
-Each caller appends a line to REPORT for each outcome. At SIGUSR1 the program computes for
-``BUSY_SECONDS``; at SIGUSR2 it spends them in one C call that keeps the GIL.
+Each caller appends a line to REPORT for each outcome. At SIGUSR1 the program computes for as long
+as another process holds a lock on REPORT; at SIGUSR2 it waits for that in one C call that keeps the
+GIL.
 """
 
 from __future__ import annotations
 
 import asyncio
 import ctypes
+import fcntl
 import itertools
 import json
 import logging
@@ -19,12 +21,13 @@ import signal
 import sys
 import time
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import quorate
 
 PATH = "/tally"
 WRITERS, WAITERS = 4, 4
-BUSY_SECONDS = 5
+BUSY = "the program is busy"
 
 
 class Closed(quorate.Refused):
@@ -65,10 +68,23 @@ class SharedTally(Tally, quorate.Shared):
     pass
 
 
+def take_lock(flags: int) -> bool:
+    """Through ``PyDLL``, which keeps the GIL."""
+    with Path(sys.argv[1]).open("rb") as report:
+        return ctypes.PyDLL(None).flock(report.fileno(), flags) == 0
+
+
 def compute() -> None:
-    end = time.monotonic() + BUSY_SECONDS
-    while time.monotonic() < end:
-        pass
+    print(BUSY, flush=True)
+    while not take_lock(fcntl.LOCK_SH | fcntl.LOCK_NB):
+        end = time.monotonic() + 0.5
+        while time.monotonic() < end:
+            pass
+
+
+def block() -> None:
+    print(BUSY, flush=True)
+    take_lock(fcntl.LOCK_SH)
 
 
 async def call(client: quorate.Client, member: quorate.Member | None) -> None:
@@ -101,7 +117,7 @@ async def main() -> None:
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
     loop = asyncio.get_running_loop()
     loop.add_signal_handler(signal.SIGUSR1, compute)
-    loop.add_signal_handler(signal.SIGUSR2, ctypes.PyDLL(None).sleep, BUSY_SECONDS)
+    loop.add_signal_handler(signal.SIGUSR2, block)
     if sys.argv[3].startswith("{"):
         settings = json.loads(sys.argv[3])
         async with quorate.member(**settings, objects=[Tally], session_timeout_ms=30_000) as member:

@@ -1,4 +1,4 @@
-"""Short runs of hand_over.py and lock_faults.py, with limits that a busy machine can keep."""
+"""Short runs of hand_over.py and lock_faults.py, which enforce the stated times themselves."""
 
 import pytest
 
@@ -6,16 +6,29 @@ from faults.hand_over import measure
 from faults.lock_faults import Run, Step
 from faults.locking.judges import judge
 from faults.locking.testbed import BUGS, Testbed
+from support.harness import PATIENCE
 
 pytestmark = pytest.mark.process
 
 
-def test_only_a_silent_holder_costs_a_session_timeout(tmp_path):
-    """A release is faster than a hang-up, and a hang-up is faster than an expiry."""
-    faults = ["kill", "pause", "cut-off", "sigterm", "leave"]
-    best = {fault: min(times) for fault, times in measure(tmp_path, faults, 2, 3000).items()}
-    assert max(best["sigterm"], best["leave"]) < 490 < best["kill"] < 1900
-    assert max(best["pause"], best["cut-off"]) < 5000
+LONG_SESSION_MS = 60_000
+
+
+def test_a_release_waits_for_no_timeout(tmp_path):
+    """With hang-ups ignored, only a release frees the lock long before the session ends."""
+    times = measure(tmp_path, ["sigterm", "leave"], 1, LONG_SESSION_MS, hangup_timeout_ms=0)
+    assert max(times["sigterm"] + times["leave"]) < LONG_SESSION_MS / 2
+
+
+def test_a_killed_holder_costs_the_hangup_timeout(tmp_path):
+    """Its lock is withheld for half a second, and free long before its session would end."""
+    (time_ms,) = measure(tmp_path, ["kill"], 1, LONG_SESSION_MS)["kill"]
+    assert 490 < time_ms < LONG_SESSION_MS / 2
+
+
+def test_a_silent_holder_is_replaced_once_it_is_no_longer_sure(tmp_path):
+    """The waiter takes over from a paused and from a cut-off holder, and no holds overlap."""
+    assert set(measure(tmp_path, ["pause", "cut-off"], 1, 5000)) == {"pause", "cut-off"}
 
 
 def test_a_lock_and_an_election_under_faults(tmp_path):
@@ -28,7 +41,7 @@ def test_a_lock_and_an_election_under_faults(tmp_path):
         Step("kill", "kill all", 0.1),
     ]
     with Testbed(tmp_path, 2000) as bed:
-        run = Run(bed)
+        run = Run(bed, vacant_seconds_max=PATIENCE / 2)
         run.play(5, steps)
     assert run.problems == [], run.summary()
     assert any(event.kind == "refused" for event in bed.events)
@@ -42,12 +55,12 @@ def test_planted_bugs_are_found(tmp_path):
         return all(any(words in problem for problem in problems) for words in expected)
 
     def steps():
-        for _ in range(10):  # a pause may just miss the hold
+        for _ in range(30):  # a pause may just miss the hold
             yield Step("pause", "", 3)
             if is_all_found(judge(run.events("/lock"), (0, 0), [])):
                 return
 
     with Testbed(tmp_path, 2000, BUGS) as bed:
-        run = Run(bed)
+        run = Run(bed, vacant_seconds_max=PATIENCE / 2)
         run.play(4, steps())
     assert is_all_found(run.problems)

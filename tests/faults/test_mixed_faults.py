@@ -1,6 +1,5 @@
 """A short run of mixed_faults.py: every kind of client, and faults that leave no doubt."""
 
-import random
 from pathlib import Path
 
 import pytest
@@ -10,15 +9,16 @@ from support.harness import Cluster
 
 pytestmark = pytest.mark.process
 
+SEED = 182  # its first six faults differ, and strike the leader, all nodes and connections
+
 
 def test_zk_2_zk_6_zk_7_zk_8_clients_of_all_kinds_under_faults(tmp_path: Path) -> None:
     """ZK-2, ZK-6, ZK-7, ZK-8: locks, queues, watches, ephemerals while nodes are killed."""
-    seed = random.randrange(1 << 24)
-    print("seed", seed)
+    plan = Plan(SEED, seconds=0, rate=5, calm_seconds=1.5, faults_min=6)
     with Cluster(tmp_path, options=["--snapshot-every", "1MiB"]) as cluster:
         cluster.start()
-        result = play_round(cluster, 1, Plan(seed, seconds=20, rate=5, calm_seconds=1.5))
+        result = play_round(cluster, 1, plan)
     assert result.problems == []
-    assert sum(result.faults.values()) >= 2
+    assert sum(result.faults.values()) >= plan.faults_min
     assert set(result.acknowledged) == {kind.name for kind in KINDS}
     assert all(count > 0 for count in result.acknowledged.values())

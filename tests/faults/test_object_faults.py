@@ -1,13 +1,12 @@
 """A short run of object_faults.py, its judge, and members in programs that compute."""
 
 import signal
-import time
 
 import pytest
 
 from faults.object_faults import KINDS, judge, running
-from faults.tally import BUSY_SECONDS, WRITERS
-from support.harness import wait_until
+from faults.tally import WRITERS
+from support.harness import PATIENCE, wait_until
 
 
 @pytest.mark.process
@@ -27,21 +26,21 @@ def test_the_cluster_goes_on_while_its_leaders_program_computes(tmp_path):
     with running(tmp_path, "embedded", rate=30) as run:
         for number in (signal.SIGUSR1, signal.SIGUSR2):
             busy, waiters = run.cluster.leader(), run.answers("waiter")
-            busy.send(number)
-            time.sleep(0.5)
-            before = run.answers("writer")
+            with run.busy(busy, number):
+                before = run.answers("writer")
 
-            def only_others_went_on(before=before):
-                gains = sorted(now - before[each] for each, now in run.answers("writer").items())
-                return gains[WRITERS - 1] <= 1 < gains[WRITERS]
+                def only_others_went_on(before=before):
+                    now = run.answers("writer")
+                    gains = sorted(now[each] - before[each] for each in now)
+                    return gains[WRITERS - 1] <= 1 < gains[WRITERS]
 
-            wait_until(only_others_went_on, BUSY_SECONDS, "the other programs are answered")
-            run.open_gate()
+                if number is signal.SIGUSR1:
+                    busy.wait_logged("keep delaying this member")
+                wait_until(only_others_went_on, PATIENCE, "the other programs are answered")
+                run.open_gate()
             run.wait_served(waiters)
             run.wait_for_progress()
-            if number is signal.SIGUSR1:
-                assert "keep delaying this member" in busy.log
-            assert "stepped down" in busy.log
+            busy.wait_logged("stepped down")
         assert run.finish() == []
 
 

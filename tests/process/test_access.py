@@ -12,7 +12,7 @@ from kazoo.exceptions import AuthFailedError, NoAuthError, SessionClosedRequireS
 from kazoo.security import make_acl
 
 from quorate.cli.dev_authority import DevAuthority
-from support.harness import Cluster, started
+from support.harness import PATIENCE, Cluster, started, wait_until
 from support.ports import HOST, free_ports
 
 pytestmark = pytest.mark.process
@@ -24,6 +24,18 @@ def client(port: int, **how: Any) -> contextlib.AbstractContextManager[KazooClie
 
 def login(user: str, password: str) -> dict[str, Any]:
     return {"sasl_options": {"mechanism": "DIGEST-MD5", "username": user, "password": password}}
+
+
+def read_at_once(port: int, **how: Any) -> None:
+    """Queue a read before kazoo logs in; ``start`` reports an early refusal as a timeout."""
+    kazoo, reads = KazooClient(f"{HOST}:{port}", **how), []
+    kazoo.add_listener(lambda _: reads.append(kazoo.get_async("/")))
+    try:
+        kazoo.start_async()
+        wait_until(lambda: reads, PATIENCE, "a connection")[0].get(timeout=PATIENCE)
+    finally:
+        kazoo.stop()
+        kazoo.close()
 
 
 def test_sasl_users_and_certificates_open_what_is_theirs(tmp_path: Path) -> None:
@@ -47,8 +59,8 @@ def test_sasl_users_and_certificates_open_what_is_theirs(tmp_path: Path) -> None
             bob.create("/bob", b"his", acl=[make_acl("sasl", "bob", all=True)])
         with client(plain) as stranger, pytest.raises(NoAuthError):
             stranger.get("/bob")
-        with pytest.raises(AuthFailedError), client(plain, **login("eve", "hers")) as eve:
-            eve.get("/")  # kazoo may have returned from start before it was refused
+        with pytest.raises(AuthFailedError):
+            read_at_once(plain, **login("eve", "hers"))
         users.write_text("bob:secret\neve:hers\n")
         with client(plain, **login("eve", "hers")) as eve, pytest.raises(NoAuthError):
             eve.get("/bob")

@@ -5,16 +5,18 @@ from pathlib import Path
 
 import pytest
 
-from support.harness import Cluster, Node, wait_until
+from support.harness import PATIENCE, Cluster, Node, SteadyCluster, wait_until
 from support.ports import HOST
 from support.workloads import client
 
 pytestmark = pytest.mark.process
 
+UNDO_SECONDS = 18  # longer than a member waits before it reports its address, and tries again
+
 
 def cluster_with_data(directory: Path) -> Cluster:
     """Three nodes that have served, and are stopped."""
-    cluster = Cluster(directory)
+    cluster = SteadyCluster(directory)
     try:
         cluster.start()
         with client(cluster.servers) as zk:
@@ -59,6 +61,7 @@ def check_data(cluster: Cluster) -> None:
     for node in cluster.nodes.values():
         if node.is_running:
             with client(node.server) as zk:
+                zk.sync("/")
                 assert zk.get("/kept")[0] == b"x"
 
 
@@ -87,7 +90,9 @@ def test_all_machines_moved_and_the_settings_of_one_are_corrected(tmp_path: Path
         check_data(cluster)
         now = {str(node.node_id): address(node, 12) for node in nodes}
         for node in nodes:
-            wait_until(lambda node=node: logged(node) == now, 60, "the log knows the addresses")
+            wait_until(
+                lambda node=node: logged(node) == now, PATIENCE, "the log knows the addresses"
+            )
         nodes[0].kill()
         check_data(cluster)
 
@@ -102,8 +107,10 @@ def test_a_member_moved_while_another_was_away_and_all_lists_are_old(tmp_path: P
         cluster.wait_serving()
         assert cluster.quorate("transfer", "2").returncode == 0
         third.start()
-        wait_until(third.is_serving, 20, "node 3 follows node 2")
-        wait_until(lambda: 2 in (third.status() or {"linked": []})["linked"], 20, "they are linked")
+        wait_until(third.is_serving, PATIENCE, "node 3 follows node 2")
+        wait_until(
+            lambda: 2 in (third.status() or {"linked": []})["linked"], PATIENCE, "they are linked"
+        )
         first.kill()
         check_data(cluster)
 
@@ -120,9 +127,11 @@ def test_a_prepared_move_stays_in_the_log_until_it_is_made(tmp_path: Path) -> No
             node.start()
             cluster.wait_serving()
         leader = cluster.leader()
-        wait_until(lambda: leader.log.count("linked to node 3") or leader is third, 20, "a link")
+        wait_until(
+            lambda: leader.log.count("linked to node 3") or leader is third, PATIENCE, "a link"
+        )
         with pytest.raises(TimeoutError):
-            wait_until(lambda: logged(leader)["3"] != there, 18, "the move is taken back")
+            wait_until(lambda: logged(leader)["3"] != there, UNDO_SECONDS, "the move is taken back")
         move(third, 14)
         third.terminate()
         third.start()
@@ -140,7 +149,7 @@ def test_a_member_moved_while_all_others_were_replaced(tmp_path: Path) -> None:
             cluster.wait_member(new)
         for number in (1, 2):
             assert cluster.quorate("remove", str(number)).returncode == 0
-            cluster.nodes[number].wait(20)
+            cluster.nodes[number].wait()
             del cluster.nodes[number]
         cluster.nodes[3] = away
         move(away, 15)

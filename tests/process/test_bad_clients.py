@@ -21,7 +21,7 @@ from support.bad_input import (
     Case,
     handshake,
 )
-from support.harness import Cluster, Node, wait_until
+from support.harness import PATIENCE, Cluster, Node, SteadyCluster, wait_until
 from support.ports import HOST
 from support.workloads import FailoverWriter, client
 
@@ -34,22 +34,22 @@ def test_whatever_one_client_says_the_others_are_served(tmp_path: Path) -> None:
         cluster.start()
         node = cluster.nodes[1]
         with FailoverWriter(node.server) as writer:
-            wait_until(lambda: writer.writes > 20, 20, "writes")
+            wait_until(lambda: writer.writes > 20, PATIENCE, "writes")
             for case in BEFORE_THE_HANDSHAKE:
                 assert outcome(node, case, shake_hands=False) == case.outcome, case.name
             for case in AFTER_THE_HANDSHAKE:
                 assert outcome(node, case, shake_hands=True) == case.outcome, case.name
             seen = writer.writes
-            wait_until(lambda: writer.writes > seen + 50, 20, "writes after all that")
+            wait_until(lambda: writer.writes > seen + 50, PATIENCE, "writes after all that")
         assert writer.errors == []
-        assert "it speaks HTTP, which is for the admin address" in node.log
+        node.wait_logged("it speaks HTTP, which is for the admin address")
         assert "Traceback" not in node.log
         assert node.terminate() == 0
 
 
 def outcome(node: Node, case: Case, *, shake_hands: bool) -> str | int:
     """Send it, and say what came of it in the words of the table."""
-    with socket.create_connection((HOST, node.client_port), timeout=10) as sock:
+    with socket.create_connection((HOST, node.client_port), timeout=PATIENCE) as sock:
         if shake_hands:
             sock.sendall(handshake())
             next(frames(sock))
@@ -84,19 +84,19 @@ def frames(sock: socket.socket) -> Iterator[bytes]:
 
 def test_floods_of_connections_leave_those_who_work_alone(tmp_path: Path) -> None:
     """Idle ones beyond the limits and a thousand short ones: refused, and told a few times."""
-    limits = ["--connections-max", "200", "--handshake-timeout", "1s"]
+    limits = ["--connections-max", "200", "--handshake-timeout", "5s"]
     with Cluster(tmp_path, size=1, options=limits) as cluster:
         cluster.start()
         node = cluster.nodes[1]
         with FailoverWriter(node.server) as writer:
-            wait_until(lambda: writer.writes > 20, 20, "writes")
+            wait_until(lambda: writer.writes > 20, PATIENCE, "writes")
             idle = [socket.create_connection((HOST, node.client_port)) for _ in range(400)]
-            wait_until(lambda: connections(node) >= 200, 10, "the house is full")
+            node.wait_logged("200 connections are open")
             for _ in range(1_000):
                 socket.create_connection((HOST, node.client_port)).close()
             seen = writer.writes
-            wait_until(lambda: writer.writes > seen + 50, 20, "writes beside the flood")
-            wait_until(lambda: connections(node) < 10, 10, "idle ones are let go")
+            wait_until(lambda: writer.writes > seen + 50, PATIENCE, "writes beside the flood")
+            wait_until(lambda: connections(node) < 10, PATIENCE, "idle ones are let go")
             with client(node.server) as kazoo:
                 kazoo.create("/late", b"")
             for sock in idle:
@@ -115,26 +115,28 @@ def connections(node: Node) -> int:
 
 def test_a_node_with_few_descriptors_serves_those_it_has(tmp_path: Path) -> None:
     """ulimit -n 200, and 300 clients: fewer are taken, and log, links and snapshots have theirs."""
-    with Cluster(tmp_path, options=["--snapshot-every", "1MiB"]) as cluster:
+    with SteadyCluster(tmp_path, options=["--snapshot-every", "1MiB"]) as cluster:
         poor = cluster.nodes[1]
         poor.files_max = 200
         cluster.start()
         with FailoverWriter(poor.server) as writer:
-            wait_until(lambda: writer.writes > 20, 20, "writes")
+            wait_until(lambda: writer.writes > 20, PATIENCE, "writes")
             crowd = []
             for _ in range(300):
                 with contextlib.suppress(OSError):
-                    crowd.append(socket.create_connection((HOST, poor.client_port), timeout=5))
+                    crowd.append(
+                        socket.create_connection((HOST, poor.client_port), timeout=PATIENCE)
+                    )
             with client(cluster.nodes[2].server) as kazoo:
                 for number in range(40):  # more than a snapshot's worth of log
                     kazoo.create(f"/big-{number}", bytes(100_000))
-            wait_until(lambda: (poor.status() or {}).get("snapshots_saved"), 30, "a snapshot")
-            page = poor.status() or {}
-            assert sorted(page["linked"]) == [2, 3]
-            assert page["connections"] < 100
+            wait_until(lambda: (poor.status() or {}).get("snapshots_saved"), PATIENCE, "a snapshot")
+            wait_until(lambda: sorted(poor.status()["linked"]) == [2, 3], PATIENCE, "both links")
+            assert poor.status()["connections"] < 100
             for sock in crowd:
                 sock.close()
             with client(poor.server) as kazoo:
+                kazoo.sync("/")
                 assert kazoo.exists("/big-39")
         assert writer.errors == []
         assert "the open-file limit of 200 allows only 72 clients" in poor.log

@@ -30,9 +30,9 @@ from quorate.client import (
     Unreachable,
 )
 from support.certificates import client_context
-from support.harness import Cluster
+from support.harness import PATIENCE, Cluster
 from support.ports import HOST, free_ports
-from support.services import SYSTEMS, Ensemble, needs_zookeeper
+from support.services import STABLE_LEADER_VARIABLES, SYSTEMS, Ensemble, needs_zookeeper
 
 pytestmark = pytest.mark.process
 
@@ -41,7 +41,8 @@ pytestmark = pytest.mark.process
 def ensemble(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Ensemble]:
-    with Ensemble(request.param, tmp_path_factory.mktemp(request.param)) as servers:
+    directory = tmp_path_factory.mktemp(request.param)
+    with Ensemble(request.param, directory, **STABLE_LEADER_VARIABLES) as servers:
         yield servers
 
 
@@ -168,14 +169,16 @@ def test_zk_6_no_write_is_lost_or_doubled_over_kills(ensemble: Ensemble, victim:
     async def story() -> None:
         hosts = f"{ensemble.hosts}/{victim.replace(' ', '-')}"
         async with (
-            quorate.connect(hosts, session_timeout_ms=8_000) as client,
-            quorate.connect(hosts) as other,
+            quorate.connect(hosts, session_timeout_ms=20_000) as client,
+            quorate.connect(hosts, session_timeout_ms=20_000) as other,
         ):
             await client.ensure("/n")
             states = client.states()
             watch = await client.watch("/n", recursive=True).open()
             done: dict[int, BaseException | str] = {}
             writers = [asyncio.create_task(write(client, done, lane)) for lane in range(8)]
+            while len(done) < 80:
+                await asyncio.sleep(0.005)
             await strike(ensemble, client, victim)
             await asyncio.gather(*writers)
             await check(ensemble, other, done)
@@ -201,7 +204,6 @@ async def write(client: Client, done: dict[int, BaseException | str], lane: int)
 
 
 async def strike(ensemble: Ensemble, client: Client, victim: str) -> None:
-    await asyncio.sleep(0.2)
     number = ensemble.number_of(client.server)
     if victim == "the leader":
         number = await asyncio.to_thread(ensemble.leader)
@@ -256,7 +258,7 @@ def test_an_iterator_that_is_dropped_stops_watching(ensemble: Ensemble) -> None:
             assert (await waiting).path == "/w"
             assert not watching
 
-    asyncio.run(asyncio.wait_for(story(), 30))
+    asyncio.run(asyncio.wait_for(story(), PATIENCE))
 
 
 async def first_event(client: Client) -> quorate.Event:
@@ -287,14 +289,14 @@ def test_closing_a_watch_ends_who_waits_for_it(ensemble: Ensemble) -> None:
         async with quorate.connect(ensemble.hosts) as client:
             watch = await client.watch("/nothing-here").open()
             waiting = asyncio.create_task(drain_all(watch))
-            await asyncio.sleep(0.05)
+            await asyncio.sleep(0)  # the task begins to wait
             await watch.close()
             assert await waiting == []
             unopened = client.watch("/nothing-here")
             await unopened.close()
             assert await drain_all(unopened) == []
 
-    asyncio.run(asyncio.wait_for(story(), 30))
+    asyncio.run(asyncio.wait_for(story(), PATIENCE))
 
 
 async def drain_all(watch: quorate.client.Watch) -> list[quorate.Event]:
@@ -334,7 +336,7 @@ def test_tls_with_certificates_on_both_sides(tmp_path: Path) -> None:
         with quorate.connect_sync(f"{HOST}:{port}", tls=context) as client:
             client.create("/large", bytes(900_000))
             assert len(client.get("/large").data) == 900_000
-        stranger = quorate.connect_sync(f"{HOST}:{port}", tls=True, request_timeout_ms=2_000)
+        stranger = quorate.connect_sync(f"{HOST}:{port}", tls=True, request_timeout_ms=5_000)
         with pytest.raises(Unreachable, match="certificate verify failed"):
             stranger.open()
 
@@ -359,14 +361,15 @@ def test_sasl_with_a_zookeeper(tmp_path: Path) -> None:
             quorate.connect_sync(service.hosts, auth=Sasl("ann", "guess")).open()
 
 
-def test_nobody_there_is_said_in_words(tmp_path: Path) -> None:
+def test_nobody_there_is_said_in_words() -> None:
     """A client that finds no node says where it looked and why that failed."""
+    nowhere = f"{HOST}:{free_ports(1)[0]}"
 
     async def story() -> None:
-        async with quorate.connect("127.0.0.1:1", request_timeout_ms=300):
+        async with quorate.connect(nowhere, request_timeout_ms=3_000):
             pass
 
-    with pytest.raises(Unreachable, match=r"127\.0\.0\.1:1: "):
+    with pytest.raises(Unreachable, match=f"{nowhere}: "):
         asyncio.run(story())
 
 

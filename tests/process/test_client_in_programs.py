@@ -16,15 +16,15 @@ from importlib.util import find_spec
 import pytest
 
 import quorate
-from quorate.testing import QuorateServer
 from support.harness import environment
+from support.local_cluster import logged_server
 
 pytestmark = pytest.mark.process
 
 
 @pytest.fixture(scope="module")
-def server():
-    with QuorateServer() as node:
+def server(tmp_path_factory):
+    with logged_server(tmp_path_factory.mktemp("server")) as node:
         yield node
 
 
@@ -193,10 +193,10 @@ def test_a_blocked_event_loop_knows_that_its_hold_is_over(server):
     """Before any timer has run; the block reports the loss although it never awaited."""
 
     async def story():
-        async with quorate.connect(server.hosts, session_timeout_ms=1_500) as client:
+        async with quorate.connect(server.hosts, session_timeout_ms=5_000) as client:
             with pytest.raises(quorate.HoldLostMeanwhile):
                 async with client.lock("/blocked") as hold:
-                    time.sleep(1.6)
+                    time.sleep(5.1)
                     assert (hold.is_sure, client.state) == (False, quorate.State.SUSPENDED)
             async with client.lock("/blocked") as later:
                 assert later.fence > hold.fence
@@ -248,7 +248,7 @@ def test_single_calls_time_out_and_say_whether_they_happened(server, client):
             with pytest.raises(quorate.TimedOutBefore):
                 client.children_data("/", timeout_ms=20)
             with pytest.raises(quorate.TimedOutMeanwhile):
-                client.create("/slow", timeout_ms=1_000)
+                client.create("/slow", timeout_ms=3_000)
             with pytest.raises(TimeoutError):
                 events.next(timeout_ms=20)
         assert events.next(timeout_ms=30_000).kind is quorate.EventKind.CREATED
@@ -256,7 +256,7 @@ def test_single_calls_time_out_and_say_whether_they_happened(server, client):
 
 def test_try_acquire_does_not_wait_out_an_outage(server):
     """And the contender that it may have made is deleted afterwards."""
-    with quorate.connect_sync(server.hosts, request_timeout_ms=1_500) as client:
+    with quorate.connect_sync(server.hosts, request_timeout_ms=4_000) as client:
         client.ensure("/tried")
         with server.pause(), pytest.raises(quorate.DidNotHappen):
             client.lock("/tried").try_acquire()
@@ -275,10 +275,10 @@ def test_a_forgotten_client_warns(server):
 
 
 @pytest.mark.parametrize("limit_kib", [128, 4096])
-def test_the_client_follows_the_nodes_request_limit(limit_kib):
+def test_the_client_follows_the_nodes_request_limit(limit_kib, tmp_path):
     """Above or below the default, from the first request on, without losing the connection."""
     with (
-        QuorateServer(request_max=f"{limit_kib}KiB") as server,
+        logged_server(tmp_path, request_max=f"{limit_kib}KiB") as server,
         quorate.connect_sync(server.hosts) as client,
     ):
         assert client.request_bytes_max == limit_kib << 10

@@ -15,7 +15,9 @@ import pytest
 import quorate
 from quorate.node.clock import CLOCK_VARIABLE
 from quorate.node.versions import LEVEL_VARIABLE
-from support.harness import Cluster, Node, wait_until
+from quorate.replication.log_clock import HOLD_MS
+from quorate.replication.timekeeper import ASK_EVERY_MS
+from support.harness import PATIENCE, Cluster, Node, SteadyCluster, wait_until
 
 pytestmark = pytest.mark.process
 
@@ -41,9 +43,10 @@ def with_clocks(cluster: Cluster) -> Cluster:
 
 
 def date_error_ms(client: Any, path: str) -> float:
-    """How far the date of a znode that is created now is off."""
-    client.create(path, b"")
-    return abs(client.get(path).stat.ctime - time.time() * 1000)
+    """How far the date of a znode that is created now lies outside the time of the call."""
+    before_ms = time.time() * 1000
+    date_ms = client.create(path, b"").stat.ctime
+    return max(0, before_ms - date_ms, date_ms - time.time() * 1000)
 
 
 def age_at_end(client: Any, path: str, seconds: float) -> float:
@@ -55,15 +58,17 @@ def age_at_end(client: Any, path: str, seconds: float) -> float:
 
 
 @pytest.mark.parametrize("size", [1, 3])
-@pytest.mark.parametrize("wrong_seconds", [0.5, 20.0])
+@pytest.mark.parametrize(
+    "wrong_seconds", [0.5, (HOLD_MS + 2 * ASK_EVERY_MS) / 1000], ids=["brief", "long"]
+)
 def test_after_a_leaders_wrong_clock_all_is_well_again(
     tmp_path: Path, size: int, wrong_seconds: float
 ) -> None:
     """400 days ahead, for a moment or for longer: no TTL ends early, soon all dates are right."""
-    with with_clocks(Cluster(tmp_path, size)) as cluster:
+    with with_clocks(SteadyCluster(tmp_path, size)) as cluster:
         cluster.start()
         leader = cluster.leader()
-        with quorate.connect_sync(cluster.servers, session_timeout_ms=4_000) as client:
+        with quorate.connect_sync(cluster.servers) as client:
             assert date_error_ms(client, "/before") < 1_000
             client.create("/mine", b"", ephemeral=True)
             client.create("/kept", b"", ttl_ms=3_600_000)
@@ -91,14 +96,17 @@ def test_after_a_leaders_wrong_clock_all_is_well_again(
             assert client.exists("/mine")
         if size > 1 and wrong_seconds > 5:
             words = f"the clock of node {leader.node_id} is 400 d ahead of the cluster's date"
+            leader.wait_logged(words)
             assert leader.log.count(words) == 1
-            wait_until(lambda: "agrees with the cluster's date again" in leader.log, 10, "told")
+            wait_until(
+                lambda: "agrees with the cluster's date again" in leader.log, PATIENCE, "told"
+            )
 
 
 @pytest.mark.parametrize("size", [1, 3])
 def test_a_log_that_is_400_days_ahead_heals(tmp_path: Path, size: int) -> None:
     """Written while the time of entries was the date, and then upgraded, or restored."""
-    with with_clocks(Cluster(tmp_path, size)) as cluster:
+    with with_clocks(SteadyCluster(tmp_path, size)) as cluster:
         for node in cluster.nodes.values():
             set_clock(node, 400 * DAY_MS)
             node.environ[LEVEL_VARIABLE] = "0"

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from support.harness import Cluster, Node, wait_until
+from support.harness import PATIENCE, Node, SteadyCluster, wait_until
 from support.workloads import CrashLedger, client
 
 pytestmark = pytest.mark.process
@@ -49,11 +49,12 @@ def test_pl_4_a_flipped_byte_in_the_log_is_repaired_from_peers_under_load(
 ) -> None:
     """The damaged node comes back whole; every acknowledged write is there, once."""
     options = [*OPTIONS, "--scrub-every", "500ms" if is_found_running else "1h"]
-    with Cluster(tmp_path, options=options) as cluster:
+    with SteadyCluster(tmp_path, options=options) as cluster:
         cluster.start()
         fill(cluster.nodes[1].server, 60)
         ledger = CrashLedger(3)
         ledger.prepare(cluster.nodes[1].server)
+        cluster.wait_quiet_log()  # the victim must have the files
         victim = cluster.followers()[0]
         others = [node.server for node in cluster.nodes.values() if node is not victim]
         stop = threading.Event()
@@ -63,15 +64,15 @@ def test_pl_4_a_flipped_byte_in_the_log_is_repaired_from_peers_under_load(
             if not is_found_running:
                 victim.kill()
                 victim.start()
-            wait_until(lambda: f"{name} is damaged at byte" in victim.log, 30, "it is found")
-            wait_until(lambda: "the log is repaired" in victim.log, 30, "it is repaired")
-            wait_until(lambda: is_repaired(victim), 20, "it serves")
+            wait_until(lambda: f"{name} is damaged at byte" in victim.log, PATIENCE, "it is found")
+            wait_until(lambda: "the log is repaired" in victim.log, PATIENCE, "it is repaired")
+            wait_until(lambda: is_repaired(victim), PATIENCE, "it serves")
             seen = ledger.acknowledged
-            wait_until(lambda: ledger.acknowledged > seen + 100, 20, "writes with it")
+            wait_until(lambda: ledger.acknowledged > seen + 100, PATIENCE, "writes with it")
         finally:
             stop.set()
             for thread in threads:
-                thread.join(30)
+                thread.join(PATIENCE)
         assert ledger.check(others[0]) == []
         assert not (victim.data / "repair.q").exists()
         # It counts again: with another node gone the two that are left are a majority.
@@ -89,7 +90,7 @@ def test_ra_4_all_logs_damaged_at_different_places_come_back_without_a_person(
     tmp_path: Path, *, is_clean_stop: bool
 ) -> None:
     """A majority at once, and no node whole: each gets the entries that it lacks from another."""
-    with Cluster(tmp_path, options=OPTIONS) as cluster:
+    with SteadyCluster(tmp_path, options=OPTIONS) as cluster:
         cluster.start()
         fill(cluster.nodes[1].server, 60)
         ledger = CrashLedger(3)
@@ -97,11 +98,12 @@ def test_ra_4_all_logs_damaged_at_different_places_come_back_without_a_person(
         stop = threading.Event()
         threads = ledger.write_until(stop, [node.server for node in cluster.nodes.values()])
         try:
-            wait_until(lambda: ledger.acknowledged > 300, 20, "writes")
+            wait_until(lambda: ledger.acknowledged > 300, PATIENCE, "writes")
         finally:
             stop.set()
         for thread in threads:
-            thread.join(30)
+            thread.join(PATIENCE)
+        cluster.wait_quiet_log()
         for node in cluster.nodes.values():
             if is_clean_stop:
                 node.terminate()
@@ -113,7 +115,7 @@ def test_ra_4_all_logs_damaged_at_different_places_come_back_without_a_person(
             assert log_of(node) != before[node]
         cluster.start(60)
         for node in cluster.nodes.values():
-            assert "the log is repaired" in node.log
+            node.wait_logged("the log is repaired")
             assert "does not vote until its peers" not in node.log
             assert not (node.data / "repair.q").exists()
             assert ledger.check(node.server) == []
@@ -123,7 +125,7 @@ def test_ra_4_all_logs_damaged_at_different_places_come_back_without_a_person(
 
 def test_a_founder_that_was_alone_is_repaired_by_those_who_came_later(tmp_path: Path) -> None:
     """Its log begins with itself alone, and just that part cannot be read any more."""
-    with Cluster(tmp_path, size=1) as cluster:
+    with SteadyCluster(tmp_path, size=1) as cluster:
         cluster.start()
         for number in (2, 3):
             later = cluster.newcomer(number)
@@ -137,7 +139,7 @@ def test_a_founder_that_was_alone_is_repaired_by_those_who_came_later(tmp_path: 
         with segment.open("r+b") as file:
             file.write(bytes(512))
         first.start()
-        wait_until(lambda: is_repaired(first), 30, "it serves again")
+        wait_until(lambda: is_repaired(first), PATIENCE, "it serves again")
         with client(first.server) as kazoo:
             kazoo.sync("/")
             assert kazoo.exists("/before")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from support.harness import Cluster, run_quorate, wait_until
+from support.harness import PATIENCE, Cluster, SteadyCluster, run_quorate, wait_until
 from support.workloads import FailoverWriter, client
 
 pytestmark = pytest.mark.process
@@ -20,14 +20,14 @@ def members_of(cluster: Cluster) -> list[str]:
 def test_a_backup_taken_under_load_becomes_a_new_cluster(tmp_path: Path) -> None:
     """Everything written before is in it; all members of the new cluster begin with it."""
     backup = tmp_path / "backup.q"
-    with Cluster(tmp_path / "old") as old:
+    with SteadyCluster(tmp_path / "old") as old:
         old.start()
         with client(old.nodes[1].server) as kazoo:
             for number in range(50):
                 kazoo.create(f"/n-{number}", b"%d" % number)
         admins = ",".join(f"127.0.0.1:{node.admin_port}" for node in old.nodes.values())
         with FailoverWriter(old.nodes[2].server) as writer:
-            wait_until(lambda: writer.writes > 50, 20, "writes")
+            wait_until(lambda: writer.writes > 50, PATIENCE, "writes")
             before = writer.writes
             result = run_quorate("snapshot", "save", str(backup), "--admin", admins)
             assert result.returncode == 0, result.stderr
@@ -35,7 +35,7 @@ def test_a_backup_taken_under_load_becomes_a_new_cluster(tmp_path: Path) -> None
         again = run_quorate("snapshot", "save", str(backup), "--admin", admins)
         assert again.returncode == 2
         assert "exists" in again.stderr
-    with Cluster(tmp_path / "new") as new:
+    with SteadyCluster(tmp_path / "new") as new:
         for node in new.nodes.values():
             result = run_quorate(
                 *("snapshot", "restore", str(backup), "--data", str(node.data)),
@@ -57,12 +57,12 @@ def test_a_backup_taken_under_load_becomes_a_new_cluster(tmp_path: Path) -> None
 
 def test_a_lost_majority_is_recovered_from_one_directory(tmp_path: Path) -> None:
     """Two of three are gone: nothing without --force, then a new cluster of one with the data."""
-    with Cluster(tmp_path / "old") as old:
+    with SteadyCluster(tmp_path / "old") as old:
         old.start()
         with client(old.nodes[1].server) as kazoo:
             for number in range(50):
                 kazoo.create(f"/n-{number}", b"%d" % number)
-            kazoo.sync("/")
+        old.wait_quiet_log()  # a follower need not have what was acknowledged
         survivor = old.followers()[0]
         page = survivor.status()
         assert page is not None

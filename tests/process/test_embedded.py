@@ -21,10 +21,8 @@ from quorate.errors import DiskFailed, NoQuorum, StorageError, WrongDirectory
 from quorate.node import exit_codes, memory
 from quorate.objects import shipped
 from quorate.storage.wal import Wal
-from support.harness import Cluster, environment, wait_until
+from support.harness import PATIENCE, Cluster, environment, wait_until
 from support.ports import HOST, free_ports
-
-pytestmark = pytest.mark.process
 
 
 class SoldOut(quorate.Refused):
@@ -81,7 +79,8 @@ def test_three_members_share_objects_and_outlive_their_leader(tmp_path):
 
     async def main():
         peers = addresses(3)
-        starts = [quorate.member(n, tmp_path / str(n), peers=peers, objects=[Stock]) for n in peers]
+        settings = {"objects": [Stock], "election_timeout": "5s", "session_timeout_min": "20s"}
+        starts = [quorate.member(n, tmp_path / str(n), peers=peers, **settings) for n in peers]
         async with AsyncExitStack() as stack, asyncio.timeout(90):
             members = await asyncio.gather(*map(stack.enter_async_context, starts))
             leader, one, other = sorted(members, key=lambda each: each.leader != each.node_id)
@@ -102,6 +101,7 @@ def test_three_members_share_objects_and_outlive_their_leader(tmp_path):
     asyncio.run(main())
 
 
+@pytest.mark.process
 def test_a_member_joins_nodes_of_quorate_serve(tmp_path):
     """It has caught up when its block begins."""
     with Cluster(tmp_path, 1, ["--objects", "quorate.objects.shipped:Counter"]) as cluster:
@@ -145,7 +145,9 @@ def test_or_1_a_plain_counter_survives_its_members(tmp_path, monkeypatch, caplog
             assert counter.getvalue() == member.local("/counter", Counter).value == expected
             with memory.loading():  # as when a snapshot arrives
                 assert process_state() == before
-        wait_until(lambda: set(threading.enumerate()) <= threads, 10, "its threads have ended")
+        wait_until(
+            lambda: set(threading.enumerate()) <= threads, PATIENCE, "its threads have ended"
+        )
         descriptors.append(len(list(Path("/proc/self/fd").iterdir())))
     assert process_state() == before
     assert descriptors[-1] <= descriptors[0]
@@ -215,11 +217,13 @@ def test_a_local_read_of_an_unchanged_object_is_one_call(tmp_path):
     with quorate.member(1, tmp_path, objects=[Stock]) as member:
         member.client.object("/stock", Stock).put("apple")
         first, calls = member.local("/stock", Stock), []
+        gc.disable()  # a collection would call finalizers
         sys.setprofile(lambda frame, event, _: event == "call" and calls.append(frame.f_code))
         try:
             again = member.local("/stock", Stock)
         finally:
             sys.setprofile(None)
+            gc.enable()
     assert again is first
     assert calls == [member.local.__code__]
 
@@ -297,7 +301,7 @@ def test_a_restart_for_repair_stays_in_the_thread(tmp_path, monkeypatch):
             assert member.local("/stock", Stock).total() == 1
             return member._thread.node not in (node, None) and member.is_ready
 
-        wait_until(has_restarted, 30, "a new node runs")
+        wait_until(has_restarted, PATIENCE, "a new node runs")
         stock.put("apple")
         assert (member.local("/stock", Stock).total(), member.client.session) == (2, session)
 
@@ -321,6 +325,7 @@ with quorate.member(1, sys.argv[1], objects=[Counter]) as member:
 """
 
 
+@pytest.mark.process
 def test_signals_and_exit_code_are_the_programs(tmp_path):
     """And a forked child neither uses nor closes its parent's member."""
     command = [sys.executable, "-c", PROGRAM, tmp_path]

@@ -5,41 +5,40 @@ import signal
 import pytest
 
 from quorate.node.exit_codes import EXIT_DIRECTORY, EXIT_SETTINGS
-from support.harness import Cluster, wait_until
+from support.harness import PATIENCE, Cluster, wait_until
 from support.workloads import client
 
 pytestmark = pytest.mark.process
-SECONDS = 60
 
 
 @pytest.mark.parametrize("engine", ["paxos", "zab"])
 def test_pl_10_writes_survive_a_crash_a_silence_and_a_transfer(tmp_path, engine):
     """The leader is killed, stopped and deposed, and the others go on."""
     with Cluster(tmp_path, options=["--engine", engine, "--reads", "lease"]) as cluster:
-        cluster.start(SECONDS)
+        cluster.start()
         assert cluster.nodes[1].status()["engine"] == engine
-        assert "is for study" in cluster.nodes[1].log
+        cluster.nodes[1].wait_logged("is for study")
 
         def write(path, without=None):
             nodes = [node for node in cluster.nodes.values() if node is not without]
             wait_until(
                 lambda: any((node.status() or {}).get("role") == "leader" for node in nodes),
-                SECONDS,
+                PATIENCE,
                 "a leader",
             )
             with client(",".join(node.server for node in nodes)) as kazoo:
                 kazoo.retry(kazoo.ensure_path, path)
 
         write("/all/first")
-        leader = cluster.leader(SECONDS)
+        leader = cluster.leader()
         leader.kill()
         write("/all/killed", leader)
-        cluster.start(SECONDS)
-        leader = cluster.leader(SECONDS)
+        cluster.start()
+        leader = cluster.leader()
         leader.send(signal.SIGSTOP)
         write("/all/stopped", leader)
         leader.send(signal.SIGCONT)
-        wait_until(lambda: cluster.quorate("transfer").returncode == 0, SECONDS, "a transfer")
+        wait_until(lambda: cluster.quorate("transfer").returncode == 0, PATIENCE, "a transfer")
         for node in cluster.nodes.values():
             with client(node.server) as kazoo:
                 found = kazoo.retry(kazoo.get_children, "/all")
@@ -53,17 +52,17 @@ def test_another_engine_and_other_members_are_refused(tmp_path):
         odd.options = []
         for node in cluster.nodes.values():
             node.start()
-        wait_until(lambda: "give all nodes the same --engine" in odd.log, SECONDS, "the refusal")
+        wait_until(lambda: "give all nodes the same --engine" in odd.log, PATIENCE, "the refusal")
         odd.kill()
         odd.options = cluster.options
-        cluster.start(SECONDS)
+        cluster.start()
         assert "has fixed membership" in cluster.quorate("remove", "3").stderr
         newcomer = cluster.newcomer(4)
         newcomer.start()
-        assert newcomer.wait(SECONDS) == EXIT_SETTINGS
+        assert newcomer.wait() == EXIT_SETTINGS
         assert "has fixed membership" in newcomer.log
-        assert odd.terminate(SECONDS) == 0
+        assert odd.terminate() == 0
         odd.options = []
         odd.start()
-        assert odd.wait(SECONDS) == EXIT_DIRECTORY
+        assert odd.wait() == EXIT_DIRECTORY
         assert "start with --engine zab" in odd.log

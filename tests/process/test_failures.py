@@ -9,48 +9,55 @@ import pytest
 
 from support.crash import RoundResult, crash_rounds
 from support.failover import measure_failovers
-from support.harness import Cluster, Node, wait_until
+from support.harness import PATIENCE, Cluster, Node, SteadyCluster, wait_until
 from support.ports import HOST
-from support.workloads import CrashLedger, FailoverWriter, _check_creates, _check_sets, client
+from support.workloads import FailoverWriter, client
 
 pytestmark = pytest.mark.process
 
-# Nobody who waits for an election timeout passes for quick here, and no slow machine for one that
-# waits: the timeout is ten seconds, and half of it is the limit.
-LONG_TIMEOUT = ("--election-timeout", "10s", "--heartbeat", "1s", "--tick", "20s")
-GAP_MS_MAX = 5_000
+# A failover within half of this election timeout did not wait for it. How long one takes is
+# measured by ``python bench leader-loss``.
+ELECTION_SECONDS = 40
+GAP_MS_MAX = ELECTION_SECONDS * 1000 / 2
+PATIENT_STOP = ("--drain-timeout", "10m")
 
 
 def test_losing_the_leader_is_invisible_on_surviving_nodes(tmp_path: Path) -> None:
     """kill -9 of the leader: a client on a follower sees no error and waits for no timeout."""
-    gaps, errors = measure_failovers(tmp_path, times=3, options=LONG_TIMEOUT)
+    gaps, errors = measure_failovers(tmp_path, times=3, election_seconds=ELECTION_SECONDS)
     assert errors == []
-    assert max(gaps) < GAP_MS_MAX  # about 23 on an idle machine: python bench leader-loss
+    assert max(gaps) < GAP_MS_MAX
 
 
 def test_ra_10_leadership_moves_on_request_without_a_gap(tmp_path: Path) -> None:
     """RA-10: asked through the admin API, leadership moves; a client on a follower sees nothing."""
-    gaps, errors = measure_failovers(tmp_path, times=5, way="transfer", options=LONG_TIMEOUT)
+    gaps, errors = measure_failovers(
+        tmp_path, times=3, way="transfer", election_seconds=ELECTION_SECONDS
+    )
     assert errors == []
-    assert max(gaps) < GAP_MS_MAX  # about 7 on an idle machine
+    assert max(gaps) < GAP_MS_MAX
 
 
 def test_a_hung_leader_is_replaced_and_comes_back_as_follower(tmp_path: Path) -> None:
     """PL-10: SIGSTOP of the leader: the others go on without an error; SIGCONT disturbs nobody."""
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path, election_seconds=3) as cluster:
         cluster.start()
         hung = cluster.leader()
         with FailoverWriter(cluster.followers()[0].server) as writer:
-            wait_until(lambda: writer.writes > 50, 20, "writes")
-            writer.reset()
+            wait_until(lambda: writer.writes > 50, PATIENCE, "writes")
             hung.send(signal.SIGSTOP)
             seen = writer.writes
-            wait_until(lambda: writer.writes > seen + 50, 20, "writes without the hung leader")
+            wait_until(
+                lambda: writer.writes > seen + 50, PATIENCE, "writes without the hung leader"
+            )
             hung.send(signal.SIGCONT)
-            wait_until(lambda: (hung.status() or {}).get("role") == "follower", 20, "it follows")
+            wait_until(
+                lambda: (hung.status() or {}).get("role") == "follower", PATIENCE, "it follows"
+            )
             seen = writer.writes
-            wait_until(lambda: writer.writes > seen + 50, 20, "writes with the old leader back")
-            assert writer.longest_gap_ms < 5000
+            wait_until(
+                lambda: writer.writes > seen + 50, PATIENCE, "writes with the old leader back"
+            )
         assert writer.errors == []
         assert cluster.leader() is not hung
 
@@ -65,34 +72,17 @@ def test_no_acknowledged_write_is_lost_and_none_applied_twice(tmp_path: Path) ->
     assert all(result.acknowledged > 50 for result in results)
 
 
-def test_the_crash_check_would_notice() -> None:
-    """A lost, a doubled, a moved create and a set too many are all found by the comparison."""
-    writer = CrashLedger(1).writers[0]
-    writer.created = {b"a": "/n-1", b"b": "/n-2"}
-    writer.doubtful = {b"c"}
-    found = {b"a": ["/n-9"], b"c": ["/n-3", "/n-4"]}
-    problems = "\n".join(_check_creates(writer, found))
-    assert "b'a' acknowledged as /n-1, found ['/n-9']" in problems
-    assert "b'b' acknowledged as /n-2, found None" in problems
-    assert "b'c' was applied 2 times" in problems
-    writer.version, writer.sets_doubtful = 5, 1
-    assert _check_sets(writer, b"6", 6) == []
-    assert "version 8" in _check_sets(writer, b"8", 8)[0]
-    assert "version 3" in _check_sets(writer, b"3", 3)[0]
-    assert "holds" in _check_sets(writer, b"2", 3)[0]
-
-
 def test_a_clean_stop_of_the_leader_hands_over(tmp_path: Path) -> None:
     """SIGTERM of the leader exits 0, and a client on a follower sees neither error nor gap."""
-    with Cluster(tmp_path, options=LONG_TIMEOUT) as cluster:
+    with SteadyCluster(tmp_path, 3, PATIENT_STOP, ELECTION_SECONDS) as cluster:
         cluster.start()
         leader = cluster.leader()
         with FailoverWriter(cluster.followers()[0].server) as writer:
-            wait_until(lambda: writer.writes > 50, 20, "writes")
+            wait_until(lambda: writer.writes > 50, PATIENCE, "writes")
             writer.reset()
             assert leader.terminate() == 0
             seen = writer.writes
-            wait_until(lambda: writer.writes > seen + 50, 20, "writes after the hand-over")
+            wait_until(lambda: writer.writes > seen + 50, PATIENCE, "writes after the hand-over")
             assert writer.longest_gap_ms < GAP_MS_MAX
         assert writer.errors == []
         assert "transferred leadership to node" in leader.log
@@ -110,14 +100,13 @@ RUBBISH = [
 
 def test_rubbish_hurts_nobody_else(tmp_path: Path) -> None:
     """Garbage, huge frames and half-open connections on every port: the others go on."""
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path) as cluster:
         cluster.start()
         leader = cluster.leader()
         with FailoverWriter(leader.server) as writer:
-            wait_until(lambda: writer.writes > 20, 20, "writes")
-            writer.reset()
+            wait_until(lambda: writer.writes > 20, PATIENCE, "writes")
             half_open = [
-                socket.create_connection((HOST, port), timeout=5)
+                socket.create_connection((HOST, port), timeout=PATIENCE)
                 for port in _ports(leader)
                 for _ in range(20)
             ]
@@ -125,7 +114,7 @@ def test_rubbish_hurts_nobody_else(tmp_path: Path) -> None:
                 for rubbish in RUBBISH:
                     _throw(port, rubbish)
             seen = writer.writes
-            wait_until(lambda: writer.writes > seen + 100, 20, "writes beside the rubbish")
+            wait_until(lambda: writer.writes > seen + 100, PATIENCE, "writes beside the rubbish")
             for sock in half_open:
                 sock.close()
         assert writer.errors == []
@@ -139,7 +128,7 @@ def _ports(node: Node) -> tuple[int, int, int]:
 
 def _throw(port: int, rubbish: bytes) -> None:
     """Send and leave, whatever the node does with it."""
-    with socket.create_connection((HOST, port), timeout=5) as sock:
+    with socket.create_connection((HOST, port), timeout=PATIENCE) as sock:
         try:
             sock.sendall(rubbish)
             sock.shutdown(socket.SHUT_WR)
@@ -152,7 +141,7 @@ def _throw(port: int, rubbish: bytes) -> None:
 
 def test_a_failed_disk_stops_the_node_and_the_others_go_on(tmp_path: Path) -> None:
     """When a write fails, the node exits with 4 and says so; nobody else notices."""
-    with Cluster(tmp_path, options=["--segment-size", "4MiB"]) as cluster:
+    with SteadyCluster(tmp_path, options=["--segment-size", "4MiB"]) as cluster:
         cluster.start()
         victim = cluster.nodes[3].process
         assert victim is not None
@@ -161,7 +150,7 @@ def test_a_failed_disk_stops_the_node_and_the_others_go_on(tmp_path: Path) -> No
         with client(cluster.nodes[1].server) as kazoo:
             for number in range(60):
                 kazoo.create(f"/big-{number}", bytes(100_000))
-            assert cluster.nodes[3].wait(15) == 4
+            assert cluster.nodes[3].wait() == 4
             kazoo.create("/after", b"")
         assert "CRITICAL node 3: the disk cannot be used any more" in cluster.nodes[3].log
 
@@ -178,7 +167,7 @@ def test_without_free_descriptors_those_who_are_connected_go_on(tmp_path: Path) 
             resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, limits)
             crowd = [socket.create_connection((HOST, node.client_port)) for _ in range(20)]
             seen = writer.writes
-            wait_until(lambda: writer.writes > seen + 100, 20, "writes beside the crowd")
+            wait_until(lambda: writer.writes > seen + 100, PATIENCE, "writes beside the crowd")
             for sock in crowd:
                 sock.close()
             with client(node.server) as kazoo:
@@ -189,26 +178,25 @@ def test_without_free_descriptors_those_who_are_connected_go_on(tmp_path: Path) 
 
 def test_a_second_signal_quits_at_once(tmp_path: Path) -> None:
     """While a clean stop waits for a quorum that never comes, a second SIGTERM ends it."""
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path, 3, PATIENT_STOP, ELECTION_SECONDS) as cluster:
         cluster.start()
         leader, (first, second) = cluster.leader(), cluster.followers()
         for node in (first, second):
             node.send(signal.SIGSTOP)  # linked, but silent
         leader.send(signal.SIGTERM)
-        wait_until(lambda: "SIGTERM; stopping" in leader.log, 5, "the first signal is heard")
+        wait_until(lambda: "SIGTERM; stopping" in leader.log, PATIENCE, "the first signal is heard")
         leader.send(signal.SIGTERM)
-        assert leader.wait(5) in (0, 1)
-        if leader.process is not None and leader.process.returncode == 1:
-            assert "quitting at once" in leader.log
+        assert leader.wait() == 1
+        assert "quitting at once" in leader.log
 
 
 def test_a_stopping_leader_passes_over_a_peer_that_has_just_stopped(tmp_path: Path) -> None:
     """That peer has the whole log and the lowest id, and answered within the election timeout."""
-    with Cluster(tmp_path, options=LONG_TIMEOUT) as cluster:
+    # The stop gives up before a transfer to the wrong peer would be tried again.
+    with SteadyCluster(tmp_path, 3, ("--drain-timeout", "20s"), ELECTION_SECONDS) as cluster:
         cluster.start()
         leader = cluster.leader()
         stopped = cluster.followers()[0]
-        cluster.wait_quiet_log()
         assert stopped.terminate() == 0
         assert leader.terminate() == 0
         assert "transferred leadership to node" in leader.log

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import random
 import shutil
+import signal
+import socket
 import time
 from pathlib import Path
 
 import pytest
 
-from support.harness import Cluster, Node, run_quorate, wait_until
+from support.harness import PATIENCE, Cluster, Node, SteadyCluster, run_quorate, wait_until
 from support.ports import HOST
 from support.workloads import client
 
@@ -20,6 +22,11 @@ def cluster_id(node: Node) -> str:
     page = node.status()
     assert page is not None
     return page["cluster_id"]
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as sock:
+        return sock.connect_ex((HOST, port)) == 0
 
 
 def recover(source: Path, node: Node, members: str) -> None:
@@ -34,7 +41,7 @@ def recover(source: Path, node: Node, members: str) -> None:
 def test_founders_that_are_killed_while_they_begin_found_one_cluster(tmp_path: Path) -> None:
     """Started one after the other, killed at any moment, until all serve: one id, three members."""
     rng = random.Random(7)
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path) as cluster:
         nodes = list(cluster.nodes.values())
         for _ in range(6):
             rng.shuffle(nodes)
@@ -49,12 +56,13 @@ def test_founders_that_are_killed_while_they_begin_found_one_cluster(tmp_path: P
 
 def test_a_new_cluster_waits_for_all_its_founders(tmp_path: Path) -> None:
     """Two of three say for whom they wait; SIGTERM ends the wait; with the third they serve."""
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path) as cluster:
         one, two, three = cluster.nodes.values()
         one.start()
         two.start()
-        wait_until(lambda: f"waiting for node 3 at {HOST}:" in one.log, 15, "the reason")
+        wait_until(lambda: f"waiting for node 3 at {HOST}:" in one.log, PATIENCE, "the reason")
         assert not one.is_serving()
+        two.wait_logged("waiting for node")  # so it handles signals
         assert two.terminate() == 0
         three.start()
         cluster.start()
@@ -73,7 +81,7 @@ def test_two_new_clusters_with_one_list_are_two(tmp_path: Path) -> None:
 
 def test_a_joined_member_whose_volume_is_missing_founds_nothing(tmp_path: Path) -> None:
     """With its first command line, and with one from which --join was taken since."""
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path) as cluster:
         cluster.start()
         joined = cluster.newcomer(4)
         joined.start()
@@ -100,16 +108,23 @@ def test_a_joined_member_whose_volume_is_missing_founds_nothing(tmp_path: Path) 
 
 def test_a_founder_that_was_alone_founds_nothing_once_it_had_company(tmp_path: Path) -> None:
     """Its command line still says that it founds a cluster alone; its members dial it."""
-    with Cluster(tmp_path, size=1) as cluster:
+    with SteadyCluster(tmp_path, size=1) as cluster:
         cluster.start()
         for number in (2, 3):
             other = cluster.newcomer(number)
             other.start()
             cluster.wait_member(other)
-        first = cluster.nodes[1]
+        first, *others = cluster.nodes.values()
+        # It listens for 1.1 s, and members that have missed it for long dial once a second. These
+        # notice its end only when it listens, so they dial at once however slowly it starts.
+        for other in others:
+            other.send(signal.SIGSTOP)
         first.kill()
         shutil.rmtree(first.data)
         first.start()
+        wait_until(lambda: is_listening(first.peer_port), PATIENCE, "it listens for members")
+        for other in others:
+            other.send(signal.SIGCONT)
         assert first.wait() == 5
         assert "looks for a member at" in first.log
         with client(cluster.nodes[2].server) as kazoo:
@@ -118,7 +133,7 @@ def test_a_founder_that_was_alone_founds_nothing_once_it_had_company(tmp_path: P
 
 def test_a_volume_in_the_wrong_place_is_noticed(tmp_path: Path) -> None:
     """A directory that needs no other node, started with the addresses of another cluster."""
-    with Cluster(tmp_path / "lone", size=1) as lone, Cluster(tmp_path / "three") as three:
+    with Cluster(tmp_path / "lone", size=1) as lone, SteadyCluster(tmp_path / "three") as three:
         lone.start()
         three.start()
         wrong, place = lone.nodes[1], three.nodes[1]
@@ -136,11 +151,11 @@ def test_a_volume_in_the_wrong_place_is_noticed(tmp_path: Path) -> None:
 
 def test_an_old_node_stops_nobody_in_the_recovered_cluster(tmp_path: Path) -> None:
     """Recovered with the very list of the old cluster; the third is recovered later."""
-    with Cluster(tmp_path / "old") as old:
+    with SteadyCluster(tmp_path / "old") as old:
         old.start()
         with client(old.servers) as kazoo:
             kazoo.create("/kept", b"")
-            kazoo.sync("/")
+        old.wait_quiet_log()  # a follower need not have what was acknowledged
         first, *_ = old.followers()
         returning = next(node for node in old.followers() if node is not first)
         other = old.leader()
@@ -152,10 +167,12 @@ def test_an_old_node_stops_nobody_in_the_recovered_cluster(tmp_path: Path) -> No
             recover(survivor, node, old.members)
             node.start()
         for node in (first, other):
-            wait_until(node.is_serving, 20, "a majority of the recovered nodes serves")
+            wait_until(node.is_serving, PATIENCE, "a majority of the recovered nodes serves")
         assert cluster_id(first) != before
         returning.start()
-        wait_until(lambda: "stop all nodes of the old one" in returning.log, 15, "the refusal")
+        wait_until(
+            lambda: "stop all nodes of the old one" in returning.log, PATIENCE, "the refusal"
+        )
         assert not returning.is_serving()
         with client(first.server) as kazoo:
             assert kazoo.exists("/kept")
@@ -170,7 +187,7 @@ def test_an_old_node_stops_nobody_in_the_recovered_cluster(tmp_path: Path) -> No
 @pytest.mark.parametrize("is_running", [True, False])
 def test_a_removed_node_stays_out(is_running: bool, tmp_path: Path) -> None:
     """Removed while it ran or while it was away; started again with and without --join."""
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path) as cluster:
         cluster.start()
         joined = cluster.newcomer(4)
         joined.start()

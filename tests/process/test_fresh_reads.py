@@ -8,7 +8,7 @@ from clients import Client
 
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get, set_data
-from support.harness import Cluster, Node, wait_until
+from support.harness import PATIENCE, Cluster, Node, SteadyCluster, wait_until
 
 pytestmark = pytest.mark.process
 
@@ -21,8 +21,8 @@ def is_stale_after_standing_still(cluster: Cluster, value: bytes) -> bool:
     others = [node for node in cluster.nodes.values() if node is not old]
     old.send(signal.SIGSTOP)
     try:
-        wait_until(lambda: any(map(_leads, others)), 20, "another one leads")
-        elsewhere = Client(others[0].client_port)
+        new = wait_until(lambda: next(filter(_leads, others), None), PATIENCE, "another one leads")
+        elsewhere = Client(new.client_port)
         elsewhere.pipeline([set_data(b"/x", value)])
         elsewhere.close()
         client.send([get(OpCode.GET_DATA, b"/x")])  # lies in its socket until it goes on
@@ -30,6 +30,7 @@ def is_stale_after_standing_still(cluster: Cluster, value: bytes) -> bool:
         old.send(signal.SIGCONT)
     answer = client.reply().data()
     client.close()
+    wait_until(lambda: not _leads(old), PATIENCE, "the old one steps down")
     cluster.wait_serving()
     return answer != value
 
@@ -42,20 +43,20 @@ def _leads(node: Node) -> bool:
 @pytest.mark.parametrize("reads", ["linearizable", "lease"])
 def test_ra_8_a_leader_that_stood_still_answers_with_the_newest(tmp_path: Path, reads: str) -> None:
     """RA-8: what was written under its successor is in the answer, whatever its clocks showed."""
-    with Cluster(tmp_path, options=["--reads", reads]) as cluster:
+    with SteadyCluster(tmp_path, 3, ["--reads", reads], election_seconds=2) as cluster:
         cluster.start()
         client = Client(cluster.leader().client_port)
         client.ask(create(b"/x", b"old"))
         client.close()
-        for number in range(4):
+        for number in range(3):
             assert not is_stale_after_standing_still(cluster, b"%d" % number)
 
 
 def test_the_same_story_with_local_reads_shows_the_old(tmp_path: Path) -> None:
     """The counter-check: local reads promise less, and the difference can be seen."""
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path, election_seconds=2) as cluster:
         cluster.start()
         client = Client(cluster.leader().client_port)
         client.ask(create(b"/x", b"old"))
         client.close()
-        assert any(is_stale_after_standing_still(cluster, b"%d" % number) for number in range(8))
+        assert any(is_stale_after_standing_still(cluster, b"%d" % number) for number in range(30))

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from kazoo.exceptions import ThrottledOpError
 
-from support.harness import Cluster, Node, run_quorate, wait_until
+from support.harness import PATIENCE, Cluster, Node, SteadyCluster, run_quorate, wait_until
 from support.workloads import CrashLedger, client
 
 pytestmark = pytest.mark.process
@@ -38,13 +38,16 @@ def small_disk(directory: Path) -> Iterator[None]:
     try:
         yield
     finally:
+        log = directory / "log"
+        text = log.read_bytes() if log.exists() else b""
         subprocess.run(["umount", "-l", str(directory)], check=True)
+        log.write_bytes(text)  # it would vanish with the file system
 
 
 @contextmanager
 def cluster_on_small_disks(tmp_path: Path) -> Iterator[Cluster]:
     with ExitStack() as stack:
-        cluster = Cluster(tmp_path, options=OPTIONS)
+        cluster = SteadyCluster(tmp_path, options=OPTIONS, election_seconds=2)
         for node in cluster.nodes.values():
             stack.enter_context(small_disk(node.directory))
         with cluster:
@@ -80,19 +83,19 @@ def test_the_full_disk_of_a_leader_costs_no_client_an_error(tmp_path: Path) -> N
         threads = ledger.write_until(stop, [node.server for node in others])
         try:
             occupy(leader)
-            wait_until(lambda: "the disk is full" in leader.log, 10, "it notices")
-            wait_until(lambda: any(is_leading(node) for node in others), 10, "another leads")
+            wait_until(lambda: "the disk is full" in leader.log, PATIENCE, "it notices")
+            wait_until(lambda: any(is_leading(node) for node in others), PATIENCE, "another leads")
             acknowledged = ledger.acknowledged
-            wait_until(lambda: ledger.acknowledged > acknowledged + 50, 20, "writes go on")
-            wait_until(lambda: not serves(leader), 10, "its clients are better off elsewhere")
+            wait_until(lambda: ledger.acknowledged > acknowledged + 50, PATIENCE, "writes go on")
+            wait_until(lambda: not serves(leader), PATIENCE, "its clients are better off elsewhere")
             assert is_full(leader)
             free(leader)
-            wait_until(lambda: "the disk has space again" in leader.log, 10, "it notices")
-            wait_until(lambda: serves(leader), 20, "it serves again")
+            wait_until(lambda: "the disk has space again" in leader.log, PATIENCE, "it notices")
+            wait_until(lambda: serves(leader), PATIENCE, "it serves again")
         finally:
             stop.set()
             for thread in threads:
-                thread.join(30)
+                thread.join(PATIENCE)
         assert leader.process is not None
         assert leader.process.poll() is None
         assert leader.process.pid == pid
@@ -108,7 +111,7 @@ def test_full_disks_refuse_writes_and_serve_reads_until_there_is_space(tmp_path:
             cluster.wait_quiet_log()  # a full node that misses a commit stops serving
             for node in nodes:
                 occupy(node)
-            wait_until(lambda: all(is_full(node) for node in nodes), 10, "all notice")
+            wait_until(lambda: all(is_full(node) for node in nodes), PATIENCE, "all notice")
             with pytest.raises(ThrottledOpError):
                 kazoo.set("/kept", b"refused")
             assert kazoo.get("/kept")[0] == b"before"
@@ -124,8 +127,8 @@ def test_full_disks_refuse_writes_and_serve_reads_until_there_is_space(tmp_path:
             assert "the disk of this node is full" in saved.stdout + saved.stderr
             for node in nodes:
                 free(node)
-            wait_until(lambda: not any(is_full(node) for node in nodes), 10, "all notice")
-            wait_until(lambda: is_set(kazoo), 20, "writes are taken")
+            wait_until(lambda: not any(is_full(node) for node in nodes), PATIENCE, "all notice")
+            wait_until(lambda: is_set(kazoo), PATIENCE, "writes are taken")
             assert kazoo.get("/kept")[0] == b"after"
         assert all(node.process and node.process.poll() is None for node in nodes)
 
@@ -142,11 +145,11 @@ def test_disks_without_a_single_byte_left_stop_nobody_in_the_middle_of_writing(
             sent = [kazoo.create_async(f"/many/{n}", bytes(2_000)) for n in range(3_000)]
             for node in nodes:
                 occupy(node, 0)
-            wait_until(lambda: all(is_full(node) for node in nodes), 10, "all notice")
+            wait_until(lambda: all(is_full(node) for node in nodes), PATIENCE, "all notice")
             for node in nodes:
                 free(node)
-            wait_until(lambda: is_set(kazoo), 20, "writes are taken")
-            wait_until(lambda: all(each.ready() for each in sent), 20, "each is answered")
+            wait_until(lambda: is_set(kazoo), PATIENCE, "writes are taken")
+            wait_until(lambda: all(each.ready() for each in sent), PATIENCE, "each is answered")
             done = {n for n, each in enumerate(sent) if each.exception is None}
             assert {type(each.exception) for each in sent} <= {type(None), ThrottledOpError}
             kazoo.sync("/many")

@@ -7,7 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from support.harness import Cluster, Node, environment, run_quorate, wait_until
+from support.harness import (
+    PATIENCE,
+    Cluster,
+    Node,
+    SteadyCluster,
+    environment,
+    run_quorate,
+    wait_until,
+)
 from support.ports import HOST, free_ports
 from support.workloads import client
 
@@ -16,7 +24,7 @@ pytestmark = pytest.mark.process
 
 def test_a_wiped_node_is_refused_by_the_others_and_stops(tmp_path: Path) -> None:
     """PL-4: a node that lost its disk must not vote again under its old id."""
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path) as cluster:
         cluster.start()
         victim = cluster.followers()[0]
         victim.kill()
@@ -31,17 +39,17 @@ def test_a_wiped_node_is_refused_by_the_others_and_stops(tmp_path: Path) -> None
 
 def test_a_copied_directory_does_not_take_part(tmp_path: Path) -> None:
     """While the original runs, its copy is refused; the original goes on."""
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path) as cluster:
         cluster.start()
         original = cluster.followers()[0]
         ports = free_ports(3)
         copy = Node(original.node_id, tmp_path / "copy", (ports[0], ports[1], ports[2]))
         shutil.copytree(original.data, copy.data)
         # The copy listens elsewhere, as on another host, but says it is the same member.
-        copy.cluster = cluster.members
+        copy.cluster, copy.timing = cluster.members, original.timing
         copy.start()
         try:
-            wait_until(lambda: "copied and both are running" in copy.log, 15, "the refusal")
+            wait_until(lambda: "copied and both are running" in copy.log, PATIENCE, "the refusal")
             assert not copy.is_serving()
             assert original.is_serving()
         finally:
@@ -66,8 +74,11 @@ def test_a_name_that_resolves_late_is_waited_for(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1) as cluster:
         node = cluster.nodes[1]
         node.options = ["--listen", "quorate.invalid:2181"]
+        node.environ = {"RES_OPTIONS": "attempts:0"}  # no name server is asked, or waited for
         node.start()
-        wait_until(lambda: "waiting for --listen quorate.invalid:2181" in node.log, 20, "it waits")
+        wait_until(
+            lambda: "waiting for --listen quorate.invalid:2181" in node.log, PATIENCE, "it waits"
+        )
         assert node.is_running
         assert node.terminate() == 0
 
@@ -135,7 +146,7 @@ def test_assertions_cannot_be_switched_off(tmp_path: Path) -> None:
         env=environment(),
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=PATIENCE,
         check=False,
     )
     assert done.returncode == 2

@@ -12,7 +12,7 @@ import pytest
 
 import quorate
 from quorate.client import AclEntry, Permission, Znode, sync
-from support.harness import Cluster, environment, quorate_command, run_quorate, wait_until
+from support.harness import PATIENCE, Cluster, environment, quorate_command, run_quorate, wait_until
 from support.services import SYSTEMS, Ensemble
 
 pytestmark = pytest.mark.process
@@ -70,14 +70,16 @@ def test_a_live_tree_is_copied_and_followed(
                 stderr=errors,
             )
         try:
-            wait_until(lambda: b"following" in log.read_bytes(), 60, "the copy is complete")
+            wait_until(lambda: b"following" in log.read_bytes(), PATIENCE, "the copy is complete")
             old.set("/app/config/7", b"changed")
             old.set_acl("/app/config/8", ACL)  # no watch tells of it
             old.delete("/app/config/9")
             old.create("/late/a/b", b"new", make_parents=True)
             with quorate.connect_sync(target.hosts + place) as new:
-                wait_until(lambda: new.exists("/late/a/b"), 30, "a new znode is followed")
-                wait_until(lambda: not new.exists("/app/config/9"), 30, "a deletion is followed")
+                wait_until(lambda: new.exists("/late/a/b"), PATIENCE, "a new znode is followed")
+                wait_until(
+                    lambda: not new.exists("/app/config/9"), PATIENCE, "a deletion is followed"
+                )
             process.send_signal(signal.SIGINT)
             output, _ = process.communicate(timeout=60)
         finally:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import quorate
-from support.harness import Cluster, Node, wait_until
+from support.harness import PATIENCE, Cluster, Node, wait_until
 from support.ports import free_ports
 
 pytestmark = pytest.mark.process
@@ -18,7 +18,7 @@ HAS_IPV6 = socket.has_ipv6 and Path("/proc/net/if_inet6").exists()
 
 def answers(host: str, port: int) -> bool:
     try:
-        with socket.create_connection((host, port), timeout=3) as sock:
+        with socket.create_connection((host, port), timeout=PATIENCE) as sock:
             sock.sendall(b"ruok")
             return sock.recv(4) == b"imok"
     except OSError:
@@ -28,7 +28,7 @@ def answers(host: str, port: int) -> bool:
 def start(node: Node, listen: str) -> None:
     node.options = ["--listen", listen]
     node.start()
-    wait_until(node.is_serving, 20, "the node serves")
+    wait_until(node.is_serving, PATIENCE, "the node serves")
 
 
 @pytest.mark.skipif(not HAS_IPV6, reason="no IPv6 here")
@@ -66,7 +66,7 @@ def test_a_pod_in_a_namespace_with_a_service_called_quorate(tmp_path: Path) -> N
             "QUORATE_PORT_2181_TCP": "tcp://10.96.0.9:2181",
         }
         cluster.start()
-        assert "enableServiceLinks: false" in node.log
+        node.wait_logged("enableServiceLinks: false")
         assert "QUORATE_PORT_2181_TCP" in node.log
 
 
@@ -84,5 +84,5 @@ def test_client_addresses_are_advertised_on_request_and_stay(tmp_path: Path) -> 
             (node.client_port,) = free_ports(1)
             cluster.start()
             end = f"participant;{node.server}\n" if is_advertised else "participant\n"
-            wait_until(lambda end=end: end in config(), 20, f"the line ends with {end!r}")
+            wait_until(lambda end=end: end in config(), PATIENCE, f"the line ends with {end!r}")
             node.terminate()

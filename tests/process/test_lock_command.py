@@ -12,8 +12,8 @@ import pytest
 
 import quorate
 from quorate.cli.locking import watchdog
-from quorate.testing import QuorateServer
-from support.harness import environment, is_alive, quorate_command, wait_until
+from support.harness import PATIENCE, environment, is_alive, quorate_command, wait_until
+from support.local_cluster import logged_server
 
 pytestmark = pytest.mark.process
 
@@ -28,8 +28,8 @@ HOLD = "echo held; read line"
 
 
 @pytest.fixture(scope="module")
-def server():
-    with QuorateServer() as server:
+def server(tmp_path_factory):
+    with logged_server(tmp_path_factory.mktemp("server")) as server:
         yield server
 
 
@@ -56,21 +56,23 @@ def start(server, client):
         yield start
     for session in sessions(client):
         server.expire(session)
+    wait_until(lambda: not sessions(client), PATIENCE, "the next test finds the lock free")
 
 
 def sessions(client):
     with suppress(quorate.NoNode):
-        return [client.get(f"/a/{name}").stat.ephemeral_owner for name in client.children("/a")]
+        stats = [client.exists(f"/a/{name}") for name in client.children("/a")]
+        return [stat.ephemeral_owner for stat in stats if stat is not None]
     return []
 
 
 def line(process):
-    assert select.select([process.stdout], [], [], 30)[0], "no output"
+    assert select.select([process.stdout], [], [], PATIENCE)[0], "no output"
     return process.stdout.readline().decode().strip()
 
 
 def finish(process, text=b""):
-    out, err = process.communicate(text, timeout=30)
+    out, err = process.communicate(text, timeout=PATIENCE)
     return process.returncode, out.decode(), err.decode()
 
 
@@ -101,7 +103,7 @@ def test_giving_up(start, client):
         assert finish(start("lock -n -E 0 /a", "echo ran")) == (0, "", "")
         assert finish(start("lock -n --shared /a", "echo ran")) == (0, "ran\n", "")
         waiter = start("lead /a", "echo ran")
-        wait_until(lambda: len(sessions(client)) == 2, 30, "it waits")
+        wait_until(lambda: len(sessions(client)) == 2, PATIENCE, "it waits")
         waiter.send_signal(signal.SIGUSR1)
         waiter.terminate()
         assert finish(waiter) == (-signal.SIGTERM, "", "")
@@ -121,7 +123,7 @@ def test_permits(start, client):
 )
 def test_all_processes_are_dead_before_the_next_holder(start, server, client, fault, code):
     """That holds for a command that ignores SIGTERM, and for its daemon."""
-    process = start("lock --session-timeout 3s --grace 600ms /a", STUBBORN)
+    process = start("lock --session-timeout 8s --grace 1600ms /a", STUBBORN)
     parent, *pids = map(int, line(process).split())
     assert all(map(is_alive, pids))
     with ExitStack() as faults:
@@ -154,13 +156,13 @@ def test_processes_left_behind_end_before_the_release(start, client):
 def test_the_lock_is_held_during_a_slow_shutdown(start, server, client):
     """After SIGTERM the command may take longer than a session, and survives a reconnection."""
     script = "trap 'echo term; read line; exit 5' TERM; echo held; sleep 60 & wait"
-    process = start("lock --session-timeout 2s /a", script)
+    process = start("lock --session-timeout 6s /a", script)
     assert line(process) == "held"
     process.terminate()
     assert line(process) == "term"
     server.disconnect(*sessions(client))
     with pytest.raises(quorate.TimedOut):
-        client.lock("/a").acquire(timeout_ms=2500)
+        client.lock("/a").acquire(timeout_ms=6500)
     assert finish(process) == (5, "", "")
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from support.harness import Cluster, run_quorate, wait_until
+from support.harness import PATIENCE, Cluster, SteadyCluster, run_quorate, wait_until
 from support.ports import HOST
 from support.workloads import client
 
@@ -25,7 +25,7 @@ def write_through_all(cluster: Cluster, path: str) -> None:
 def test_old_ids_join_a_cluster_that_was_made_from_the_old_one(way: str, tmp_path: Path) -> None:
     """The log holds batches of two starts of the old node 2, and the new one's are told apart."""
     backup = tmp_path / "backup.q"
-    with Cluster(tmp_path / "old", size=2) as old:
+    with SteadyCluster(tmp_path / "old", size=2) as old:
         old.start()
         write_through_all(old, "/first")
         assert old.nodes[2].terminate() == 0
@@ -35,7 +35,7 @@ def test_old_ids_join_a_cluster_that_was_made_from_the_old_one(way: str, tmp_pat
         if way == "restore":
             saved = run_quorate("snapshot", "save", str(backup), "--admin", admin)
             assert saved.returncode == 0, saved.stderr
-    with Cluster(tmp_path / "new", size=1) as new:
+    with SteadyCluster(tmp_path / "new", size=1) as new:
         data, member = str(new.nodes[1].data), ("--id", "1", "--cluster", new.members)
         if way == "restore":
             made = run_quorate("snapshot", "restore", str(backup), "--data", data, *member)
@@ -56,7 +56,7 @@ def test_old_ids_join_a_cluster_that_was_made_from_the_old_one(way: str, tmp_pat
 
 def test_an_id_is_refused_when_nobody_is_left_who_met_its_node(tmp_path: Path) -> None:
     """Members 1 and 2 were replaced by 3; a new machine is not node 1, and is told what to do."""
-    with Cluster(tmp_path, size=1) as cluster:
+    with SteadyCluster(tmp_path, size=1) as cluster:
         cluster.start()
         for number in (2, 3):
             newcomer = cluster.newcomer(number)
@@ -76,7 +76,7 @@ def test_an_id_is_refused_when_nobody_is_left_who_met_its_node(tmp_path: Path) -
 
 def test_an_old_copy_is_refused_although_all_others_were_started_again(tmp_path: Path) -> None:
     """It would vote without what it promised since: the log knows of the later starts."""
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path) as cluster:
         cluster.start()
         third = cluster.nodes[3]
         assert third.terminate() == 0
@@ -84,7 +84,7 @@ def test_an_old_copy_is_refused_although_all_others_were_started_again(tmp_path:
         shutil.copytree(third.data, copy)
         for _ in range(2):
             third.start()
-            wait_until(third.is_serving, 20, "node 3 serves")
+            wait_until(third.is_serving, PATIENCE, "node 3 serves")
             with client(third.server) as kazoo:
                 kazoo.ensure_path("/written/through/3")
             assert third.terminate() == 0
@@ -97,4 +97,4 @@ def test_an_old_copy_is_refused_although_all_others_were_started_again(tmp_path:
             third.start()
             assert third.wait() == 5
         assert third.log.count("start 2 of its data directory, but start 3 was seen") >= 3
-        wait_until(cluster.nodes[1].is_serving, 20, "the others serve")
+        wait_until(cluster.nodes[1].is_serving, PATIENCE, "the others serve")

@@ -19,7 +19,7 @@ import quorate
 from quorate.objects import blocking
 from quorate.objects.shipped import Semaphore
 from support import plain_counter, shop
-from support.harness import Cluster, Node, run_quorate, wait_until
+from support.harness import PATIENCE, Cluster, Node, SteadyCluster, run_quorate, wait_until
 from support.plain_counter import Counter, Tables, TenCounter
 from support.ports import HOST
 from support.shop import Awkward, SharedStock, SoldOut, Stock, StockV2
@@ -39,7 +39,7 @@ ALL = [
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with Cluster(tmp_path_factory.mktemp("objects"), 3, ALL) as cluster:
+    with SteadyCluster(tmp_path_factory.mktemp("objects"), 3, ALL, election_seconds=3) as cluster:
         yield cluster
 
 
@@ -56,11 +56,13 @@ def client(cluster: Cluster) -> Iterator[quorate.SyncClient]:
 
 
 def status(node: Node) -> dict:
-    return wait_until(node.status, 30, "the node answers")
+    return wait_until(node.status, PATIENCE, "the node answers")
 
 
 def wait_parked(client: quorate.SyncClient, path: str, count: int) -> None:
-    wait_until(lambda: len(client.children(path)) == count, 30, f"{count} calls wait at {path}")
+    wait_until(
+        lambda: len(client.children(path)) == count, PATIENCE, f"{count} calls wait at {path}"
+    )
 
 
 @contextmanager
@@ -136,7 +138,8 @@ def test_awaited_calls_wait_time_out_and_are_cancelled(cluster: Cluster) -> None
                     await asyncio.wait_for(stock.take("apple"), seconds)
             await client.sync()
             takers = asyncio.gather(*(stock.take("apple") for _ in range(3)))
-            await asyncio.sleep(0.1)
+            while len(await client.children("/stock")) < 3:
+                await asyncio.sleep(0.01)
             await stock.put("apple", 10)
             assert (await takers, await stock.total()) == ([9, 8, 7], 7)
             awkward = client.object("/awkward", Awkward)
@@ -253,16 +256,17 @@ def test_or_10_or_2_crash_comeback_isolation_and_timeout(cluster: Cluster) -> No
         for node in cluster.nodes.values():
             node.kill()
             goal = len(seen) + 5
-            wait_until(lambda goal=goal: len(seen) > goal, 60, "calls go on")
+            wait_until(lambda goal=goal: len(seen) > goal, PATIENCE, "calls go on")
             cluster.start(60)
     alone, others = cluster.leader(), cluster.followers()
+    elsewhere = [node.server for node in others]
     with quorate.connect_sync(alone.server, session_timeout_ms=30_000) as client:
         impatient = client.object("/faults", Stock, timeout_ms=300)
         with frozen(*others):
             for call in (impatient.total, lambda: impatient.put("pear", 0)):
                 with pytest.raises(quorate.TimedOut):
                     call()
-        with frozen(alone), quorate.connect_sync([node.server for node in others]) as majority:
+        with frozen(alone), quorate.connect_sync(elsewhere, request_timeout_ms=60_000) as majority:
             total = majority.object("/faults", Stock).put("apple")
         assert client.object("/faults", Stock).total() == total == len(seen) + 2
 
@@ -281,7 +285,7 @@ def test_rf_8_text_commands_and_transactions_through_a_follower(cluster: Cluster
 
 def test_or_5_or_7_rf_8_the_log_is_compacted_and_every_node_replaced(tmp_path: Path) -> None:
     """The new nodes get the object from snapshots, while numbered calls go on."""
-    with Cluster(tmp_path, 3, [*V1, "--snapshot-every", "4MiB"]) as cluster:
+    with SteadyCluster(tmp_path, 3, [*V1, "--snapshot-every", "4MiB"]) as cluster:
         cluster.start(60)
         old = list(cluster.nodes.values())
         with quorate.connect_sync(cluster.servers) as client:
@@ -302,7 +306,7 @@ def test_or_5_or_7_rf_8_the_log_is_compacted_and_every_node_replaced(tmp_path: P
 
 def test_a_rolling_upgrade_switches_at_the_end_and_cannot_be_undone(tmp_path: Path) -> None:
     """Old clients go on calling, and a parked call is served by the new version."""
-    with Cluster(tmp_path, 3, V1) as cluster, ThreadPoolExecutor(1) as pool:
+    with SteadyCluster(tmp_path, 3, V1) as cluster, ThreadPoolExecutor(1) as pool:
         cluster.start(60)
         with (
             quorate.connect_sync(cluster.servers, session_timeout_ms=30_000) as client,
@@ -319,7 +323,7 @@ def test_a_rolling_upgrade_switches_at_the_end_and_cannot_be_undone(tmp_path: Pa
                 node.options = V2
                 cluster.start(60)
             assert (gift.result(60), stock.total_before()) == (0, 7)
-        wait_until(lambda: status(node)["snapshots_saved"], 30, "the switch is in a snapshot")
+        wait_until(lambda: status(node)["snapshots_saved"], PATIENCE, "the switch is in a snapshot")
         assert status(node)["objects"][0]["version"] == 2
         node.terminate(60)
         for old in (node, cluster.newcomer(4)):  # from its snapshot, and from the log
@@ -344,7 +348,9 @@ def test_a_command_that_never_returns_is_named_and_skipped(tmp_path: Path) -> No
                 awkward.divide(0)
             spinning = pool.submit(awkward.spin)
             pattern = r"Awkward.spin on /o .*shop.py:\d+.* (--skip-calls \w+)"
-            advice = wait_until(lambda: re.search(pattern, node.log), 30, "the call is named")[1]
+            advice = wait_until(
+                lambda: re.search(pattern, node.log), PATIENCE, "the call is named"
+            )[1]
             assert "self.number /= by" in node.log
             node.kill()
             node.options = [*options, *advice.split()]

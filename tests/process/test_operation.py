@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from support.harness import Cluster, Node, wait_until
+from support.harness import PATIENCE, Cluster, Node, SteadyCluster, wait_until
 from support.workloads import FailoverWriter
 
 pytestmark = pytest.mark.process
@@ -34,7 +34,7 @@ def events(node: Node, name: str) -> list[dict[str, Any]]:
 
 def test_metrics_and_log_tell_of_a_lost_leader(tmp_path: Path) -> None:
     """Who led, why that changed, who lags, how quick disks are: in numbers and in lines."""
-    with Cluster(tmp_path, options=["--log-format", "json"]) as cluster:
+    with SteadyCluster(tmp_path, 3, ["--log-format", "json"], election_seconds=3) as cluster:
         cluster.start()
         old = cluster.leader()
         follower = cluster.followers()[0]
@@ -42,7 +42,7 @@ def test_metrics_and_log_tell_of_a_lost_leader(tmp_path: Path) -> None:
         assert metric(old, "quorate_failures_tolerated") == 1
         assert metric(follower, "quorate_failures_tolerated") is None
         with FailoverWriter(follower.server) as writer:
-            wait_until(lambda: writer.writes > 100, 20, "writes")
+            wait_until(lambda: writer.writes > 100, PATIENCE, "writes")
         assert (metric(follower, "quorate_commit_duration_seconds_count") or 0) > 100
         assert (metric(follower, "quorate_disk_write_duration_seconds_count") or 0) > 100
         assert (metric(old, "quorate_batches_applied_total") or 0) > 100
@@ -50,17 +50,20 @@ def test_metrics_and_log_tell_of_a_lost_leader(tmp_path: Path) -> None:
         new = cluster.leader()
         cause = "connection of the leader closed"
         assert metric(new, f'quorate_role_changes_total{{role="leader",cause="{cause}"}}') == 1
-        elected = wait_until(lambda: events(new, "elected"), 5, "its election is told of")[-1]
+        elected = wait_until(lambda: events(new, "elected"), PATIENCE, "its election is told of")[
+            -1
+        ]
         assert (elected["cause"], elected["node"]) == (cause, new.node_id)
-        wait_until(lambda: events(new, "member_lagging"), 10, "the lost node is told of")
+        wait_until(lambda: events(new, "member_lagging"), PATIENCE, "the lost node is told of")
         assert events(new, "member_lagging")[0]["member"] == old.node_id
-        assert metric(new, f'quorate_member_active{{member="{old.node_id}"}}') == 0
+        active = f'quorate_member_active{{member="{old.node_id}"}}'
+        wait_until(lambda: metric(new, active) == 0, PATIENCE, "the lost node counts as inactive")
         assert metric(new, "quorate_failures_tolerated") == 0
+        wait_until(lambda: events(new, "tolerance_lower"), PATIENCE, "what it cost is told")
         old.start()
-        wait_until(lambda: events(new, "member_caught_up"), 20, "its return is told of")
-        wait_until(lambda: events(new, "tolerance_lower"), 10, "what it cost is told")
-        wait_until(lambda: events(new, "tolerance_higher"), 10, "and that all is well again")
-        in_force = wait_until(lambda: events(old, "settings"), 5, "settings")[-1]["in_force"]
+        wait_until(lambda: events(new, "member_caught_up"), PATIENCE, "its return is told of")
+        wait_until(lambda: events(new, "tolerance_higher"), PATIENCE, "and that all is well again")
+        in_force = wait_until(lambda: events(old, "settings"), PATIENCE, "settings")[-1]["in_force"]
         assert in_force["log_format"] == "json"
 
 
@@ -69,7 +72,7 @@ def test_a_node_that_is_not_ready_says_why(tmp_path: Path) -> None:
     with Cluster(tmp_path) as cluster:
         first, second, third = cluster.nodes.values()
         first.start()
-        wait_until(lambda: first.page("/live"), 20, "the node answers")
+        wait_until(lambda: first.page("/live"), PATIENCE, "the node answers")
         assert first.page("/live") == (200, "ok\n")
         code, words = first.page("/ready") or (0, "")
         assert code == 503
@@ -81,16 +84,18 @@ def test_a_node_that_is_not_ready_says_why(tmp_path: Path) -> None:
         cluster.start()
         second.kill()
         third.kill()
-        wait_until(lambda: "linked to none of 2, 3" in first.page("/ready")[1], 20, "who misses")
+        wait_until(
+            lambda: "linked to none of 2, 3" in first.page("/ready")[1], PATIENCE, "who misses"
+        )
         second.start()
-        wait_until(lambda: first.page("/ready") == (200, "ok\n"), 20, "ready with a quorum")
+        wait_until(lambda: first.page("/ready") == (200, "ok\n"), PATIENCE, "ready with a quorum")
 
 
 def test_the_service_manager_hears_ready_alive_and_stopping(tmp_path: Path) -> None:
     """READY when it listens, WATCHDOG while it runs, none while it stands still, STOPPING."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(str(tmp_path / "notify"))
-        manager.settimeout(15)
+        manager.settimeout(PATIENCE)
 
         def hear(wanted: str) -> None:
             while manager.recv(4096).decode() != wanted:
@@ -109,7 +114,7 @@ def test_the_service_manager_hears_ready_alive_and_stopping(tmp_path: Path) -> N
                 while True:  # what was on its way
                     manager.recv(4096)
             node.send(signal.SIGCONT)
-            manager.settimeout(15)
+            manager.settimeout(PATIENCE)
             hear("WATCHDOG=1")
             assert node.terminate() == 0
             hear("STOPPING=1")
@@ -127,7 +132,7 @@ def test_a_hundred_strangers_do_not_fill_the_log(tmp_path: Path) -> None:
                 stranger.recv(100)
         reason = "does not speak the protocol"
         assert metric(node, f'quorate_connections_closed_total{{reason="{reason}"}}') == 100
-        wait_until(lambda: node.log.count(reason) >= 10, 5, "the first ten are written")
+        wait_until(lambda: node.log.count(reason) >= 10, PATIENCE, "the first ten are written")
         assert metric(node, "quorate_log_lines_left_out_total") == 90
         assert node.terminate() == 0
         assert node.log.count(reason) == 10
@@ -160,7 +165,7 @@ def test_a_log_that_nobody_reads_stops_nobody(tmp_path: Path) -> None:
         cluster.start()
         os.close(writer)
         with FailoverWriter(node.server) as client:
-            wait_until(lambda: client.writes > 50, 20, "writes")
+            wait_until(lambda: client.writes > 50, PATIENCE, "writes")
         assert client.errors == []
         assert node.terminate() == 0
     os.close(reader)

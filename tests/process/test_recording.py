@@ -21,7 +21,15 @@ from quorate.errors import BadInput, SettingsError, UsageError
 from quorate.node.recording.ring import Ring, read_segments
 from quorate.objects.loading import load_classes
 from quorate.tree.tree import Tree
-from support.harness import Cluster, environment, quorate_command, run_quorate, wait_until
+from support.harness import (
+    PATIENCE,
+    Cluster,
+    SteadyCluster,
+    environment,
+    quorate_command,
+    run_quorate,
+    wait_until,
+)
 from support.ports import free_base_port
 
 pytestmark = pytest.mark.process
@@ -58,7 +66,7 @@ def size_of(ring):
 
 
 def wait_for_checkpoint(ring, number=1):
-    wait_until((ring / f"{number:010}.checkpoint").exists, 60, f"checkpoint {number}")
+    wait_until((ring / f"{number:010}.checkpoint").exists, PATIENCE, f"checkpoint {number}")
 
 
 def replay(*arguments):
@@ -78,7 +86,7 @@ def logged_digest(node):
 @pytest.fixture(scope="module")
 def failover(tmp_path_factory):
     """The nodes and rings of a cluster whose leader was killed and came back."""
-    with Cluster(tmp_path_factory.mktemp("recorded")) as cluster:
+    with SteadyCluster(tmp_path_factory.mktemp("recorded")) as cluster:
         rings = start(cluster)
         with quorate.connect_sync(cluster.servers, auth=("ann", "swordfish")) as client:
             client.create("/private-path", b"")
@@ -90,6 +98,7 @@ def failover(tmp_path_factory):
                 if number == 30:
                     cluster.leader().kill()
             cluster.start(60)
+        cluster.wait_quiet_log()
         for node in [*cluster.followers(), cluster.leader()]:
             node.terminate(60)
     return list(cluster.nodes.values()), rings
@@ -219,10 +228,13 @@ def test_state_too_large(tmp_path):
     with Cluster(tmp_path, 1, ["--record-size", "1MiB", "--log-memory", "64KiB"]) as cluster:
         (ring,), node = start(cluster), cluster.nodes[1]
         with quorate.connect_sync(cluster.servers) as client:
+            wait_for_checkpoint(ring)
             client.create("/large", bytes(300 << 10))
-            wait_until(lambda: "raise --record-size" in node.log, 60, "a warning")
+            wait_until(lambda: "raise --record-size" in node.log, PATIENCE, "a warning")
             client.delete("/large")
-            wait_until(lambda: len(list(ring.glob("*.checkpoint"))) > 1, 60, "a new checkpoint")
+            wait_until(
+                lambda: len(list(ring.glob("*.checkpoint"))) > 1, PATIENCE, "a new checkpoint"
+            )
         node.terminate(60)
     before, after = spans_of(ring)
     assert before["ended_us"] < after["began_us"]
@@ -265,7 +277,9 @@ def test_up_records_and_opens_the_page(tmp_path):
         quorate_command("up", *flags), env=environment() | {"BROWSER": str(browser)}
     ) as up:
         try:
-            address = wait_until(lambda: opened.exists() and opened.read_text(), 60, "a browser")
+            address = wait_until(
+                lambda: opened.exists() and opened.read_text(), PATIENCE, "a browser"
+            )
         finally:
             up.terminate()
     assert address == f"http://127.0.0.1:{port + 200}/#ports={port + 200}\n"

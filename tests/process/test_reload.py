@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import signal
 import time
 from pathlib import Path
@@ -9,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cli.dev_authority import DevAuthority
-from support.harness import Cluster, Node, wait_until
+from support.harness import PATIENCE, Cluster, Node, wait_until
 from support.ports import HOST, free_ports
 from support.workloads import FailoverWriter
 
@@ -21,7 +22,7 @@ def send_and_see(node: Node, words: str) -> None:
     """SIGHUP, and one more line with these words."""
     before = node.log.count(words)
     node.send(signal.SIGHUP)
-    wait_until(lambda: node.log.count(words) > before, 10, words)
+    wait_until(lambda: node.log.count(words) > before, PATIENCE, words)
 
 
 @pytest.mark.parametrize("with_tls", [False, True])
@@ -38,7 +39,7 @@ def test_ten_signals_in_a_row_cost_no_write(with_tls: bool, tmp_path: Path) -> N
             node.options += ["--client-tls-listen", f"{HOST}:{free_ports(1)[0]}"]
         cluster.start()
         with FailoverWriter(node.server) as writer:
-            wait_until(lambda: writer.writes > 10, 20, "writes")
+            wait_until(lambda: writer.writes > 10, PATIENCE, "writes")
             send_and_see(node, "settings reloaded")
             for _ in range(SIGNALS):
                 node.send(signal.SIGHUP)
@@ -46,11 +47,11 @@ def test_ten_signals_in_a_row_cost_no_write(with_tls: bool, tmp_path: Path) -> N
             for _ in range(SIGNALS):
                 node.send(signal.SIGHUP)
             writes = writer.writes
-            wait_until(lambda: writer.writes > writes + 50, 20, "writes go on")
+            wait_until(lambda: writer.writes > writes + 50, PATIENCE, "writes go on")
         assert writer.errors == []
-        assert ("certificates loaded" in node.log) == with_tls
         node.send(signal.SIGHUP)
         assert node.terminate() == 0, "also while it stops"
+        assert ("certificates loaded" in node.log) == with_tls
 
 
 def test_a_signal_during_the_start_does_not_end_a_node(tmp_path: Path) -> None:
@@ -62,10 +63,11 @@ def test_a_signal_during_the_start_does_not_end_a_node(tmp_path: Path) -> None:
         status = Path(f"/proc/{node.process.pid}/status")
 
         def is_ignored() -> bool:
-            [line] = [each for each in status.read_text().splitlines() if "SigIgn" in each]
-            return bool(int(line.split()[1], 16) >> (signal.SIGHUP - 1) & 1)
+            """Or handled already, if this process was too slow to see it ignored."""
+            masks = re.findall(r"Sig(?:Ign|Cgt):\s+(\w+)", status.read_text())
+            return any(int(mask, 16) >> (signal.SIGHUP - 1) & 1 for mask in masks)
 
-        wait_until(is_ignored, 20, "SIGHUP is ignored")
+        wait_until(is_ignored, PATIENCE, "SIGHUP is ignored")
         while not node.is_serving():
             node.send(signal.SIGHUP)
             time.sleep(0.01)
@@ -82,7 +84,7 @@ def test_level_and_users_come_from_the_files_as_they_are_now(tmp_path: Path) -> 
         file.write_text('log_level = "debug"\nsnapshot_every = "1MiB"\n')
         send_and_see(node, "log_level debug; a restart is needed for snapshot_every 1MiB")
         node.word("ruok")
-        wait_until(lambda: " DEBUG " in node.log, 10, "lines of the new level")
+        wait_until(lambda: " DEBUG " in node.log, PATIENCE, "lines of the new level")
         file.write_text("log_level = \n")
         send_and_see(node, f"settings file {file} is not TOML")
         assert node.is_serving()

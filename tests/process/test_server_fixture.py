@@ -12,7 +12,7 @@ from kazoo.client import KazooClient
 
 import quorate
 from quorate.testing import QuorateServer
-from support.harness import SOURCE, environment, is_alive, started, wait_until
+from support.harness import PATIENCE, SOURCE, environment, is_alive, started, wait_until
 
 pytestmark = pytest.mark.process
 
@@ -35,26 +35,28 @@ def test_expire_ends_one_session_of_any_client(quorate_server):
         kazoo.create("/kazoo", ephemeral=True)
         quorate_server.expire(kazoo)
         assert ours.exists("/kazoo") is None
-        wait_until(lambda: states == ["SUSPENDED", "LOST", "CONNECTED"], 20, "kazoo is told")
+        wait_until(lambda: states == ["SUSPENDED", "LOST", "CONNECTED"], PATIENCE, "kazoo is told")
         old = kazoo.exists("/ours").ephemeralOwner
         quorate_server.expire(ours)
         assert kazoo.exists("/ours") is None
-        wait_until(lambda: ours.session.id not in (0, old), 20, "a new session")
+        wait_until(lambda: ours.session.id not in (0, old), PATIENCE, "a new session")
         quorate_server.expire(old)  # has ended already
 
 
 def test_a_long_cut_expires_the_session(quorate_server):
     """Reconnecting does not get around a cut; the client learns of the expiry when it heals."""
     hosts = quorate_server.hosts
-    with quorate.connect_sync(hosts) as other, started(KazooClient(hosts, timeout=1.5)) as kazoo:
+    with quorate.connect_sync(hosts) as other, started(KazooClient(hosts, timeout=5)) as kazoo:
         states = []
         kazoo.create("/kazoo", ephemeral=True)
         kazoo.add_listener(states.append)
         with quorate_server.cut(kazoo):
-            wait_until(lambda: states and not other.exists("/kazoo"), 20, "the session expires")
+            wait_until(
+                lambda: states and not other.exists("/kazoo"), PATIENCE, "the session expires"
+            )
             assert states == ["SUSPENDED"]
             quorate_server.expire(kazoo)  # it is still known, although it hides its id now
-        wait_until(lambda: states == ["SUSPENDED", "LOST", "CONNECTED"], 20, "kazoo is told")
+        wait_until(lambda: states == ["SUSPENDED", "LOST", "CONNECTED"], PATIENCE, "kazoo is told")
 
 
 @pytest.mark.parametrize("fault", ["cut", "pause", "stop"])
@@ -83,7 +85,7 @@ def test_restart_and_disconnect_keep_the_session(quorate_server):
         for fault in (quorate_server.restart, lambda: quorate_server.disconnect(kazoo)):
             states.clear()
             fault()
-            wait_until(lambda: states == ["SUSPENDED", "CONNECTED"], 20, "kazoo is back")
+            wait_until(lambda: states == ["SUSPENDED", "CONNECTED"], PATIENCE, "kazoo is back")
             assert kazoo.exists("/kazoo")
         assert kazoo.command(b"ruok") == "imok"
 
@@ -143,7 +145,7 @@ def test_the_node_ends_with_a_killed_test_run(tmp_path):
     environ = environment() | {"TMPDIR": str(tmp_path)}
     command = [sys.executable, "-c", program]
     pid = int(subprocess.check_output(command, env=environ, start_new_session=True))
-    wait_until(lambda: not is_alive(pid), 20, "the node ends")
+    wait_until(lambda: not is_alive(pid), PATIENCE, "the node ends")
 
 
 def test_failures_show_the_log_and_wrong_settings_are_named(tmp_path):

@@ -9,7 +9,7 @@ import pytest
 from quorate.protocol.extensions import OWN_CLIENT, encode_negotiate, parse_granted
 from quorate.protocol.handshake import encode_connect, parse_connected
 from quorate.protocol.zookeeper import REPLY_HEADER, OpCode, encode_request
-from support.harness import Cluster, Node, wait_until
+from support.harness import PATIENCE, Cluster, Node, wait_until
 from support.ports import HOST
 
 pytestmark = pytest.mark.process
@@ -38,7 +38,7 @@ def test_short_sessions_hangups_and_clients_from_another_history(tmp_path: Path)
                 dump = node.word("dump")
                 return "Global Sessions" in dump and f"\n{session_id:#x}\t" not in dump
 
-            wait_until(is_over, 30, "the session ends")
+            wait_until(is_over, PATIENCE, "the session ends")
             return time.monotonic() - since
 
         with dial(node) as sock:
@@ -48,7 +48,9 @@ def test_short_sessions_hangups_and_clients_from_another_history(tmp_path: Path)
             )
             assert timeout_ms == 1_500
             assert seconds_to_end(session_id, sent) >= 1.5
-        wait_until(lambda: "of 100 ms and gets 1500 ms" in node.log, 30, "the change is logged")
+        wait_until(
+            lambda: "of 100 ms and gets 1500 ms" in node.log, PATIENCE, "the change is logged"
+        )
 
         with dial(node) as sock:
             _, session_id, password = parse_connected(
@@ -59,7 +61,7 @@ def test_short_sessions_hangups_and_clients_from_another_history(tmp_path: Path)
                 with dial(node) as ahead:
                     return ask(ahead, encode_connect(1 << 40, 60_000, session_id, password))
 
-            assert parse_connected(wait_until(resume_ahead, 30, "an answer"))[:2] == (0, 0)
+            assert parse_connected(wait_until(resume_ahead, PATIENCE, "an answer"))[:2] == (0, 0)
             body = encode_negotiate(500, sock.getsockname(), sock.getpeername())
             reply = ask(sock, encode_request(1, OpCode.NEGOTIATE, body))
             assert parse_granted(reply, REPLY_HEADER.size) == (500, 2 << 20, 64 << 20)

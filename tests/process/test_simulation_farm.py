@@ -16,32 +16,27 @@ from quorate.simulation.plan import ScenarioOptions
 from quorate.simulation.trial import Failure, attempt
 from quorate.simulation.workloads.catalogue import workload_named
 from support import ROOT
-from support.harness import is_alive, wait_until
+from support.harness import PATIENCE, is_alive, wait_until
 
 pytestmark = pytest.mark.process
 
 SHORT = Job(ScenarioOptions(duration_us=1_000_000, nodes=3))
 BANK = str(ROOT / "examples" / "bank" / "test_bank.py")
-WAIT_SECONDS = 20
+# A shell's background jobs ignore it, and so would everything that they start.
+HEARING_CTRL_C = ("env", "--default-signal=INT")
 
 
 def quorate(*words, **options):
     """Start the command line."""
     environment = os.environ | {"PYTHONPATH": str(ROOT / "src"), **options.pop("env", {})}
     return subprocess.Popen(
-        [sys.executable, "-m", "quorate", "simulate", *map(str, words)],
+        [*HEARING_CTRL_C, sys.executable, "-m", "quorate", "simulate", *map(str, words)],
         env=environment,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
-        preexec_fn=_hear_ctrl_c,  # noqa: PLW1509 - these tests have no threads
         **options,
     )
-
-
-def _hear_ctrl_c():
-    """A shell's background jobs ignore it, and so would everything that they start."""
-    signal.signal(signal.SIGINT, signal.SIG_DFL)
 
 
 def children(pid):
@@ -97,11 +92,11 @@ def test_a_run_that_takes_too_long_is_broken_off():
 def test_ctrl_c_ends_cleanly(tmp_path):
     """A word on how far it came, exit code 130, no traceback, no worker left."""
     process = quorate("run", "--seeds", 10_000, "--duration", "1s", cwd=tmp_path)
-    wait_until(lambda: children(process.pid), WAIT_SECONDS, "a worker runs")
+    wait_until(lambda: children(process.pid), PATIENCE, "a worker runs")
     workers = children(process.pid)
     assert process.stdout.readline().startswith("quorate simulate run --first-seed 0")
     process.send_signal(signal.SIGINT)
-    out, err = process.communicate(timeout=WAIT_SECONDS)
+    out, err = process.communicate(timeout=PATIENCE)
     assert process.returncode == 130, err
     assert "interrupted after" in err
     assert "Traceback" not in out + err
@@ -111,10 +106,10 @@ def test_ctrl_c_ends_cleanly(tmp_path):
 def test_ctrl_c_ends_a_campaign_against_mutants(tmp_path):
     """All hunts end, not only the present ones before the next begin."""
     process = quorate("mutants", "--jobs", 1, "--duration", "1s", cwd=tmp_path)
-    wait_until(lambda: children(process.pid), WAIT_SECONDS, "a worker runs")
+    wait_until(lambda: children(process.pid), PATIENCE, "a worker runs")
     workers = children(process.pid)
     process.send_signal(signal.SIGINT)
-    out, err = process.communicate(timeout=WAIT_SECONDS)
+    out, err = process.communicate(timeout=PATIENCE)
     assert process.returncode == 130, err
     assert "Traceback" not in out + err
     assert not any(map(is_alive, workers))
@@ -123,12 +118,12 @@ def test_ctrl_c_ends_a_campaign_against_mutants(tmp_path):
 def test_workers_end_with_the_farm_even_if_it_is_killed(tmp_path):
     """Nobody is left when the farm has no time to say goodbye, and nobody complains."""
     process = quorate("run", "--seeds", 10_000, "--duration", "1s", cwd=tmp_path)
-    wait_until(lambda: children(process.pid), WAIT_SECONDS, "a worker runs")
+    wait_until(lambda: children(process.pid), PATIENCE, "a worker runs")
     workers = children(process.pid)
     process.kill()
     _, err = process.communicate()  # until the workers have closed it, too
     assert "Traceback" not in err
-    wait_until(lambda: not any(map(is_alive, workers)), WAIT_SECONDS, "no worker is left")
+    wait_until(lambda: not any(map(is_alive, workers)), PATIENCE, "no worker is left")
 
 
 def test_pl_9_the_same_line_gives_the_same_digest_in_another_process(tmp_path):
@@ -137,7 +132,7 @@ def test_pl_9_the_same_line_gives_the_same_digest_in_another_process(tmp_path):
     found = []
     for jobs, hash_seed in ((1, "1"), (2, "77")):
         process = quorate(*words, "--jobs", jobs, cwd=tmp_path, env={"PYTHONHASHSEED": hash_seed})
-        out, err = process.communicate(timeout=60)
+        out, err = process.communicate(timeout=2 * PATIENCE)
         assert process.returncode == 0, err
         found.append(json.loads(out))
     assert found[0]["digest"] == found[1]["digest"]
@@ -149,11 +144,11 @@ def test_a_users_machine_runs_on_a_farm(tmp_path):
     """Workers import it from a file; what fails there is written, and replays here."""
     machine = ("--machine", f"{BANK}:FORGETFUL")
     process = quorate("run", *machine, "--seeds", 200, "--duration", "10s", cwd=tmp_path)
-    out, err = process.communicate(timeout=100)
+    out, err = process.communicate(timeout=3 * PATIENCE)
     assert process.returncode == 1, err
     file, *_ = sorted(tmp_path.glob("quorate-*.scenario"))
     assert f"VIOLATION in seed {file.stem.removeprefix('quorate-')}: " in out
     again = quorate("replay", file.name, *machine, cwd=tmp_path)
-    out, err = again.communicate(timeout=60)
+    out, err = again.communicate(timeout=2 * PATIENCE)
     assert again.returncode == 1, err
     assert "VIOLATION in seed" in out

@@ -11,11 +11,10 @@ from typing import Any
 
 import pytest
 from kazoo.client import KazooClient
-from kazoo.handlers.threading import KazooTimeoutError
 
 import quorate
 from quorate.cli.dev_authority import DevAuthority
-from support.harness import Cluster, Node, run_quorate, started, wait_until
+from support.harness import PATIENCE, Cluster, Node, SteadyCluster, run_quorate, started, wait_until
 from support.ports import HOST, free_ports
 
 pytestmark = pytest.mark.process
@@ -41,7 +40,7 @@ def secured(
     tmp_path: Path, authority: DevAuthority, *options: str
 ) -> Iterator[tuple[Cluster, list[int]]]:
     """Three nodes with mutual TLS between them, and the ports on which clients find TLS."""
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path) as cluster:
         ports = free_ports(3)
         for node, port in zip(cluster.nodes.values(), ports, strict=True):
             node.options = tls_options(authority, node.node_id)
@@ -53,6 +52,23 @@ def secured(
 def client(
     ports: list[int], authority: DevAuthority, **changes: Any
 ) -> contextlib.AbstractContextManager[KazooClient]:
+    return started(new_client(ports, authority, **changes))
+
+
+def assert_refused(kazoo: KazooClient, node: Node, words: str) -> None:
+    """The node logs why, and the client never gets a session."""
+    states: list[Any] = []
+    kazoo.add_listener(states.append)
+    try:
+        kazoo.start_async()
+        wait_until(lambda: node.log.count(words) >= 2, PATIENCE, f"two refusals: {words}")
+        assert states == []
+    finally:
+        kazoo.stop()
+        kazoo.close()
+
+
+def new_client(ports: list[int], authority: DevAuthority, **changes: Any) -> KazooClient:
     pair = authority.pair("client")
     if not pair.is_usable:
         authority.client()
@@ -64,7 +80,7 @@ def client(
         "check_hostname": True,
     }
     servers = ",".join(f"{HOST}:{port}" for port in ports)
-    return started(KazooClient(servers, **how | changes))
+    return KazooClient(servers, **how | changes)
 
 
 def test_kazoo_over_tls_on_three_nodes_with_mutual_tls(
@@ -77,11 +93,11 @@ def test_kazoo_over_tls_on_three_nodes_with_mutual_tls(
         changed = threading.Event()
         kazoo.get("/large", watch=lambda _: changed.set())
         kazoo.set("/large", b"small")
-        assert changed.wait(10)
+        assert changed.wait(PATIENCE)
         status = cluster.nodes[1].status()
         assert status is not None
         assert status["tls"]["peers"] == "require"
-        assert sorted(status["linked"]) == [2, 3]
+        wait_until(lambda: len(links(cluster.nodes[1])) == 2, PATIENCE, "its links stand")
         cluster.leader().kill()
         kazoo.retry(kazoo.set, "/large", b"still")
         assert kazoo.retry(kazoo.get, "/large")[0] == b"still"
@@ -97,12 +113,8 @@ def test_clients_without_certificates_only_where_they_are_let_in(
         door = ["--client-tls-listen", f"{HOST}:{port}", "--listen", "none"]
         node.options = [*tls_options(authority, 1), *door]
         cluster.start()
-        with pytest.raises(KazooTimeoutError), client([port], authority, **without):
-            pass
-        with pytest.raises(KazooTimeoutError), client([port], authority, use_ssl=False):
-            pass
-        wait_until(lambda: "it showed no certificate" in node.log, 5, "the word about it")
-        wait_until(lambda: "it speaks plaintext" in node.log, 5, "the word about it")
+        assert_refused(new_client([port], authority, **without), node, "it showed no certificate")
+        assert_refused(new_client([port], authority, use_ssl=False), node, "it speaks plaintext")
         with client([port], authority) as kazoo:
             kazoo.create("/in", b"")
         assert node.terminate() == 0
@@ -125,15 +137,18 @@ def test_certificates_are_renewed_under_connected_clients(
             authority.node(node.node_id)
         cluster.nodes[2].send(signal.SIGHUP)
         for node in cluster.nodes.values():
-            wait_until(lambda n=node: "certificates loaded" in n.log, 15, "new certificates")
+            wait_until(lambda n=node: "certificates loaded" in n.log, PATIENCE, "new certificates")
         for number in range(20):
             kazoo.set("/counter", b"%d" % number)
-        assert serial_number(ports[0], authority) != before
+        wait_until(
+            lambda: serial_number(ports[0], authority) != before, PATIENCE, "the new one is shown"
+        )
         authority.pair("node-1").cert.write_text("broken")
         cluster.nodes[1].send(signal.SIGHUP)
         words = "cannot reload certificates, keeping the old ones"
-        wait_until(lambda: words in cluster.nodes[1].log, 10, "the broken file is named")
+        wait_until(lambda: words in cluster.nodes[1].log, PATIENCE, "the broken file is named")
         with client(ports[:1], authority) as another:
+            another.sync("/")
             assert another.get("/counter")[0] == b"19"
         kazoo.set("/counter", b"end")
         assert states == []
@@ -145,7 +160,7 @@ def serial_number(port: int, authority: DevAuthority) -> str:
     context = ssl.create_default_context(cafile=authority.own.cert)
     context.load_cert_chain(pair.cert, pair.key)
     with (
-        socket.create_connection((HOST, port), timeout=5) as sock,
+        socket.create_connection((HOST, port), timeout=PATIENCE) as sock,
         context.wrap_socket(sock, server_hostname=HOST) as secured_sock,
     ):
         certificate = secured_sock.getpeercert()
@@ -157,10 +172,10 @@ def test_a_running_cluster_moves_to_tls_without_stopping(
     tmp_path: Path, authority: DevAuthority
 ) -> None:
     """off, accept, dial, require: node by node, with a client writing all the time."""
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path) as cluster:
         cluster.start()
         kazoo = KazooClient(cluster.servers)
-        kazoo.start(10)
+        kazoo.start(PATIENCE)
         kazoo.create("/moving", b"0")
         step = 0
         for mode in ("accept", "dial", "require"):
@@ -168,14 +183,14 @@ def test_a_running_cluster_moves_to_tls_without_stopping(
                 assert node.terminate() == 0
                 node.options = [*tls_options(authority, node.node_id), "--peer-tls", mode]
                 node.start()
-                wait_until(node.is_serving, 20, f"node {node.node_id} serves with {mode}")
-                wait_until(lambda n=node: len(links(n)) == 2, 20, "its links stand")
+                wait_until(node.is_serving, PATIENCE, f"node {node.node_id} serves with {mode}")
+                wait_until(lambda n=node: len(links(n)) == 2, PATIENCE, "its links stand")
                 step += 1
                 kazoo.retry(kazoo.set, "/moving", b"%d" % step)
         assert kazoo.retry(kazoo.get, "/moving")[0] == b"9"
         kazoo.stop()
         kazoo.close()
-        assert "plaintext links are still accepted" in cluster.nodes[1].log
+        cluster.nodes[1].wait_logged("plaintext links are still accepted")
 
 
 def links(node: Node) -> list[int]:

@@ -6,8 +6,8 @@ import pytest
 
 from process.test_tls import tls_options
 from quorate.cli.dev_authority import DevAuthority
-from support.harness import Cluster, Node, run_quorate, wait_until
-from support.ports import HOST, free_ports
+from support.harness import PATIENCE, SteadyCluster, run_quorate, wait_until
+from support.ports import HOST
 
 pytestmark = pytest.mark.process
 
@@ -19,7 +19,7 @@ def test_a_node_joins_over_tls_and_the_operator_sees_it(tmp_path: Path) -> None:
     """
     authority = DevAuthority(tmp_path / "certs")
     pair = authority.client()
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path) as cluster:
         for node in cluster.nodes.values():
             node.options = [*tls_options(authority, node.node_id), "--admin-tls", "mutual"]
             node.start()
@@ -27,22 +27,18 @@ def test_a_node_joins_over_tls_and_the_operator_sees_it(tmp_path: Path) -> None:
         how = ["--admin", admins, "--tls-ca", str(authority.own.cert)]
         how += ["--tls-cert", str(pair.cert), "--tls-key", str(pair.key)]
         wait_until(
-            lambda: run_quorate("cluster", "members", *how).returncode == 0, 30, "the cluster"
+            lambda: run_quorate("cluster", "members", *how).returncode == 0, PATIENCE, "the cluster"
         )
         refused = run_quorate("cluster", "members", "--admin", admins)
         assert refused.returncode != 0
         saved = run_quorate("snapshot", "save", str(tmp_path / "backup"), *how)
         assert saved.returncode == 0, saved.stderr
-        ports = free_ports(3)
-        new = Node(4, tmp_path / "node-4", (ports[0], ports[1], ports[2]))
-        new.cluster, first = "", cluster.nodes[1]
-        new.options = [*tls_options(authority, 4), "--join", f"{HOST}:{first.peer_port}"]
-        cluster.nodes[4] = new
+        new = cluster.newcomer(4, tls_options(authority, 4))
         new.start()
 
         def is_member() -> bool:
             shown = run_quorate("cluster", "members", "--json", *how)
             return shown.returncode == 0 and f"{HOST}:{new.peer_port}" in shown.stdout
 
-        wait_until(is_member, 30, "node 4 is a member")
-        wait_until(new.is_serving, 20, "node 4 serves")
+        wait_until(is_member, PATIENCE, "node 4 is a member")
+        wait_until(new.is_serving, PATIENCE, "node 4 serves")

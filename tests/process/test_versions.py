@@ -11,7 +11,7 @@ import pytest
 from quorate.node.exit_codes import EXIT_DIRECTORY, EXIT_SETTINGS
 from quorate.node.versions import LEVEL_VARIABLE, VARIABLE
 from quorate.protocol.peer import PEER_PROTOCOL_VERSION, PEER_PROTOCOL_VERSION_MIN
-from support.harness import Cluster, Node, wait_until
+from support.harness import PATIENCE, Node, SteadyCluster, wait_until
 from support.workloads import client
 
 pytestmark = pytest.mark.process
@@ -22,7 +22,7 @@ TOO_OLD = "the cluster feature level is 1, and the release of this node can appl
 @pytest.mark.parametrize("oldest", range(PEER_PROTOCOL_VERSION_MIN, NEWEST + 1))
 def test_a_node_of_the_oldest_version_serves_among_newer_ones(tmp_path: Path, oldest: int) -> None:
     """Links use what both speak; the older node leads, follows, dies and comes back like others."""
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path) as cluster:
         older = cluster.nodes[3]
         older.environ = {VARIABLE: str(oldest)}
         for number in (1, 2):
@@ -33,7 +33,7 @@ def test_a_node_of_the_oldest_version_serves_among_newer_ones(tmp_path: Path, ol
                 (cluster.nodes[1].status() or {}).get("peer_versions")
                 == {"2": NEWEST + 1, "3": oldest}
             ),
-            10,
+            PATIENCE,
             "node 1 has agreed with both",
         )
         with client(cluster.servers) as kazoo:
@@ -53,7 +53,7 @@ def test_a_node_of_the_oldest_version_serves_among_newer_ones(tmp_path: Path, ol
 def test_a_cluster_is_upgraded_node_by_node_and_back(tmp_path: Path) -> None:
     """Old, both, new; then back: at every moment a majority serves, and nothing is lost."""
     both = f"{NEWEST}-{NEWEST + 1}"
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path) as cluster:
         cluster.start()
         with client(cluster.servers) as kazoo:
             kazoo.create("/step", b"0")
@@ -63,9 +63,11 @@ def test_a_cluster_is_upgraded_node_by_node_and_back(tmp_path: Path) -> None:
                     assert node.terminate() == 0
                     node.environ = {VARIABLE: versions}
                     node.start()
-                    wait_until(node.is_serving, 20, f"node {node.node_id} serves {versions}")
+                    wait_until(node.is_serving, PATIENCE, f"node {node.node_id} serves {versions}")
                     wait_until(
-                        lambda n=node: len((n.status() or {}).get("linked", ())) == 2, 20, "links"
+                        lambda n=node: len((n.status() or {}).get("linked", ())) == 2,
+                        PATIENCE,
+                        "links",
                     )
                     step += 1
                     kazoo.retry(kazoo.set, "/step", b"%d" % step)
@@ -74,24 +76,24 @@ def test_a_cluster_is_upgraded_node_by_node_and_back(tmp_path: Path) -> None:
 
 def test_a_node_without_a_common_version_is_refused_and_the_others_serve(tmp_path: Path) -> None:
     """Both versions and the way out are in the log; when it speaks a common one, it is taken."""
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path) as cluster:
         strange = cluster.nodes[3]
         strange.environ = {VARIABLE: str(NEWEST + 1)}
         for node in cluster.nodes.values():
             node.start()
         for number in (1, 2):
-            wait_until(cluster.nodes[number].is_serving, 20, f"node {number} serves")
+            wait_until(cluster.nodes[number].is_serving, PATIENCE, f"node {number} serves")
         words = f"node 3 speaks version {NEWEST + 1} of the protocol between nodes, node "
-        wait_until(lambda: words in strange.log, 10, "the reason in the log of the refused")
+        wait_until(lambda: words in strange.log, PATIENCE, "the reason in the log of the refused")
         assert f"to a release that speaks version {NEWEST + 1}" in strange.log
-        wait_until(lambda: words in cluster.nodes[1].log, 10, "and of the one that refuses")
+        wait_until(lambda: words in cluster.nodes[1].log, PATIENCE, "and of the one that refuses")
         assert not strange.is_serving()
         with client(cluster.nodes[1].server) as kazoo:
             kazoo.create("/served", b"")
         assert strange.terminate() == 0
         strange.environ = {}
         strange.start()
-        wait_until(strange.is_serving, 20, "node 3 serves with a common version")
+        wait_until(strange.is_serving, PATIENCE, "node 3 serves with a common version")
 
 
 # ---- the feature level ---------------------------------------------------------------------------
@@ -111,7 +113,7 @@ def level_of(node: Node) -> int:
 
 def test_the_feature_level_rises_with_the_last_upgrade(tmp_path: Path) -> None:
     """Until then every node may go back; afterwards an older release refuses to start."""
-    with Cluster(tmp_path) as cluster:
+    with SteadyCluster(tmp_path) as cluster:
         for node in cluster.nodes.values():
             node.environ = {LEVEL_VARIABLE: "0"}
         cluster.start()
@@ -123,14 +125,14 @@ def test_the_feature_level_rises_with_the_last_upgrade(tmp_path: Path) -> None:
                 kazoo.retry(kazoo.set, "/step", b"%d" % number)
             wait_until(
                 lambda: (cluster.leader().status() or {}).get("feature_level_held_back_by") == [1],
-                10,
+                PATIENCE,
                 "the leader says who holds the level back",
             )
             assert [level_of(node) for node in cluster.nodes.values()] == [0, 0, 0]
             change_release(cluster.nodes[1], 1)
             wait_until(
                 lambda: [level_of(node) for node in cluster.nodes.values()] == [1, 1, 1],
-                20,
+                PATIENCE,
                 "the level is 1 everywhere",
             )
             kazoo.retry(kazoo.set, "/step", b"after")
@@ -144,9 +146,9 @@ def test_the_feature_level_rises_with_the_last_upgrade(tmp_path: Path) -> None:
 
 def test_a_node_of_an_older_release_cannot_join(tmp_path: Path) -> None:
     """It is told which release it needs, and its directory stays empty."""
-    with Cluster(tmp_path, 1) as cluster:
+    with SteadyCluster(tmp_path, 1) as cluster:
         cluster.start()
-        wait_until(lambda: level_of(cluster.nodes[1]) == 1, 10, "the level is 1")
+        wait_until(lambda: level_of(cluster.nodes[1]) == 1, PATIENCE, "the level is 1")
         old = cluster.newcomer(2)
         change_release(old, 0)
         assert old.wait() == EXIT_SETTINGS

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from support.harness import Cluster, Node, wait_until
+from support.harness import PATIENCE, Node, SteadyCluster, wait_until
 from support.workloads import client
 
 pytestmark = pytest.mark.process
@@ -17,7 +17,7 @@ TELEGRAF = re.compile(r"^zk_(\w+)\s+([\w\.\-]+)")
 
 def test_agents_find_the_leader_its_followers_and_their_figures(tmp_path: Path) -> None:
     """Words, HTTP commands and metrics of three nodes agree on who leads and what there is."""
-    with Cluster(tmp_path, options=["--four-letter-words", "*"]) as cluster:
+    with SteadyCluster(tmp_path, options=["--four-letter-words", "*"]) as cluster:
         cluster.start()
         leader = cluster.leader()
         with client(cluster.followers()[0].server) as kazoo:
@@ -28,7 +28,7 @@ def test_agents_find_the_leader_its_followers_and_their_figures(tmp_path: Path) 
             for node in cluster.nodes.values():
                 check_node(node, leader, session)
             assert f"0x{session:x}\n\t/mine\n" in cluster.followers()[0].word("wchc")
-        wait_until(lambda: monitor(leader)["synced_followers"] == "2", 30, "both are in sync")
+        wait_until(lambda: monitor(leader)["synced_followers"] == "2", PATIENCE, "both are in sync")
         assert monitor(leader)["quorum_size"] == "3"
         assert 0 < len(leader.word("mntr")) < 4096  # all that collectd reads
 

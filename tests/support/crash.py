@@ -10,8 +10,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from support.harness import Cluster
+from support.harness import PATIENCE, Cluster, SteadyCluster, wait_until
 from support.workloads import CrashLedger
+
+_SETS_MIN = 20
 
 
 @dataclass(frozen=True)
@@ -30,7 +32,7 @@ def crash_rounds(
     draw = random.Random(seed)
     ledger = CrashLedger(writers=3)
     problems: list[str] = []
-    with Cluster(directory) as cluster:
+    with SteadyCluster(directory) as cluster:
         cluster.start()
         ledger.prepare(cluster.servers)
         for number in range(1, rounds + 1):
@@ -49,8 +51,15 @@ def crash_rounds(
 
 def _crash_under_load(cluster: Cluster, ledger: CrashLedger, draw: random.Random) -> None:
     stop = threading.Event()
+    goals = [(writer, writer.sets_acknowledged + _SETS_MIN) for writer in ledger.writers]
     threads = ledger.write_until(stop, [node.server for node in cluster.nodes.values()])
-    time.sleep(draw.uniform(0.3, 1.5))
+    try:
+        is_loaded = lambda: all(writer.sets_acknowledged >= goal for writer, goal in goals)
+        wait_until(is_loaded, PATIENCE, "every writer is answered")
+    except TimeoutError:
+        stop.set()
+        raise
+    time.sleep(draw.uniform(0, 0.5))
     victims = list(cluster.nodes.values())
     draw.shuffle(victims)
     for victim in victims:

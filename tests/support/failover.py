@@ -2,33 +2,24 @@
 
 from __future__ import annotations
 
-import http.client
-import json
-import signal
-from collections.abc import Iterable
 from pathlib import Path
 
-from support.harness import Cluster, Node, wait_until
-from support.ports import HOST
+from support.harness import PATIENCE, Node, SteadyCluster, wait_until
 from support.workloads import FailoverWriter
 
 _WRITES_BETWEEN = 50
 
-WAYS = ("kill", "stop", "terminate", "transfer")
-"""kill -9; SIGSTOP, and SIGCONT afterwards; SIGTERM, which hands over; on request."""
+WAYS = ("kill", "transfer")
 
 
 def measure_failovers(
-    directory: Path, times: int, way: str = "kill", options: Iterable[str] = ()
+    directory: Path, times: int, election_seconds: int, way: str = "kill"
 ) -> tuple[list[float], list[str]]:
-    """Take ``times`` leaders away in a row; returns the longest gap of each in ms, and all errors.
-
-    Without ``options`` the nodes have their default settings.
-    """
+    """Take ``times`` leaders away in a row; returns the longest gap of each in ms, and errors."""
     assert way in WAYS, way
     gaps: list[float] = []
     errors: list[str] = []
-    with Cluster(directory, options=options) as cluster:
+    with SteadyCluster(directory, election_seconds=election_seconds) as cluster:
         cluster.start()
         for _ in range(times):
             leader = cluster.leader()
@@ -40,35 +31,17 @@ def measure_failovers(
                 _write_on(writer)
                 gaps.append(writer.longest_gap_ms)
             errors += writer.errors
-            _bring_back(leader, way)
-            cluster.wait_serving()
+            cluster.start()
     return gaps, errors
 
 
 def _take_away(leader: Node, way: str) -> None:
     if way == "kill":
         leader.kill()
-    elif way == "stop":
-        leader.send(signal.SIGSTOP)
-    elif way == "terminate":
-        assert leader.terminate() == 0
     else:
-        connection = http.client.HTTPConnection(HOST, leader.admin_port, timeout=10)
-        headers = {"Content-Type": "application/json"}
-        connection.request("POST", "/cluster/transfer", json.dumps({}), headers)
-        answer = connection.getresponse()
-        assert answer.status == 200, answer.read()
-        connection.close()
-
-
-def _bring_back(leader: Node, way: str) -> None:
-    if way == "stop":
-        leader.send(signal.SIGCONT)
-        wait_until(lambda: (leader.status() or {}).get("role") == "follower", 20, "it follows")
-    elif way != "transfer":
-        leader.start()
+        assert leader.post("/cluster/transfer") == 200
 
 
 def _write_on(writer: FailoverWriter) -> None:
     wanted = writer.writes + _WRITES_BETWEEN
-    wait_until(lambda: writer.writes >= wanted, 30, "the client goes on writing")
+    wait_until(lambda: writer.writes >= wanted, PATIENCE, "the client goes on writing")

@@ -9,12 +9,15 @@ import os
 import re
 import signal
 import subprocess
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from unittest.mock import patch
 
 from kazoo.client import KazooClient
 
+from quorate.testing import QuorateServer
 from support.harness import environment, quorate_command
 from support.ports import free_base_port
 
@@ -53,6 +56,18 @@ def local_cluster(directory: Path, *flags: str) -> Iterator[int]:
         with suppress(ProcessLookupError):
             os.killpg(up.pid, signal.SIGKILL)
         up.wait()
+
+
+@contextmanager
+def logged_server(directory: Path, **settings: object) -> Iterator[QuorateServer]:
+    """A ``QuorateServer`` whose log is in ``directory``, while it runs and afterwards."""
+    with patch.object(tempfile, "tempdir", str(directory)):
+        server = QuorateServer(**settings)
+    with server:
+        try:
+            yield server
+        finally:
+            (directory / "log").write_text(server.log)
 
 
 def _wait_until_it_serves(base_port: int, log: Path) -> None:

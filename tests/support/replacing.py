@@ -11,7 +11,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
-from support.harness import Cluster, environment, wait_until
+from support.harness import PATIENCE, Cluster, environment, wait_until
 
 _PROGRAM = Path(__file__).with_name("steady_load.py")
 
@@ -65,7 +65,7 @@ def replace_all(
     settle_seconds: float,
 ) -> dict[str, Any]:
     """Put a new node in the place of each of the first ones; returns the load's last report."""
-    wait_until(lambda: load.report()["writes"] > 1000, 30, "the load writes")
+    wait_until(lambda: load.report()["writes"] > 1000, PATIENCE, "the load writes")
     load.say("mark")
     time.sleep(settle_seconds)
     tell(f"before: {_words(load.report())}")
@@ -74,7 +74,7 @@ def replace_all(
         load.say("mark")
         new.start()
         cluster.wait_member(new, seconds=120)
-        wait_until(new.is_serving, 20, f"node {new.node_id} serves")
+        wait_until(new.is_serving, PATIENCE, f"node {new.node_id} serves")
         load.say(f"join {new.server}")
         time.sleep(settle_seconds)
         tell(f"node {new.node_id} added: {_words(load.report())}")
@@ -94,7 +94,7 @@ def replace_all(
 
 def wait_until_left(load: SteadyLoad, server: str) -> None:
     """Until no session is there any more."""
-    wait_until(lambda: server not in load.report()["servers"], 20, "sessions have moved")
+    wait_until(lambda: server not in load.report()["servers"], PATIENCE, "sessions have moved")
 
 
 def _words(report: dict[str, Any]) -> str:

@@ -66,7 +66,7 @@ class Session:
         """Dial and say who we are; the answer is awaited by the loop."""
         host, _, port = self.server.rpartition(":")
         try:
-            self.socket = socket.create_connection((host, int(port)), 2)
+            self.socket = socket.create_connection((host, int(port)), 60)
         except OSError as error:
             self.load.problem(f"{self.server}: {error}")
             self.load.later(self)
@@ -271,7 +271,7 @@ class Load:
         while not self.is_stopping:
             self.step()
         last = self.report()
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + 60
         while any(session.sent_at for session in self.sessions) and time.monotonic() < deadline:
             self.step()
         print(json.dumps(last | {"lost": self.read_back()}), flush=True)
@@ -281,7 +281,7 @@ class Load:
         wrong = []
         for server in self.servers:
             host, _, port = server.rpartition(":")
-            with socket.create_connection((host, int(port)), 10) as sock:
+            with socket.create_connection((host, int(port)), 60) as sock:
                 stream = sock.makefile("rwb")
                 stream.write(text(struct.pack(">iqiq", 0, 0, 10_000, 0) + text(bytes(16)) + b"\0"))
                 stream.write(frame(1, SYNC, text(b"/")))

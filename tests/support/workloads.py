@@ -19,15 +19,18 @@ from typing import Any, Self
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException, NodeExistsError
 
+from support.harness import PATIENCE
+
 logging.getLogger("kazoo").setLevel(logging.CRITICAL)
 _WINDOW = 16
+_SESSION_SECONDS = 30.0  # kazoo gives a connection up after a third of this without an answer
 
 
 @contextlib.contextmanager
-def client(servers: str, timeout: float = 10.0) -> Iterator[KazooClient]:
+def client(servers: str, timeout: float = _SESSION_SECONDS) -> Iterator[KazooClient]:
     """A connected kazoo client, closed at the end."""
     kazoo = KazooClient(hosts=servers, timeout=timeout)
-    kazoo.start(timeout=15)
+    kazoo.start(timeout=PATIENCE)
     try:
         yield kazoo
     finally:
@@ -39,7 +42,7 @@ class FailoverWriter:
     """Sets one znode again and again through one server; notes gaps and every exception."""
 
     def __init__(self, server: str, path: str = "/failover") -> None:
-        self._kazoo = KazooClient(hosts=server, timeout=10.0)
+        self._kazoo = KazooClient(hosts=server, timeout=_SESSION_SECONDS)
         self._path = path
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, name="failover-writer")
@@ -48,14 +51,14 @@ class FailoverWriter:
         self.errors: list[str] = []
 
     def __enter__(self) -> Self:
-        self._kazoo.start(timeout=15)
+        self._kazoo.start(timeout=PATIENCE)
         self._kazoo.ensure_path(self._path)
         self._thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
         self._stop.set()
-        self._thread.join(30)
+        self._thread.join(PATIENCE)
         self._kazoo.stop()
         self._kazoo.close()
 
@@ -132,7 +135,9 @@ class CrashLedger:
             names = kazoo.get_children("/crash/creates")
             pending = [(name, kazoo.get_async(f"/crash/creates/{name}")) for name in names]
             for name, answer in pending:
-                found.setdefault(answer.get(10)[0], []).append(f"/crash/creates/{name}")
+                found.setdefault(answer.get(timeout=PATIENCE)[0], []).append(
+                    f"/crash/creates/{name}"
+                )
             for writer in self.writers:
                 problems += writer.problems
                 problems += _check_creates(writer, found)
@@ -149,10 +154,10 @@ class CrashLedger:
 
 def _write(writer: Writer, server: str, stop: threading.Event) -> None:
     """Keep a window of creates and sets in flight."""
-    kazoo = KazooClient(hosts=server, timeout=10.0)
+    kazoo = KazooClient(hosts=server, timeout=_SESSION_SECONDS)
     window: deque[tuple[bytes | None, Any]] = deque()
     try:
-        kazoo.start(timeout=15)
+        kazoo.start(timeout=PATIENCE)
         while not stop.is_set() and kazoo.connected:
             writer.serial += 1
             if writer.serial % 2:

@@ -1,6 +1,6 @@
 """A program that contends for locks and elections, and reports what it believes.
 
-    python contender.py HOSTS SESSION_TIMEOUT_MS HOLD_SECONDS BUGS PATH...
+    python contender.py HOSTS SESSION_TIMEOUT_MS HANGUP_TIMEOUT_MS HOLD_SECONDS BUGS PATH...
 
 A path that ends in "election" is one. SIGTERM cancels the program's task, and SIGUSR1 makes it
 leave its block and exit. Each event is one line on standard output; see ``judges.Event``.
@@ -85,13 +85,17 @@ class Contender:
             self.report("stored", hold, result.value.version)
 
 
-async def main(hosts, session_timeout_ms, hold_seconds, bugs, *paths):
+async def main(hosts, session_timeout_ms, hangup_timeout_ms, hold_seconds, bugs, *paths):
     leave, loop = asyncio.Event(), asyncio.get_running_loop()
     loop.add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel)
     loop.add_signal_handler(signal.SIGUSR1, leave.set)
     loop.add_reader(0, partial(os._exit, 1))  # the test has ended
     async with (
-        quorate.connect(hosts, session_timeout_ms=int(session_timeout_ms)) as client,
+        quorate.connect(
+            hosts,
+            session_timeout_ms=int(session_timeout_ms),
+            hangup_timeout_ms=int(hangup_timeout_ms) if hangup_timeout_ms else None,
+        ) as client,
         asyncio.TaskGroup() as group,
     ):
         for path in paths:

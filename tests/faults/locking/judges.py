@@ -88,7 +88,12 @@ def vacancies(events: list[Event], run: Span, allowed: list[Span]) -> list[tuple
     return found
 
 
-def judge(events: list[Event], run: Span, allowed: list[Span]) -> list[str]:
+def judge(
+    events: list[Event],
+    run: Span,
+    allowed: list[Span],
+    vacant_seconds_max: float = VACANT_SECONDS_MAX,
+) -> list[str]:
     """All violations on one lock; ``allowed`` are the stated hand-over times of the faults."""
     problems = []
     for earlier, later in pairwise(holds(events)):
@@ -105,6 +110,6 @@ def judge(events: list[Event], run: Span, allowed: list[Span]) -> list[str]:
     problems += [
         f"no holder: from {begin:.3f}, for {seconds:.1f} s beyond the stated times"
         for seconds, begin in vacancies(events, run, allowed)
-        if seconds > VACANT_SECONDS_MAX
+        if seconds > vacant_seconds_max
     ]
     return problems

@@ -72,10 +72,17 @@ class Testbed(ExitStack):
 
     __test__ = False
 
-    def __init__(self, directory: Path, session_timeout_ms: int, bugs: Sequence[str] = ()) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        session_timeout_ms: int,
+        bugs: Sequence[str] = (),
+        hangup_timeout_ms: int | None = None,
+    ) -> None:
         super().__init__()
         self.cluster = Cluster(directory)
         self.session_timeout_ms, self._bugs = session_timeout_ms, ",".join(bugs)
+        self._hangup_timeout_ms = "" if hangup_timeout_ms is None else hangup_timeout_ms
         self.log = directory / "contenders.log"
         self.events: list[Event] = []
         self.latest: dict[str, Event] = {}
@@ -113,7 +120,8 @@ class Testbed(ExitStack):
     def contend(self, hosts: str, *paths: str, hold_seconds: float = math.inf) -> int:
         """Start a contender; return its process id."""
         program = Path(__file__).with_name("contender.py")
-        arguments = program, hosts, self.session_timeout_ms, hold_seconds, self._bugs, *paths
+        timeouts = self.session_timeout_ms, self._hangup_timeout_ms
+        arguments = program, hosts, *timeouts, hold_seconds, self._bugs, *paths
         with self.log.open("ab") as log:
             process = subprocess.Popen(
                 [sys.executable, *map(str, arguments)],

@@ -23,7 +23,7 @@ from faults.mixed.wire_session import WireSession
 from faults.mixed.writers import Counters, Once, Pipelines, Registers, Sequences, Transfers
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.protocol.zookeeper_client import create, delete, get
-from support.harness import Cluster
+from support.harness import PATIENCE, Cluster, wait_until
 
 KINDS: list[type[Workload]] = [
     Registers,
@@ -55,6 +55,7 @@ class Plan:
         kinds: names of the clients that take part.
         faults: names of the faults that may be drawn.
         is_fresh: reads are linearizable as they are (``--reads``), without a ``sync`` before them.
+        faults_min: if above 0, faults act until there were so many and each client was answered.
     """
 
     seed: int
@@ -64,6 +65,7 @@ class Plan:
     kinds: Collection[str] = tuple(kind.name for kind in KINDS)
     faults: Collection[str] = tuple(WEIGHTS)
     is_fresh: bool = False
+    faults_min: int = 0
 
 
 @dataclass
@@ -103,6 +105,13 @@ def play_round(cluster: Cluster, number: int, plan: Plan) -> Round:
         thread.start()
     try:
         time.sleep(plan.seconds)
+        if plan.faults_min:
+
+            def is_enough() -> bool:
+                is_answered = all(workload.acknowledged for workload in workloads)
+                return is_answered and nemesis.injected.total() >= plan.faults_min
+
+            wait_until(lambda: arena.problems or is_enough(), 2 * PATIENCE, "faults and answers")
     finally:  # whoever ends the program wants no node started behind its back
         nemesis.finish()
     result.recovery_seconds = _recover(cluster, arena, threads)
