@@ -1,7 +1,8 @@
 """Collects the answers of running nodes and of commands: admin pages, and JSON with all its keys.
 
 An answer is recorded as its *shape*: every value is replaced by its kind, the elements of a list by
-one with the keys of all, and an object whose keys are data by one with the key ``*``.
+one with the keys of all, and an object whose keys are data by one with the key ``*``. Of a
+question that must fail, the exit code or the HTTP status is recorded.
 """
 
 from __future__ import annotations
@@ -11,23 +12,36 @@ import json
 import re
 import shutil
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
-from click.testing import CliRunner
+import click
+from click.testing import CliRunner, Result
 
 import quorate
-from quorate.cli.main import cli
+from quorate.cli.main import main
+from quorate.objects.shipped import Counter
 from released.offered import Facts
 from support.harness import Cluster, Node, wait_until
-from support.ports import HOST
+from support.ports import HOST, free_ports
 
+_OBJECTS = "quorate.objects.shipped:Counter"
 _PAGES = (
     *("/live", "/livez", "/ready", "/readyz", "/status", "/metrics", "/metrics/zookeeper"),
-    *("/cluster", "/commands"),
+    *("/cluster", "/commands", "/", "/locks"),
 )
 _POSTS = {"/cluster/transfer": {"to": 0}, "/cluster/change": {"priorities": {"2": 7}}}
+_REFUSED = {
+    "GET /nothing": None,
+    'POST /cluster/change {"add": 1}': {"add": 1},
+    'POST /cluster/transfer {"to": 9}': {"to": 9},
+}
+_WORDS = (
+    *("ruok", "srvr", "stat", "conf", "envi", "isro", "wchs", "dirs", "hash", "gtmk"),
+    *("cons", "dump", "wchc", "wchp", "crst", "srst"),
+)
 _COMMANDS = (
     *("status", "cluster status", "cluster members", "cluster transfer", "cluster prefer 1 5"),
     *("shell create /a-1 x", "shell ls -l /", "shell tree /", "shell get /a-1", "shell stat /a-1"),
@@ -36,28 +50,64 @@ _COMMANDS = (
     *("check {history}", "log inspect --records {data}", "log verify {data}"),
     *("simulate run --clients 1 --duration 100ms --jobs 1",),
     *("simulate properties", "simulate faults"),
+    *("shell call /counter Counter.add 2", "shell get /counter", "check {violation}"),
+    *("snapshot status {backup}", "replay {recording} --objects {objects}"),
+    *("serve --check --id 1 {addresses}", "simulate replay {scenario}", "cluster wait"),
+)
+_FAILING = (
+    *("shell get /missing", "shell sing", "shell call /counter nothing", "cluster promote 9"),
+    *("cluster add nonsense", "check {violation}", "check {scenario}", "log verify {recording}"),
+    *("snapshot status {history}", "replay {history}", "simulate replay {history}", "lock /a"),
+    *("serve --check --id 1 {addresses} --tick never",),
 )
 _HISTORY = """{"type": "invoke", "process": 0, "function": "write", "value": 1}
 {"type": "ok", "process": 0, "function": "write"}
+"""
+_VIOLATION = f"""{_HISTORY}{{"type": "invoke", "process": 0, "function": "read"}}
+{{"type": "ok", "process": 0, "function": "read", "value": 2}}
+"""
+_SCENARIO = """quorate scenario 1
+seed 1
+workload locks
+duration 200ms
+client 1 at 0s lock /invoice hold=100ms
 """
 _NAME = re.compile(r"[a-z_]\w*")
 _KINDS = {str: "text", bool: "bool", int: "number", float: "number", type(None): "null"}
 
 
-def answers(cluster: Cluster, directory: Path) -> dict[str, Facts]:
-    """Ask each question once; returns facts by question.
+def answers(directory: Path) -> dict[str, Facts]:
+    """Start three nodes in an empty directory, and ask each question once."""
+    options = ["--log-format", "json", "--objects", _OBJECTS]
+    with Cluster(directory, 3, [*options, "--four-letter-words", "*"]) as cluster:
+        cluster.nodes[1].options += ["--record", str(directory / "recording")]
+        cluster.start(60)
+        cluster.wait_quiet_log()
+        return _of_nodes(cluster) | _of_commands(cluster, directory)
 
-    Args:
-        cluster: three nodes that serve, and log as JSON.
-        directory: for files that are needed meanwhile.
-    """
+
+@contextmanager
+def _busy(nodes: list[Node]) -> Iterator[None]:
+    """Fill the lists of connections, watches, sessions, locks and objects."""
+    with ExitStack() as stack:
+        clients = [
+            stack.enter_context(quorate.connect_sync(node.server, session_timeout_ms=40_000))
+            for node in nodes
+        ]
+        clients[0].object("/counter", Counter).add()
+        clients[0].ensure("/lock")
+        for client in clients:
+            client.create("/lock/of-a-session__lock__", b"note", ephemeral=True, sequential=True)
+            stack.enter_context(client.watch("/"))
+        for client in clients:
+            client.sync("/")
+        yield
+
+
+def _of_nodes(cluster: Cluster) -> dict[str, Facts]:
     nodes = list(cluster.nodes.values())
     found: dict[str, Facts] = {}
-    with ExitStack() as clients:
-        for node in nodes:  # fills the lists of connections, watches and sessions
-            client = clients.enter_context(quorate.connect_sync(node.server))
-            client.create("/of-a-session-", ephemeral=True, sequential=True)
-            clients.enter_context(client.watch("/"))
+    with _busy(nodes):
         listed = re.findall(r'href="(/commands/\w+)"', _ask(nodes[0], "/commands")[1])
         for path in (*_PAGES, *listed):
             pages = [_ask(node, path) for node in nodes]
@@ -73,18 +123,47 @@ def answers(cluster: Cluster, directory: Path) -> dict[str, Facts]:
     words = "".join(node.word("mntr") for node in nodes).splitlines()
     found["mntr"] = {"keys": shape([{line.split("\t")[0]: ""} for line in words])}
     found["log line"] = {"keys": shape([_started(node) for node in nodes])}
-    shutil.copytree(nodes[0].data, directory / "data")
-    (directory / "history").write_text(_HISTORY)
-    places = {
-        "servers": cluster.servers,
-        "data": directory / "data",
-        "history": directory / "history",
-    }
-    admin = ",".join(f"{HOST}:{node.admin_port}" for node in nodes)
+    for word in _WORDS:
+        if nodes[0].word(word) not in ("", nodes[0].word("none")):
+            found[word] = {}
+    for question, content in _REFUSED.items():
+        found[question] = {"code": _answered(nodes[0], question.split()[1], content)[0]}
+    return found
+
+
+def _of_commands(cluster: Cluster, directory: Path) -> dict[str, Facts]:
+    admin = ",".join(f"{HOST}:{node.admin_port}" for node in cluster.nodes.values())
     environ = {"QUORATE_SERVERS": cluster.servers, "QUORATE_ADMIN": admin}
+    places = {name: directory / name for name in ("data", "backup", "recording")}
+    for name, text in {"history": _HISTORY, "violation": _VIOLATION, "scenario": _SCENARIO}.items():
+        places[name] = directory / name
+        places[name].write_text(text)
+    saved = _run(f"snapshot save {places['backup']}", environ)
+    assert saved.exit_code == 0, saved.output
+    # Stopped, so that its directory and its recording are whole while commands read them.
+    first = cluster.nodes[1]
+    assert first.terminate(60) == 0
+    shutil.copytree(first.data, places["data"])
+    first.options = list(cluster.options)
+    cluster.start(60)
+    listen, peer = (f"{HOST}:{port}" for port in free_ports(2))
+    words = places | {
+        "servers": cluster.servers,
+        "objects": _OBJECTS,
+        "addresses": f"--data {directory / 'new'} --listen {listen} --cluster 1={peer}",
+    }
+    found: dict[str, Facts] = {}
     for command in _COMMANDS:
-        objects = list(_run(command.format(**places), environ))
+        group, _, rest = command.format(**words).partition(" ")
+        line = f"shell --json {rest}" if group == "shell" else f"{group} {rest} --json"
+        output = _succeeded(line, environ, int(command in _FAILING))
+        is_one = output.startswith(("{\n", "[\n"))
+        objects = list(map(json.loads, [output] if is_one else output.splitlines()))
+        if command.startswith("simulate replay"):
+            objects[0]["outcome"].pop("figures", None)  # its keys say what happened in this run
         found[f"quorate {command} --json"] = {"keys": shape(objects)}
+    for command in _FAILING:
+        found[f"quorate {command}"] = {"code": _run(command.format(**words), environ).exit_code}
     return found
 
 
@@ -108,19 +187,25 @@ def _started(node: Node) -> Any:
 
 
 def _ask(node: Node, path: str, content: object = None) -> tuple[str, str]:
-    """Type and body of a page; with content it is a POST.
-
-    503 is asked again, as programs do: leadership may just have changed.
-    """
-    status, kind, body = wait_until(
-        lambda: (found := _ask_once(node, path, content))[0] != 503 and found, 10, f"{path} answers"
-    )
+    """Type and body of a page; with content it is a POST."""
+    status, kind, body = _answered(node, path, content)
     assert status in (200, 202), f"{path}: {status} {body}"
     return kind, body
 
 
+def _answered(node: Node, path: str, content: object) -> tuple[int, str, str]:
+    """Asks again, as programs do, while leadership changes or another change is in progress."""
+
+    def final() -> tuple[int, str, str] | None:
+        found = _ask_once(node, path, content)
+        is_temporary = found[0] == 409 and json.loads(found[2]).get("retry")
+        return None if is_temporary or found[0] in (503, 504) else found
+
+    return wait_until(final, 60, f"{path} answers")
+
+
 def _ask_once(node: Node, path: str, content: object) -> tuple[int, str, str]:
-    connection = http.client.HTTPConnection(HOST, node.admin_port, timeout=5)
+    connection = http.client.HTTPConnection(HOST, node.admin_port, timeout=60)
     try:
         if content is None:
             connection.request("GET", path)
@@ -133,11 +218,26 @@ def _ask_once(node: Node, path: str, content: object) -> tuple[int, str, str]:
         connection.close()
 
 
-def _run(command: str, environ: dict[str, str]) -> Iterator[Any]:
-    """The JSON that a command prints: one value, or one a line."""
-    group, *words = command.split()
-    arguments = [group, "--json", *words] if group == "shell" else [group, *words, "--json"]
-    done = CliRunner().invoke(cli, arguments, env=environ)
-    assert done.exit_code == 0, f"{command}: {done.output} {done.exception}"
-    is_one = done.stdout.startswith(("{\n", "[\n"))
-    yield from map(json.loads, [done.stdout] if is_one else done.stdout.splitlines())
+def _run(command: str, environ: dict[str, str]) -> Result:
+    """Through ``main``, which turns errors into exit codes; in this process, to be quick."""
+    with patch("sys.argv", ["quorate", *command.split()]):
+        return CliRunner().invoke(click.Command("main", callback=main), env=environ)
+
+
+def _succeeded(command: str, environ: dict[str, str], code: int) -> str:
+    """What a command prints. Those about members are refused during a transfer of leadership."""
+    if not command.startswith(("cluster ", "status ")):
+        done = _run(command, environ)
+        assert done.exit_code == code, f"{command}: {done.output} {done.exception}"
+        return done.stdout
+    results = []
+
+    def is_done() -> bool:
+        _run("cluster wait --timeout 30s", environ)
+        results.append(_run(command, environ))
+        return results[-1].exit_code == code
+
+    with suppress(TimeoutError):
+        wait_until(is_done, 60, command)
+    assert results[-1].exit_code == code, f"{command}: {results[-1].output}"
+    return results[-1].stdout

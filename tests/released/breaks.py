@@ -16,13 +16,15 @@ _REMEDIES = {
     "names": "keep the old name as an alias, and every parameter under its name",
     "commands": "accept the old spelling as a second name of the command or option",
     "settings": "accept the old key, flag and variable, with all their words",
+    "variables": "read the variable under its old name as well",
+    "pytest": "keep the fixture, marker or option under its old name as well",
     "metrics": "export it under the old name and labels as well",
     "events": "keep the event's name and fields, or name it in CHANGELOG.md (docs/monitoring.md)",
     "models": "keep the name in the catalogue of models",
     "faults": "keep the name: users store scenario files that contain it",
     "answers": "keep the old keys beside the new ones: programs ignore keys they do not know",
 }
-_SAME = ("default", "same_as", "type", "unpacks", "value", "variable")
+_SAME = ("code", "default", "same_as", "type", "unpacks", "value", "variable")
 _SAME_OR_NONE = ("awaited", "labels", "takes_value")
 """Adding one of these breaks programs, too."""
 
@@ -83,6 +85,7 @@ def _refused_calls(then: str, now: str) -> Iterator[str]:
     """Calls that worked, and now fail or pass an argument to another parameter."""
     before, after = (inspect.signature(eval(f"lambda {text[1:-1]}: 0")) for text in (then, now))
     parameters = before.parameters.values()
+    unnamed = [p.name for p in parameters if p.kind == p.POSITIONAL_ONLY]
     by_place = [p for p in parameters if p.kind == p.POSITIONAL_OR_KEYWORD]
     by_name = [p for p in parameters if p.kind == p.KEYWORD_ONLY]
     optional = [p.name for p in (*by_place, *by_name) if p.default is not p.empty]
@@ -99,7 +102,7 @@ def _refused_calls(then: str, now: str) -> Iterator[str]:
     for places, names in calls:
         shown = ", ".join([*places, *(f"{name}=" for name in names)])
         try:
-            bound = after.bind(*places, **{name: name for name in names})
+            bound = after.bind(*[None] * len(unnamed), *places, **{name: name for name in names})
         except TypeError as error:
             yield f"called with ({shown}): {error}"
             return

@@ -3,6 +3,8 @@
     names       Python names that pages of docs/ show, with signatures, members and base classes
     commands    every command and option of ``quorate``
     settings    every setting that a variable and a key of the settings file can give to a node
+    variables   environment variables that are neither settings nor options
+    pytest      fixtures, markers and options of the plugin
     metrics     the tables of docs/metrics.md, which another test compares with the code
     events      the table of docs/monitoring.md, likewise
     models      what ``quorate check --models`` lists
@@ -16,6 +18,7 @@ are in ``_RELIED_ON``.
 
 from __future__ import annotations
 
+import dis
 import inspect
 import json
 import re
@@ -25,10 +28,13 @@ from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
+from unittest.mock import Mock
 
 import click
 from click.testing import CliRunner
 
+import quorate
+from quorate import pytest_plugin
 from quorate.cli.main import cli
 from quorate.cli.shell.group import COMMANDS as SHELL_COMMANDS
 from quorate.errors import SettingsError
@@ -46,8 +52,21 @@ _MODULES = {
     "quorate.pytest_plugin": ["QuorateCluster"],
     "quorate.replication.state_machine": ["ApplyContext", "StateMachine"],
     "quorate.simulation.workloads.machines": ["MachineTest"],
-    "quorate.simulation.world": ["Dice"],
+    "quorate.simulation.world": ["Dice", "Rng"],
+    "quorate.objects.shipped": None,
+    "quorate.objects.blocking": ["Lock", "RLock", "BoundedSemaphore", "Condition", "Barrier"],
+    "quorate.testing": None,
+    "quorate.checking.recorder": ["Recorder"],
+    "quorate.errors": ["NoQuorum"],  # docs/embedded.md
 }
+_MADE_BY_USERS = {"NotYet", "QuorateServer", "Recorder"}
+"""Classes whose constructors are documented, beside tuples and dataclasses."""
+
+_PROTOCOLS = {
+    *("__enter__", "__aenter__", "__await__"),
+    *("__iter__", "__aiter__", "__next__", "__anext__"),
+}
+_VARIABLES = ("QUORATE_CONFIG", "QUORATE_PURE", "NOTIFY_SOCKET")
 _RELIED_ON = {"tick", "request_max", "nodes", "base_port"}
 """How long sessions may be, how large znodes, and where the nodes of ``quorate up`` are."""
 
@@ -62,6 +81,8 @@ def offered() -> dict[str, dict[str, Facts]]:
         "names": dict(_names()),
         "commands": dict(_commands(cli, "quorate")),
         "settings": dict(_settings()),
+        "variables": dict(_variables()),
+        "pytest": dict(_plugin()),
         "metrics": {
             name: _metric(name, kind, labels)
             for name, kind, labels, _ in _table("metrics.md", "name")
@@ -96,13 +117,27 @@ def _names() -> Iterator[tuple[str, Facts]]:
 
 
 def _members(owner: type) -> Iterator[tuple[str, Any]]:
-    """Public attributes that the class, or a base class of ours, defines."""
+    """Public attributes that the class, or a base class of ours, defines or gives its instances."""
     if issubclass(owner, Enum):
         yield from owner.__members__.items()
         return
+    members: dict[str, Any] = dict.fromkeys(getattr(owner, "__dataclass_fields__", ()))
     for found in inspect.classify_class_attrs(owner):
-        if not found.name.startswith("_") and found.defining_class.__module__.startswith("quorate"):
-            yield found.name, getattr(owner, found.name)
+        if found.defining_class.__module__.startswith("quorate"):
+            members[found.name] = None if found.name in _PROTOCOLS else getattr(owner, found.name)
+    for base in owner.__mro__:
+        if base.__module__.startswith("quorate") and (made := vars(base).get("__init__")):
+            members = dict.fromkeys(_assigned(made)) | members
+    for name, value in members.items():
+        if not name.startswith("_") or name in _PROTOCOLS:
+            yield name, value
+
+
+def _assigned(function: Any) -> Iterator[str]:
+    """Names of the attributes that a function sets."""
+    if inspect.isfunction(function):
+        steps = dis.get_instructions(function)
+        yield from (step.argval for step in steps if step.opname == "STORE_ATTR")
 
 
 def _describe(found: Any) -> Facts:
@@ -122,7 +157,10 @@ def _describe_class(found: Any, documented: dict[Any, str]) -> Facts:
         facts["bases"] = bases
     if hasattr(found, "_fields"):
         facts["unpacks"] = list(found._fields)
-    if hasattr(found, "_fields") or hasattr(found, "__dataclass_fields__"):
+    is_record = hasattr(found, "_fields") or hasattr(found, "__dataclass_fields__")
+    # The fields of replicated classes are their own affair; stored_objects.py covers their state.
+    is_replicated = found.__module__.startswith("quorate.objects.")
+    if (is_record and not is_replicated) or found.__name__ in _MADE_BY_USERS:
         facts["call"] = _signature(found)
     return facts
 
@@ -137,6 +175,26 @@ def _signature(found: Any) -> str:
         for parameter in inspect.signature(found).parameters.values()
     ]
     return str(inspect.Signature(parameters)).replace("Ellipsis", "...")
+
+
+def _plugin() -> Iterator[tuple[str, Facts]]:
+    parser, config = Mock(), Mock()
+    pytest_plugin.pytest_addoption(parser)
+    for call in parser.getgroup.return_value.addoption.call_args_list:
+        yield call.args[0], {} if "action" in call.kwargs else {"takes_value": True}
+    pytest_plugin.pytest_configure(config)
+    for call in config.addinivalue_line.call_args_list:
+        yield f"marker {call.args[1].partition('(')[0]}", {}
+    for name in dir(pytest_plugin):
+        if name.startswith("quorate_"):
+            yield f"fixture {name}", {}
+
+
+def _variables() -> Iterator[tuple[str, Facts]]:
+    """Those of ``_VARIABLES`` that the sources still name."""
+    files = Path(quorate.__file__).parent.rglob("*.py")
+    sources = b"".join(file.read_bytes() for file in files)
+    yield from ((name, {}) for name in _VARIABLES if f'"{name}"'.encode() in sources)
 
 
 # ---- the command line ----------------------------------------------------------------------------

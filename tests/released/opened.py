@@ -8,6 +8,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+from quorate.consensus.entry import Recovered
 from quorate.consensus.membership import Configuration
 from quorate.protocol.zookeeper import STAT
 from quorate.service.server import CoordinationServer, ServerSettings
@@ -24,21 +25,28 @@ _STEP_MS = 10
 _STEPS_MAX = 1_000
 
 
+def open_store(directory: Path) -> tuple[RealDisk, Store, Recovered]:
+    """Open a data directory as its node does; the caller closes store and disk."""
+    disk = RealDisk(directory)
+    identity = load_identity(disk)
+    assert identity is not None
+    store, recovered = Store.open(
+        disk,
+        node_id=identity.node_id,
+        cluster_id=identity.cluster_id,
+        new_directory_id=bytes(16),
+        settings=StorageSettings(segment_bytes=16 << 10),
+    )
+    return disk, store, recovered
+
+
 class OpenedNode:
     """One node: its store and its server."""
 
     def __init__(self, directory: Path) -> None:
-        self.disk = RealDisk(directory)
-        identity = load_identity(self.disk)
-        assert identity is not None
+        self.disk, self.store, recovered = open_store(directory)
+        identity = self.store.identity
         self.node_id = identity.node_id
-        self.store, recovered = Store.open(
-            self.disk,
-            node_id=identity.node_id,
-            cluster_id=identity.cluster_id,
-            new_directory_id=bytes(16),
-            settings=StorageSettings(segment_bytes=16 << 10),
-        )
         assert recovered.damage is None
         self.server = CoordinationServer(
             node_id=identity.node_id,

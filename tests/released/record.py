@@ -11,30 +11,56 @@ have programs and data like it.
     samples.json        messages between nodes and stored forms, hex by name (samples.py)
     *.zip               data directories, and a backup (stored.py)
     stored.json         what must be found in them
+    objects/            the same for replicated objects (stored_objects.py)
 """
 
 from __future__ import annotations
 
 import json
+import os
+import re
 import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+os.environ["QUORATE_PURE"] = "1"  # compiled functions have no signatures
 
 from released.answers import answers
 from released.offered import offered
 from released.samples import encoded_samples
 from released.stored import store
-from support.harness import Cluster
+from released.stored_objects import store_objects
+
+_INTERNAL = re.compile(
+    r"Hold\.(engine|contender)$|\.atexit$|Member\.node_id$|QuorateServer\.port$"
+    r"|MachineTest\.(advice|for_replay|why_invalid|processes|show)$"
+    r"|Recorder\.(invoke|ok|fail|unknown|history)$"
+)
+"""Members without an underscore that the manual does not show, and that may therefore change."""
+
+_SHOWN_FIELDS = re.compile(r"Counter\.value$|Item\.\w+$|Job\.(id|data|attempt|receipt)$")
+"""Of the classes in ``quorate.objects``; their other fields are not promised."""
 
 
 def promises() -> dict[str, Any]:
     """What this release offers to programs."""
-    with TemporaryDirectory() as name, Cluster(Path(name), 3, ["--log-format", "json"]) as cluster:
-        cluster.start()
-        return offered() | {"answers": answers(cluster, Path(name))}
+    found = offered()
+    with TemporaryDirectory() as name:
+        return found | {"names": documented(found["names"]), "answers": answers(Path(name))}
+
+
+def documented(names: dict[str, Any]) -> dict[str, Any]:
+    """The names that the manual shows, or leaves to ``help()``."""
+
+    def is_promised(path: str) -> bool:
+        is_member = path.rpartition(".")[0] in names
+        if is_member and path.startswith("quorate.objects.") and "call" not in names[path]:
+            return bool(_SHOWN_FIELDS.search(path))
+        return not _INTERNAL.search(path)
+
+    return {path: facts for path, facts in names.items() if is_promised(path)}
 
 
 def write(path: Path, found: dict[str, Any]) -> None:
@@ -50,13 +76,15 @@ def main() -> None:
     """Record the release named on the command line."""
     (name,) = sys.argv[1:]
     directory = Path(__file__).parent / name
-    if directory.exists():
-        sys.exit(f"{directory} exists, and a record is never written again")
-    directory.mkdir()
+    if (directory / "promises.json").exists():
+        sys.exit(f"{directory} is recorded, and a record is never written again")
+    directory.mkdir(exist_ok=True)  # the programs may have come first
     write(directory / "promises.json", promises())
     samples = {name: sample.hex() for name, sample in encoded_samples().items()}
     (directory / "samples.json").write_text(json.dumps(samples, indent=1) + "\n")
     write(directory / "stored.json", store(directory))
+    (directory / "objects").mkdir()
+    write(directory / "objects" / "expected.json", store_objects(directory / "objects"))
 
 
 if __name__ == "__main__":

@@ -8,15 +8,14 @@
 ``single`` and ``cluster`` have a snapshot and a log behind it. A client was connected when the
 nodes stopped, so its session and its ephemeral znodes are stored.
 
-The data contain the addresses between nodes. They are fixed for that reason, and only one test run
-on a machine can use them at a time (``alone``).
+The data contain the addresses between nodes, and nodes that open the data dial them. They are
+therefore addresses on which no test listens (``StoredCluster``); tests move the nodes to free ports
+(``MovedCluster``).
 """
 
 from __future__ import annotations
 
-import socket
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable
 from hashlib import sha256
 from pathlib import Path
 from shutil import rmtree
@@ -44,36 +43,37 @@ def peer_address(node_id: int) -> str:
     return f"127.83.0.{node_id}:2281"
 
 
-@contextmanager
-def alone() -> Iterator[None]:
-    """Wait until no other run on this machine uses the addresses in the data."""
-    with socket.socket() as guard:
+class MovedCluster(Cluster):
+    """Nodes with these ids, on free ports, as after a move to other machines."""
 
-        def is_free() -> bool:
-            try:
-                guard.bind(("127.83.0.255", 2281))
-            except OSError:
-                return False
-            return True
-
-        wait_until(is_free, 60, "another run has ended")
-        yield
-
-
-class StoredCluster(Cluster):
-    """Nodes with the fixed peer addresses that are in the data."""
-
-    def __init__(self, directory: Path, node_ids: tuple[int, ...]) -> None:
-        super().__init__(directory, 0)
+    def __init__(
+        self, directory: Path, node_ids: Iterable[int], options: Iterable[str] = ()
+    ) -> None:
+        super().__init__(directory, 0, [*OPTIONS, *options])
         for node_id in node_ids:
             self.add(node_id)
+        for node in self.nodes.values():
+            node.cluster = self.members
 
     def add(self, node_id: int) -> Node:
         """A further node; not started."""
         ports = free_ports(3)
         node = Node(node_id, self.directory / f"node-{node_id}", (ports[0], ports[1], ports[2]))
-        node.options = [*OPTIONS, "--peer-listen", peer_address(node_id)]  # the last one counts
+        node.options = list(self.options)
         self.nodes[node_id] = node
+        return node
+
+
+class StoredCluster(MovedCluster):
+    """Nodes with the fixed peer addresses that go into the data; for the recorder only."""
+
+    @property
+    def members(self) -> str:
+        return ",".join(f"{node_id}={peer_address(node_id)}" for node_id in self.nodes)
+
+    def add(self, node_id: int) -> Node:
+        node = super().add(node_id)
+        node.options += ["--peer-listen", peer_address(node_id)]  # the last one counts
         return node
 
 
@@ -149,7 +149,7 @@ def write_second_half(client: sync.Client) -> None:
 
 def store(directory: Path) -> dict[str, Any]:
     """Write all archives; returns the expected content of each."""
-    with TemporaryDirectory() as place, alone():
+    with TemporaryDirectory() as place:
         path = Path(place)
         restored = path / "restored"
         (restored / "node-1").mkdir(parents=True)
@@ -168,12 +168,11 @@ def _store_single(directory: Path, backup: Path) -> dict[str, Any]:
     """One node; its state at the backup is what is restored."""
     with StoredCluster(directory, (1,)) as cluster:
         node = cluster.nodes[1]
-        node.cluster = f"1={peer_address(1)}"
         cluster.start()
         with sync.connect(node.server, session_timeout_ms=SESSION_MS) as client:
             write_first_half(client, cluster.servers)
             before = _state(cluster)
-            _save(node, backup)
+            save(node, backup)
             write_second_half(client)
             after = _state(cluster)
             assert node.terminate() == 0
@@ -183,13 +182,11 @@ def _store_single(directory: Path, backup: Path) -> dict[str, Any]:
 def _store_cluster(directory: Path) -> dict[str, Any]:
     """Three nodes, of which one is lost and replaced."""
     with StoredCluster(directory, (1, 2, 3)) as cluster:
-        for node in cluster.nodes.values():
-            node.cluster = ",".join(f"{number}={peer_address(number)}" for number in (1, 2, 3))
         cluster.start()
         with sync.connect(cluster.servers, session_timeout_ms=SESSION_MS) as client:
             write_first_half(client, cluster.servers)
             for node in cluster.nodes.values():
-                _save(node, directory / f"{node.node_id}.backup")
+                save(node, directory / f"{node.node_id}.backup")
             lost = cluster.nodes.pop(3)
             lost.kill()
             rmtree(lost.data)
@@ -221,7 +218,7 @@ def _state(cluster: Cluster) -> dict[str, Any]:
     return {"zxid": int(zxid, 16), "digest": digest.strip(), **znodes}
 
 
-def _save(node: Node, path: Path) -> None:
+def save(node: Node, path: Path) -> None:
     """Have this node take a snapshot, and fetch it."""
     _run("snapshot", "save", str(path), "--admin", f"{HOST}:{node.admin_port}")
 
@@ -231,8 +228,10 @@ def _run(*arguments: str) -> None:
     assert done.returncode == 0, done.stderr
 
 
-def pack(directory: Path, archive: Path) -> None:
-    """Compress the data directories and backups below a directory into one file."""
+def pack(directory: Path, archive: Path, *further: str) -> None:
+    """Compress the data directories and backups below a directory, and further files of it."""
     with ZipFile(archive, "w", ZIP_DEFLATED) as packed:
         for path in sorted(directory.rglob("*.q")):  # LOCK is left out: it contains a process id
             packed.write(path, path.relative_to(directory))
+        for name in further:
+            packed.write(directory / name, name)

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 from zipfile import ZipFile
@@ -16,12 +17,14 @@ from click.testing import CliRunner
 import quorate
 from quorate.cli.main import cli
 from released.opened import OpenedNodes
-from released.stored import StoredCluster, alone, listing
+from released.stored import MovedCluster, listing
 
 HERE = Path(__file__).parent
 ARCHIVES = sorted(HERE.glob("*/*.zip"))
 NAMES = [f"{path.parent.name}-{path.stem}" for path in ARCHIVES]
+BACKUPS = [path for path in ARCHIVES if path.stem == "restored"]
 CONFIG = "/zookeeper/config"
+MEMBER = re.compile(r"server\.(\d+)=.*:([a-z]+)")
 
 
 def expected(archive: Path) -> Any:
@@ -50,7 +53,7 @@ def test_directories_of_a_release_open_whole(archive: Path, tmp_path: Path) -> N
     again.close()
 
 
-@pytest.mark.parametrize("archive", [path for path in ARCHIVES if path.stem == "restored"])
+@pytest.mark.parametrize("archive", BACKUPS, ids=lambda path: path.parent.name)
 def test_a_backup_of_a_release_can_be_restored(archive: Path, tmp_path: Path) -> None:
     """``quorate snapshot restore`` makes a directory with the state at the time of the backup."""
     backup, data = ZipFile(archive).extract("backup.q", tmp_path), tmp_path / "node-1" / "data"
@@ -69,13 +72,14 @@ def test_real_nodes_go_on_in_directories_of_a_release(archive: Path, tmp_path: P
     """Clients find every znode, ephemerals included, and sequential names go on."""
     ZipFile(archive).extractall(tmp_path)
     node_ids = tuple(int(path.name.removeprefix("node-")) for path in tmp_path.glob("node-*"))
-    with alone(), StoredCluster(tmp_path, node_ids) as cluster:
-        cluster.start()
+    with MovedCluster(tmp_path, node_ids) as cluster:
+        cluster.start(60)
         with quorate.connect_sync(cluster.servers, auth=("super", "test")) as client:
+            client.sync("/")
             found, then = listing(client), expected(archive)
             del then["zxid"], then["digest"]
-            members = found.pop(CONFIG)[0], then.pop(CONFIG)[0]  # a new leader may write it again
-            assert members[0].partition("version")[0] == members[1].partition("version")[0]
+            members = found.pop(CONFIG)[0], then.pop(CONFIG)[0]  # it soon has the new addresses
+            assert MEMBER.findall(members[0]) == MEMBER.findall(members[1]) != []
             assert found == then
             taken = max(path for path in then if path.startswith("/queue/"))
             assert client.create("/queue/q-", sequential=True) > taken

@@ -1,6 +1,11 @@
 """Whole programs, written with nothing but the pages of a release, work with this one.
 
 They are never edited. Each checks its own results, and exits with 0 if all are right.
+
+    NAME.py         a client; gets the addresses of a running cluster
+    test_NAME.py    a user's tests, for pytest
+    NAME.sh         starts its own nodes, on the 30 ports from ``BASE`` on
+    NAME/main.py    likewise, with its modules beside it
 """
 
 from __future__ import annotations
@@ -8,8 +13,11 @@ from __future__ import annotations
 import os
 import shlex
 import shutil
+import signal
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -17,8 +25,17 @@ import pytest
 from support.harness import Cluster, environment, quorate_command
 from support.ports import free_ports
 
-PROGRAMS = sorted(path for path in Path(__file__).parent.glob("*/programs/*") if path.is_file())
-SECONDS_MAX = 120
+HERE = Path(__file__).parent
+SECONDS_MAX = 240
+pytestmark = pytest.mark.process
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with Cluster(tmp_path_factory.mktemp("cluster"), 3) as running:
+        running.start(60)
+        running.wait_quiet_log()
+        yield running
 
 
 def run(program: Path, directory: Path, *arguments: str, **environ: str) -> None:
@@ -29,46 +46,62 @@ def run(program: Path, directory: Path, *arguments: str, **environ: str) -> None
     command.write_text(f'#!/bin/sh\nexec {shlex.join(quorate_command())} "$@"\n')
     command.chmod(0o755)
     path = f"{command.parent}{os.pathsep}{os.environ['PATH']}"
-    done = subprocess.run(
-        arguments,
-        cwd=directory,
-        env=environment() | {"PATH": path} | environ,
-        capture_output=True,
-        text=True,
-        timeout=SECONDS_MAX,
-        check=False,
-    )
-    assert done.returncode == 0, done.stdout[-5000:] + done.stderr[-5000:]
+    # A file, because nodes that a failed program leaves behind would keep a pipe open.
+    output = directory / "output"
+    with output.open("wb") as file:
+        process = subprocess.Popen(
+            arguments,
+            cwd=directory,
+            env=environment() | {"PATH": path} | environ,
+            stdin=subprocess.DEVNULL,
+            stdout=file,
+            stderr=file,
+            start_new_session=True,
+        )
+    try:
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(SECONDS_MAX)
+        code = process.returncode
+    finally:
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)  # the program, and the nodes that it started
+        process.wait()
+    assert code == 0, output.read_text(errors="replace")[-10_000:]
 
 
-def named(suffix: str, *, is_test: bool = False) -> pytest.MarkDecorator:
-    """The programs of all releases that end so."""
-    chosen = [
-        path
-        for path in PROGRAMS
-        if path.suffix == suffix and path.name.startswith("test_") == is_test
-    ]
+def named(pattern: str, *, is_test: bool = False) -> pytest.MarkDecorator:
+    """The programs of all releases with such a name."""
+    found = sorted(HERE.glob(f"*/programs/{pattern}"))
+    chosen = [path for path in found if path.name.startswith("test_") == is_test]
     assert chosen
-    return pytest.mark.parametrize("program", chosen, ids=lambda path: path.name)
+    names = [path.relative_to(HERE).as_posix().replace("/programs/", "-") for path in chosen]
+    return pytest.mark.parametrize("program", chosen, ids=names)
 
 
-@pytest.mark.process
-@named(".py")
+def base_port() -> str:
+    return str(free_ports(30)[0])
+
+
+@named("*.py")
 def test_clients_work_with_a_cluster(program: Path, cluster: Cluster, tmp_path: Path) -> None:
     """A program with a client, asyncio or not, gets from real nodes what its pages promised."""
     servers = {"QUORATE_SERVERS": cluster.servers}
     run(program, tmp_path, sys.executable, program.name, cluster.servers, **servers)
 
 
-@named(".py", is_test=True)
-def test_machines_of_users_are_tested_by_the_plugin(program: Path, tmp_path: Path) -> None:
-    """A user's own state machine passes, its bug is found, and its old scenario is replayed."""
+@named("*.py", is_test=True)
+def test_tests_of_users_pass_with_the_plugin(program: Path, tmp_path: Path) -> None:
+    """The fixtures pass a user's right code, and find the bugs in the wrong one."""
     run(program, tmp_path, sys.executable, "-m", "pytest", "-q", program.name)
 
 
-@pytest.mark.process
-@named(".sh")
+@named("*.sh")
 def test_operators_scripts_run(program: Path, tmp_path: Path) -> None:
-    """Commands, their options, output and exit codes, through a whole life of a cluster."""
-    base = str(free_ports(30)[0])
-    run(program, tmp_path, "sh", program.name, str(tmp_path), BASE=base)
+    """Commands have the options, output and exit codes that scripts rely on."""
+    run(program, tmp_path, "sh", program.name, str(tmp_path), BASE=base_port())
+
+
+@named("*/main.py")
+def test_programs_with_replicated_objects_run(program: Path, tmp_path: Path) -> None:
+    """Hosted objects and embedded members keep what was acknowledged, also when a node dies."""
+    run(program, tmp_path, sys.executable, program.name, BASE=base_port())

@@ -19,10 +19,10 @@ import pytest
 from released.answers import answers
 from released.breaks import breaks
 from released.offered import offered
-from support.harness import Cluster
 
 HERE = Path(__file__).parent
 RELEASES = sorted(path.parent.name for path in HERE.glob("*/promises.json"))
+NEWEST = "7f81bcd"  # it has every kind of promise
 
 
 def promised(release: str) -> Any:
@@ -42,19 +42,19 @@ def test_what_a_release_offered_is_offered_now(release: str, present: Any) -> No
 
 
 @pytest.mark.process
-def test_nodes_and_commands_answer_as_they_did(cluster: Cluster, tmp_path: Path) -> None:
-    """Every page, and every key of what is JSON, from three nodes."""
-    now = {"answers": answers(cluster, tmp_path)}
+def test_nodes_and_commands_answer_as_they_did(tmp_path: Path) -> None:
+    """Three nodes give every page, every key of what is JSON, and every code of a failure."""
+    now = {"answers": answers(tmp_path)}
     assert [words for release in RELEASES for words in breaks(promised(release), now)] == []
 
 
-KINDS = sorted(promised(RELEASES[0]))
+KINDS = sorted(promised(NEWEST))
 
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_name_that_is_gone_is_found(kind: str) -> None:
     """In each kind, and nothing else is reported; the changelog excuses events alone."""
-    then = promised(RELEASES[0])
+    then = promised(NEWEST)
     now = deepcopy(then)
     lost = sorted(then[kind])[len(then[kind]) // 2]
     del now[kind][lost]
@@ -80,6 +80,7 @@ BROKEN = {
     "an option is required": ("required", [], ["--force"]),
     "an argument is required": ("arguments", [0, 1], [1, 1]),
     "an exit code is not given": ("exit_codes", ["0", "7"], ["0"]),
+    "a failure has another code": ("code", 2, 1),
     "an action needs more": ("usage", "crash NODE", "crash NODE TIME"),
     "an action refuses a word": ("usage", "strike crash|kill", "strike crash"),
     "a word is refused": ("words", ["on", "off"], ["on"]),
