@@ -111,6 +111,7 @@ class Node:
         self.cluster = ""
         self.join = ""  # instead of ``cluster``: peer addresses of members
         self.timing: list[str] = []  # of a ``SteadyCluster``; ``options`` take precedence
+        self.program = quorate_command()
         self.options: list[str] = []
         self.files_max = 0  # most open files that the system gives it; 0: as many as us
         self.environ: dict[str, str] = {}
@@ -136,7 +137,8 @@ class Node:
     def start(self) -> None:
         assert self.process is None or self.process.poll() is not None
         self.directory.mkdir(parents=True, exist_ok=True)
-        command = quorate_command(
+        command = [
+            *self.program,
             *("serve", "--id", str(self.node_id), "--data", str(self.data)),
             *("--listen", self.server, "--peer-listen", f"{HOST}:{self.peer_port}"),
             *("--admin-listen", f"{HOST}:{self.admin_port}"),
@@ -144,7 +146,7 @@ class Node:
             *(("--join", self.join) if self.join else ()),
             *self.timing,
             *self.options,
-        )
+        ]
         if self.files_max:
             command = ["prlimit", f"--nofile={self.files_max}:{self.files_max}", *command]
         with (self.directory / "log").open("ab") as log:
