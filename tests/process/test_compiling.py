@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import fcntl
 import os
+import pkgutil
 import runpy
 import shutil
 import sys
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -95,3 +97,19 @@ def test_the_manifest_covers_constants_of_interpreted_modules(tmp_path: Path) ->
     assert build.manifest(package) == before
     (package / "node" / "memory.py").write_text("LOT: Final = 1\n")
     assert build.manifest(package) != before
+
+
+def test_no_interpreted_class_inherits_from_a_compiled_one() -> None:
+    """Creating such an object is a TypeError once the modules are compiled."""
+    compiled = {f"quorate.{name[:-3].replace('/', '.')}" for name in build.modules(Path(PACKAGE))}
+    names = {module.name for module in pkgutil.walk_packages([PACKAGE], "quorate.")} - compiled
+    heirs = [
+        f"{name}.{kind.__name__}"
+        for name in sorted(names)
+        if not name.endswith("__main__") and ".mutants." not in name  # mutants run the sources
+        for kind in vars(import_module(name)).values()
+        if isinstance(kind, type) and kind.__module__ == name
+        if not issubclass(kind, tuple)  # a named tuple stays an ordinary class
+        if any(base.__module__ in compiled for base in kind.__mro__)
+    ]
+    assert heirs == []

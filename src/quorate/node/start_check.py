@@ -49,16 +49,6 @@ class Finding(NamedTuple):
     exit_code: int = 0
 
 
-class _UsedDirectory(ReadOnlyDisk):
-    """A data directory that a node may be using.
-
-    Only files that are replaced as a whole can be read then, as the identity is.
-    """
-
-    def __init__(self, path: Path) -> None:
-        self.path = path
-
-
 def check_start(settings: NodeSettings) -> list[Finding]:
     """Run the checks up to the first that would fail start-up."""
     found: list[Finding] = []
@@ -108,7 +98,7 @@ class _Steps:
         """Describe the node that owns the directory, or what an empty one would become."""
         settings, path, identity = self._settings, self._settings.data, None
         if path.is_dir():
-            disk = _UsedDirectory(path)
+            disk = ReadOnlyDisk(path, may_be_used=True)
             refuse_foreign([file.name for file in path.iterdir() if file.name != LOCK_NAME])
             check_not_retired(disk)
             identity = load_identity(disk)

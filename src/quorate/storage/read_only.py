@@ -21,16 +21,19 @@ class ReadOnlyDisk:
 
     Args:
         path: a data directory.
+        may_be_used: accept the directory of a running node. Only files that are replaced as a
+            whole can be read then, as the identity is.
 
     Raises:
         UsageError: it is not a directory, or a node is using it now.
     """
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, may_be_used: bool = False) -> None:
         self.path = path
         if not path.is_dir():
             raise UsageError(f"{path} is not a directory; name a node's data directory or a copy")
-        _refuse_if_used(path)
+        if not may_be_used:
+            _refuse_if_used(path)
 
     def names(self) -> list[str]:
         """All file names, sorted, except LOCK and names that a node never creates."""

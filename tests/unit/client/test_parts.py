@@ -207,6 +207,7 @@ def test_every_error_says_whether_it_happened():
         {"ephemeral": True, "ttl_ms": 5},
         {"container": True, "sequential": True},
         {"ttl_ms": 0},
+        {"ttl_ms": 1e4},
     ],
 )
 def test_znodes_that_cannot_be_are_refused_in_words(options):

@@ -335,8 +335,7 @@ def create_part(
         raise UsageError("ephemeral, container and ttl_ms are mutually exclusive; pass one of them")
     if container and sequential:
         raise UsageError("containers cannot be sequential")
-    if ttl_ms is not None and not 0 < ttl_ms <= TTL_MS_MAX:
-        raise UsageError(f"ttl_ms is a number from 1 to {TTL_MS_MAX}, not {ttl_ms}")
+    _check_ttl(ttl_ms)
     opcode, flags = OpCode.CREATE2, _EPHEMERAL * ephemeral + _SEQUENTIAL * sequential
     if container:
         opcode, flags = OpCode.CREATE_CONTAINER, _CONTAINER
@@ -384,6 +383,11 @@ def expected_version(version: object) -> int:
     if isinstance(version, int) and ANY_VERSION <= version <= VERSION_MAX:
         return version
     raise UsageError(f"a version is a number such as Stat.version, not {version!r}")
+
+
+def _check_ttl(ttl_ms: object) -> None:
+    if ttl_ms is not None and not (isinstance(ttl_ms, int) and 0 < ttl_ms <= TTL_MS_MAX):
+        raise UsageError(f"ttl_ms is an integer from 1 to {TTL_MS_MAX}, not {ttl_ms!r}")
 
 
 def _checked_data(data: bytes) -> bytes:
