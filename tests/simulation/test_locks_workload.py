@@ -1,9 +1,11 @@
 """The locks workload: scripted cases for each rule, random runs, and its scenario syntax."""
 
 import re
+from contextlib import nullcontext
 
 import pytest
 
+from quorate.client.core.participants import Participants
 from quorate.errors import BadInput
 from quorate.simulation.judges.locks import LockJudge
 from quorate.simulation.mutants.locks import GROUP, SCRIPTED
@@ -15,19 +17,31 @@ from support import ROOT
 from support.seeded_runs import run_seed
 
 MUTANTS = {mutant.name: mutant for mutant in (*GROUP.mutants, *SCRIPTED.mutants)}
+LEADERLESS = "counts-hang-up-time-without-a-leader"  # violates no property, and has its own test
 
 TWO_HOLDERS = "no two sure holders"
 LEFT_BEHIND = "no contender is left behind"
 NO_TURN = "waiters get their turn"
 LEASE = "sessions outlast their leases"
 NO_ZNODE = "sure holders have their znode"
+WITHHELD = "lost locks are withheld"
 
 QUEUE = "1 0s lock /l hold=9s; 2 0.6s lock /l hold=9s"
 PERMITS = "1 0s lock /l permits=2 hold=9s; 2 0.6s lock /l permits=2 hold=9s; 3 1s lock /l permits=2"
+DELAYED = "1 0s lock /l hold=9s delay=1s; 2 0.6s lock /l"
+RESENT = (
+    "2 0s lock /l; 1 0s settings timeout=3s hangup=0s; 1 1s deafen for=0.1s; 1 1s lock /l; "
+    "1 1.05s reset; 1 1.05s lag by=100ms for=1s; at 1.5s fill 1; at 2.2s heal-disk 1"
+)
+LATECOMER = (
+    "duration 18s; 1 0s lock /l hold=9s delay=16s; 2 1s lock /l{option}; 1 2s kill for=20s; "
+    "at 3s jump-clock 1 1h; 3 17s lock /l{option}"
+)
 
 CASES = {
     "takes-over-without-listing": (TWO_HOLDERS, f"{QUEUE}; 3 1s lock /l; 2 2s release /l"),
     "writes-beside-readers": (TWO_HOLDERS, "1 0s lock /l shared hold=2s; 2 1s lock /l"),
+    "reads-beside-a-writer": (TWO_HOLDERS, "1 0s lock /l hold=2s; 2 1s lock /l shared"),
     "grants-a-permit-too-many": (TWO_HOLDERS, PERMITS),
     "watches-one-holder-of-a-semaphore": (NO_TURN, f"{PERMITS}; 1 2s release /l"),
     "waits-for-foreign-znodes": (NO_TURN, "1 0s lock /l; 1 0.6s litter /l; 2 1s lock /l"),
@@ -47,6 +61,8 @@ CASES = {
     ),
     "forgets-a-cancelled-wait": (LEFT_BEHIND, f"{QUEUE} wait=0.5s"),
     "forgets-a-lost-hold": (LEFT_BEHIND, f"{QUEUE}; 1 1s reset for=470ms"),
+    "holds-after-closing": (NO_ZNODE, f"{QUEUE}; 1 1s deafen for=1s; 1 1s close"),
+    "trusts-the-refusal-of-a-resent-create": (LEFT_BEHIND, RESENT),
     "releases-only-once": (
         LEFT_BEHIND,
         f"1 0s settings request=0.2s; {QUEUE}; 1 1s reset for=0.3s; 1 1s release /l",
@@ -59,10 +75,11 @@ CASES = {
         "guards refuse late writes",
         f"{QUEUE} guarded; 1 1s release /l; 1 1.5s lock /l; 1 2s delete /l",
     ),
-    "skips-the-lock-delay": (
-        "lost locks are withheld",
-        "1 0s lock /l hold=9s delay=1s; 2 0.6s lock /l; 1 1s kill for=9s",
-    ),
+    "skips-the-lock-delay": (WITHHELD, f"{DELAYED}; 1 1s kill for=9s"),
+    "holds-without-a-delay-marker": (WITHHELD, f"{DELAYED}; 1 1s kill for=9s"),
+    "takes-a-loss-for-a-release": (WITHHELD, f"{DELAYED}; 1 1s reset for=470ms"),
+    "times-the-delay-of-a-living-holder": (WITHHELD, f"{DELAYED}; 1 2s kill for=9s"),
+    "shortens-the-delay-of-a-waiter": (WITHHELD, LATECOMER.format(option="")),
     "delays-after-a-release": (LEFT_BEHIND, "1 0s lock /l delay=9s; 2 0.6s lock /l"),
     "holds-beyond-its-lease": (NO_ZNODE, f"{QUEUE}; 1 1s pause for=3s"),
     "never-renews-its-lease": ("only faults end a hold", "1 0s lead /l hold=9s"),
@@ -134,7 +151,7 @@ def broken_by(name, script):
     return verdict.broken.name
 
 
-@pytest.mark.parametrize("name", MUTANTS)
+@pytest.mark.parametrize("name", [name for name in MUTANTS if name != LEADERLESS])
 def test_each_rule_is_needed(name):
     """The rule's scenario passes with the rule and violates the expected property without it."""
     expected, script = CASES[name]
@@ -148,6 +165,20 @@ def test_a_wrong_lease_leads_to_two_holders(name, monkeypatch):
     for check in (NO_ZNODE, LEASE):
         monkeypatch.setattr(LockJudge, check.replace(" ", "_"), lambda *_: None)
     assert broken_by(name, CASES[name][1]) == TWO_HOLDERS
+
+
+@pytest.mark.parametrize("is_mutated", [False, True])
+def test_a_session_outlasts_a_reset_while_there_is_no_leader(is_mutated, monkeypatch):
+    """Its client cannot resume it then, and would lose it if that time counted."""
+    expired, end_session = [], Participants.end_session
+    monkeypatch.setattr(Participants, "end_session", lambda self: expired.append(end_session(self)))
+    script = (
+        "nodes 3; 1 0s settings timeout=9s; 1 0s lock /l; at 2s isolate 1; at 2s isolate 2; "
+        "1 3s reset; at 4s heal"
+    )
+    with MUTANTS[LEADERLESS].applied() if is_mutated else nullcontext():
+        passed(scenario(script))
+    assert bool(expired) is is_mutated
 
 
 def test_the_fenced_store_refuses_a_paused_holder(monkeypatch):
@@ -167,11 +198,7 @@ def test_the_delays_of_dead_readers_run_together():
 @pytest.mark.parametrize("option", ["", " shared"])
 def test_a_latecomer_does_not_shorten_the_delay_of_a_waiter(option):
     """The service's date jumps forward during the delay, as it does after a restart."""
-    script = (
-        f"duration 18s; 1 0s lock /l hold=9s delay=16s; 2 1s lock /l{option}; 1 2s kill for=20s; "
-        f"at 3s jump-clock 1 1h; 3 17s lock /l{option}"
-    )
-    assert passed(scenario(script)).figures["grants"] == 3
+    assert passed(scenario(LATECOMER.format(option=option))).figures["grants"] == 3
 
 
 def test_callers_that_never_wait_get_the_lock_after_the_delay():
@@ -183,11 +210,7 @@ def test_callers_that_never_wait_get_the_lock_after_the_delay():
 
 def test_a_create_that_a_full_disk_refuses_when_resent_leaves_no_znode():
     """The refusal says nothing about the first sending, which took effect."""
-    script = (
-        "2 0s lock /l; 1 0s settings timeout=3s hangup=0s; 1 1s deafen for=0.1s; 1 1s lock /l; "
-        "1 1.05s reset; 1 1.05s lag by=100ms for=1s; at 1.5s fill 1; at 2.2s heal-disk 1"
-    )
-    assert passed(scenario(script)).figures["grants"] == 2
+    assert passed(scenario(RESENT)).figures["grants"] == 2
 
 
 def test_a_contender_ends_a_long_backoff():

@@ -2,9 +2,9 @@
 
 Most need only the faults of clients, which the workload injects by itself.
 
-Rules that only save time, or that matter only on ZooKeeper and older nodes, have no mutant: half a
-lease before a grant, a second proof after a lapse, ``sync`` before a search, and stopping hang-up
-timers while there is no leader.
+Some rules need ZooKeeper, a node that lags, or one exact order of replies. Their mutants are in
+``tests/simulation/mutants/test_lock_rules.py``, where the test plays the service. Those of the
+asyncio client are in ``tests/process/test_hold_rules.py``.
 """
 
 from __future__ import annotations
@@ -19,10 +19,11 @@ from quorate.client.core.lease import Lease
 from quorate.client.core.participant import Participant, Stage, Steps
 from quorate.client.core.participants import Participants
 from quorate.client.core.session import SessionCore
+from quorate.client.core.traffic import Traffic
 from quorate.client.errors import SessionExpired
 from quorate.client.values import EventKind
 from quorate.errors import QuorateError
-from quorate.protocol.recipe_layout import SHARED, Place
+from quorate.protocol.recipe_layout import EXCLUSIVE, SHARED, Place, marker_of, queue
 from quorate.protocol.zookeeper import REPLY_HEADER, Xid
 from quorate.service import service
 from quorate.service.batch import Expire
@@ -68,6 +69,14 @@ def writes_beside_readers(patches: Patches) -> None:
         return [place for place in original(self, names) if place.label != SHARED]
 
     original = patches.put(ContenderCore, "_ahead", ahead)
+
+
+@GROUP.mutant("ZooKeeper §2.4")
+def reads_beside_a_writer(patches: Patches) -> None:
+    """A shared contender waits for the exclusive ones ahead, whether they hold or wait."""
+    original: Any = patches.put(
+        ContenderCore, "_ahead", lambda self, names: [] if self.shared else original(self, names)
+    )
 
 
 @GROUP.mutant(_LOCKS)
@@ -166,6 +175,29 @@ def forgets_a_lost_hold(patches: Patches) -> None:
     )
 
 
+@GROUP.mutant(_LOCKS)
+def holds_after_closing(patches: Patches) -> None:
+    """A client ends its holds before it asks the service to close its session."""
+
+    def close(self: SessionCore, now_ms: int) -> None:
+        with Patches() as meanwhile:
+            meanwhile.put(Participants, "end", lambda *_: None)
+            original(self, now_ms)
+
+    original = patches.put(SessionCore, "close", close)
+
+
+@SCRIPTED.mutant(_LOCKS)
+def trusts_the_refusal_of_a_resent_create(patches: Patches) -> None:
+    """A full disk's refusal of a resent create says nothing about the first sending."""
+
+    def finish_with(self: Traffic, request: requests.Request[Any], *rest: Any) -> None:
+        request.sendings = 1
+        original(self, request, *rest)
+
+    original = patches.put(Traffic, "_finish_with", finish_with)
+
+
 @GROUP.mutant(_LOCKS, faults=("disk",), clients=8)
 def releases_only_once(patches: Patches) -> None:
     """A release is retried until the znode is gone."""
@@ -203,6 +235,60 @@ def skips_the_lock_delay(patches: Patches) -> None:
 
     def end_of_delay(self: ContenderCore, marker: Place, *rest: Any) -> Any:
         return original(self, marker._replace(delay_ms=0), *rest)
+
+    original = patches.put(ContenderCore, "_end_of_delay", end_of_delay)
+
+
+@GROUP.mutant("Chubby §2.4")
+def holds_without_a_delay_marker(patches: Patches) -> None:
+    """A contender with a delay writes its marker before it holds."""
+
+    def confirm(self: ContenderCore) -> Steps[bool]:
+        delay_ms, self.delay_ms = self.delay_ms, 0
+        try:
+            return bool((yield from original(self)))
+        finally:
+            self.delay_ms = delay_ms
+
+    original = patches.put(ContenderCore, "_confirm", confirm)
+
+
+@GROUP.mutant("Chubby §2.4")
+def takes_a_loss_for_a_release(patches: Patches) -> None:
+    """A holder that has lost its lock leaves its delay marker in place."""
+
+    def delete_own(self: ContenderCore) -> Steps[None]:
+        if self.lost and self.delay_ms:
+            yield from self._delete(marker_of(self._name, self.delay_ms))
+        yield from original(self)
+
+    original = patches.put(ContenderCore, "_delete_own", delete_own)
+
+
+@GROUP.mutant("Chubby §2.4")
+def times_the_delay_of_a_living_holder(patches: Patches) -> None:
+    """A delay begins only when the holder's znode is gone."""
+
+    def ahead(self: ContenderCore, names: list[str]) -> list[Place]:
+        places: list[Place] = original(self, names)
+        blocking = {place.name for place in places}
+        markers = [
+            place
+            for place in queue(names, EXCLUSIVE, SHARED)
+            if place.delay_ms and place.name.rpartition(".")[0] in blocking
+        ]
+        return sorted(places + markers)
+
+    original = patches.put(ContenderCore, "_ahead", ahead)
+
+
+@SCRIPTED.mutant(_LOCKS)
+def shortens_the_delay_of_a_waiter(patches: Patches) -> None:
+    """A latecomer does not rely on the service's date while an earlier waiter times the delay."""
+
+    def end_of_delay(self: ContenderCore, marker: Place, *rest: Any) -> Any:
+        self._adjacent.add(marker.name)
+        return original(self, marker, *rest)
 
     original = patches.put(ContenderCore, "_end_of_delay", end_of_delay)
 
@@ -296,6 +382,18 @@ def shortens_the_hang_up_timeout(patches: Patches) -> None:
         original(self, session_id, connection, timeout_ms // 2)
 
     original = patches.put(HangupTimers, "start", start)
+
+
+@SCRIPTED.mutant(_SESSIONS)
+def counts_hang_up_time_without_a_leader(patches: Patches) -> None:
+    """Hang-up timers stand still while there is no leader, because no client can resume then."""
+
+    def tick(self: ClientService, now_ms: int) -> None:
+        if self._unserved_since_ms is not None:
+            self._close_abandoned_sessions(now_ms - self.now_ms)
+        original(self, now_ms)
+
+    original = patches.put(ClientService, "tick", tick)
 
 
 @GROUP.mutant(_SESSIONS)
