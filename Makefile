@@ -1,4 +1,4 @@
-# `make up` runs a three-node cluster, `make test` tests everything. Both first set up what they
+# `make up` runs a three-node cluster, `make test` tests it. Both first set up what they
 # need in .venv; when that is done, both start at once. Needed: Python 3.11 or newer with venv, pip.
 #
 #   PYTHON=python3.12    which Python to make .venv from (default: the quickest one here)
@@ -11,23 +11,28 @@ VENV := .venv
 BIN  := $(VENV)/bin
 PIP  := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 PURE := not process and not conformance
+QUICK := tests/unit tests/consensus --ignore tests/unit/property --ignore tests/unit/simulation
 
-.PHONY: help up compiled wheel test lint types unit process conformance applications browser acceptance bench bench-peers promtool clean
+.PHONY: help up compiled wheel quick test test-long lint types unit process conformance \
+	newest-python applications browser generated acceptance bench bench-peers promtool clean
 .DELETE_ON_ERROR:
 
 help:
 	@echo "make up            a three-node cluster on this machine, until Ctrl-C"
 	@echo "make compiled      compile the request path: a third less CPU from the next start on"
 	@echo "make wheel         a wheel with compiled modules, in dist"
-	@echo "make test          lint, types, import contracts and all tests"
+	@echo "make quick         while editing: ruff, unit tests and the papers' rules, in a minute"
+	@echo "make test          before a commit: lint, types and every mechanism, in five minutes"
+	@echo "make test-long     the rest: all seeds, compiled nodes, faults, other people's clients"
 	@echo "make lint          ruff and the import contracts"
 	@echo "make types         mypy"
-	@echo "make unit          tests without processes, two at a time"
+	@echo "make unit          all tests without processes"
 	@echo "make process       tests that start real nodes"
 	@echo "make conformance   other people's clients against real nodes"
 	@echo "make applications  install Patroni, ClickHouse, Solr and clients for these tests"
 	@echo "make browser       install Debian's Chromium for the tests of the HTML pages"
-	@echo "make acceptance    write docs/acceptance.md again from the tests"
+	@echo "make newest-python install quorate, compiled, on the newest Python, for the tests"
+	@echo "make generated     write the blocking client and the generated pages again"
 	@echo "make promtool      fetch what checks the alert rules (Debian, Ubuntu; 19 MB)"
 	@echo "make bench         quorate beside ZooKeeper, etcd and Redis on this machine, in ten minutes"
 	@echo "make bench-peers   install these three from Debian's packages, without their services"
@@ -41,10 +46,12 @@ $(VENV)/.run: pyproject.toml
 
 $(VENV)/.test: pyproject.toml | $(VENV)/.run
 	@echo "installing what the tests need"
-	@$(PIP) -e '.[test,conformance]' || { \
-	  echo "the extra 'conformance' cannot be installed here: kazoo's suite will be skipped" >&2; \
-	  $(PIP) -e '.[test]'; }
+	@$(PIP) -e '.[test]'
 	@touch $@
+
+$(VENV)/.conformance: $(VENV)/.test
+	@$(PIP) -e '.[test,conformance]' && touch $@ || \
+	  echo "the extra 'conformance' cannot be installed here: kazoo's suite will be skipped" >&2
 
 # The modules on the request path. Nodes use them as long as they match the sources: sources.py.
 compiled: $(VENV)/.run
@@ -62,6 +69,21 @@ up: $(VENV)/.run
 
 # ---- testing ------------------------------------------------------------------------------------
 
+# Which test is in which tier: tests/support/tiers.py.
+
+quick: $(VENV)/.test
+	$(BIN)/ruff check .
+	$(BIN)/ruff format --check .
+	$(BIN)/pytest -q -n logical --tier short -m "$(PURE)" $(QUICK) $(TESTS)
+
+test: lint types
+	$(BIN)/pytest -q -n auto --tier short $(TESTS)
+
+test-long: $(VENV)/.conformance
+	@if command -v cc > /dev/null; then $(MAKE) --no-print-directory -j2 wheel newest-python; \
+	else echo "no C compiler here: nodes run the sources, and the wheel is not tested" >&2; fi
+	$(BIN)/pytest -q -n auto --tier long $(TESTS)
+
 lint: $(VENV)/.test
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
@@ -71,21 +93,16 @@ types: $(VENV)/.test
 	$(BIN)/mypy
 
 unit: $(VENV)/.test
-	$(BIN)/pytest -q -n 2 -m "$(PURE)" $(TESTS)
+	$(BIN)/pytest -q -n logical -m "$(PURE)" $(TESTS)
 
-process: $(VENV)/.test compiled
-	$(BIN)/pytest -q -m process $(TESTS)
+process: $(VENV)/.conformance compiled
+	$(BIN)/pytest -q -n auto -m process $(TESTS)
 
-conformance: $(VENV)/.test compiled
-	$(BIN)/pytest -q -m conformance $(TESTS)
+conformance: $(VENV)/.conformance compiled
+	$(BIN)/pytest -q -n auto -m conformance $(TESTS)
 
-test: $(VENV)/.test compiled
-	$(BIN)/ruff check .
-	$(BIN)/ruff format --check .
-	$(BIN)/mypy
-	$(BIN)/lint-imports
-	$(BIN)/pytest -q -n 2 -m "$(PURE)" $(TESTS)
-	$(BIN)/pytest -q -m "process or conformance" $(TESTS)
+newest-python: $(VENV)/.run
+	@$(BIN)/python tools/newest_python.py
 
 # Only the one program out of Debian's package: installing that would start a service, and bring
 # fonts and scripts. Tests that need promtool are skipped where it is not.
@@ -102,6 +119,10 @@ applications: | $(VENV)/.run
 
 browser:
 	@deploy/install_packages chromium fonts-dejavu-core
+
+generated: acceptance
+	for tool in sync_twin known_bugs_page metrics_page simulation_page; do \
+	  $(BIN)/python tools/$$tool.py || exit; done
 
 acceptance: $(VENV)/.test
 	$(BIN)/python tools/acceptance.py --write

@@ -19,7 +19,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 OLDEST = (3, 11)
-NAMES = ("python3", "python3.14", "python3.13", "python3.12", "python3.11")
+NAMES = ("python3", "python3.15", "python3.14", "python3.13", "python3.12", "python3.11")
 PLACES = ("/usr/local/bin", "/usr/bin")
 QUICKER = 1.2
 PAIRS = 6

@@ -8,7 +8,6 @@ them; nodes that tests start run what ``make compiled`` made, if it is there. An
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
 
 import pytest
 from hypothesis import settings
@@ -22,6 +21,8 @@ if os.environ.setdefault(VARIABLE, "1"):  # for processes that are started from 
 # pytest --hypothesis-profile default
 settings.load_profile("ci")
 
+pytest_plugins = ["support.tiers", "support.failures"]
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
@@ -29,15 +30,3 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="write what trace stories give now into their files, instead of comparing",
     )
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
-    """Write the page of a simulated run that fails a test, while the test's patches still apply."""
-    try:
-        return (yield)
-    except Exception as error:
-        from support.seeded_runs import add_page
-
-        add_page(error, item.config.rootpath / "build" / "failures", item.name)
-        raise

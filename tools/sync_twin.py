@@ -17,7 +17,7 @@ ROOT = Path(__file__).resolve().parents[1]
 SOURCE = ROOT / "src" / "quorate" / "client"
 RECIPES = sorted(f"recipes/{path.name}" for path in (SOURCE / "recipes").glob("*.py"))
 NAMES = ("client.py", "transaction.py", "watch.py", *RECIPES)
-HEAD = "# Written by tests/tidy/sync_twin.py from client/{name}: change that one.\n"
+HEAD = "# Written by tools/sync_twin.py from client/{name}: change that one.\n"
 
 RULES = (
     (r"    def __await__.*\n.*\n\n", ""),

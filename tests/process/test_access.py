@@ -15,7 +15,7 @@ from quorate.cli.dev_authority import DevAuthority
 from support.harness import PATIENCE, Cluster, started, wait_until
 from support.ports import HOST, free_ports
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.short]
 
 
 def client(port: int, **how: Any) -> contextlib.AbstractContextManager[KazooClient]:

@@ -28,6 +28,7 @@ from support.workloads import FailoverWriter, client
 pytestmark = pytest.mark.process
 
 
+@pytest.mark.short
 def test_whatever_one_client_says_the_others_are_served(tmp_path: Path) -> None:
     """Each kind of nonsense gets what it should from a real node, and a writer sees no error."""
     with Cluster(tmp_path, size=1) as cluster:

@@ -46,6 +46,7 @@ def ensemble(
         yield servers
 
 
+@pytest.mark.short
 def test_zk_1_every_operation(ensemble: Ensemble) -> None:
     """Each call does what it says, and each refusal is an exception of its own (ZK-1)."""
 
@@ -134,6 +135,7 @@ async def guard_access(client: Client) -> None:
         await client.set_acl("/mine", entries, version=stat.aversion)
 
 
+@pytest.mark.short
 def test_watches_tell_everything_in_order(ensemble: Ensemble) -> None:
     """A znode's watch and a subtree's, side by side on one path (ZK-7)."""
 
@@ -159,6 +161,7 @@ def test_watches_tell_everything_in_order(ensemble: Ensemble) -> None:
     asyncio.run(story())
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("victim", ["its own node", "the leader"])
 def test_zk_6_no_write_is_lost_or_doubled_over_kills(ensemble: Ensemble, victim: str) -> None:
     """Every success is there once, every other write at most once, and no change goes untold.
@@ -303,6 +306,7 @@ async def drain_all(watch: quorate.client.Watch) -> list[quorate.Event]:
     return [event async for event in watch]
 
 
+@pytest.mark.short
 def test_one_session_for_threads(ensemble: Ensemble) -> None:
     """The blocking client: the same calls, from many threads, and a clean end."""
     hosts = ensemble.hosts.replace("127.0.0.1", "localhost")  # a name with two addresses
@@ -322,6 +326,7 @@ def test_one_session_for_threads(ensemble: Ensemble) -> None:
         client.get("/a")
 
 
+@pytest.mark.short
 def test_tls_with_certificates_on_both_sides(tmp_path: Path) -> None:
     """A context of Python's own is all it takes; without a certificate the reason is told."""
     authority = DevAuthority(tmp_path / "certs")

@@ -56,6 +56,7 @@ def run(server, program):
     return done.stdout.split()
 
 
+@pytest.mark.short
 def test_a_forked_child_is_told_and_leaves_its_parent_alone(server):
     """It can leave the blocks that it inherited, and open a client of its own."""
     program = """
@@ -76,6 +77,7 @@ def test_a_forked_child_is_told_and_leaves_its_parent_alone(server):
     assert run(server, program) == ["True", "False", "None", "True", "True"]
 
 
+@pytest.mark.short
 def test_only_a_session_with_recipes_ends_with_its_process(server, client):
     """Even if a forked child lives on; other sessions last for their timeout."""
     program = """
@@ -99,6 +101,7 @@ def test_only_a_session_with_recipes_ends_with_its_process(server, client):
     assert client.lock("/kept").try_acquire() is None
 
 
+@pytest.mark.short
 def test_a_signal_handler_may_use_and_close_the_client(server):
     """Wherever it interrupts the main thread's own calls."""
     program = """
@@ -125,6 +128,7 @@ def test_a_signal_handler_may_use_and_close_the_client(server):
     assert run(server, program) == ["400"]
 
 
+@pytest.mark.short
 def test_ctrl_c_during_a_wait_leaves_no_contender(server):
     """The client goes on working."""
     program = """
@@ -142,6 +146,7 @@ def test_ctrl_c_during_a_wait_leaves_no_contender(server):
     assert run(server, program) == ["1"]
 
 
+@pytest.mark.short
 @pytest.mark.skipif(find_spec("gevent") is None, reason="gevent is not installed")
 def test_blocking_clients_work_under_gevent(server):
     """Several at once, and a greenlet that waits for a lock lets the holder run."""

@@ -85,6 +85,7 @@ async def for_ever():
 # ---- locks ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.short
 @with_two_clients
 async def test_ch_2_fences_and_versions_only_grow(ann, bob):
     """Holders never overlap, and fences and versions rise, also after a path is recreated."""
@@ -115,6 +116,7 @@ async def test_ch_2_fences_and_versions_only_grow(ann, bob):
     assert len(ann._engine.core.watching) == len(ann._engine.core.participants) == 0
 
 
+@pytest.mark.short
 @with_two_clients
 async def test_ch_3_locks_are_shared_or_exclusive_and_advisory(ann, bob):
     """Readers hold together and do not overtake a writer; even they need CREATE permission."""
@@ -134,6 +136,7 @@ async def test_ch_3_locks_are_shared_or_exclusive_and_advisory(ann, bob):
             await ann.lock(path, shared=True).acquire()
 
 
+@pytest.mark.short
 @with_two_clients
 async def test_ch_4_a_late_write_of_the_old_holder_is_refused(ann, bob):
     """By the service, for the holder and for a third party, and by comparing fences."""
@@ -304,6 +307,7 @@ async def test_closing_ends_holds_and_waits(ann, bob):
     await hold.release()
 
 
+@pytest.mark.short
 @with_two_clients
 async def test_a_semaphore_admits_as_many_as_it_has_permits(ann, bob):
     """Any holder's release admits the next, and a different number is an error."""
@@ -322,6 +326,7 @@ async def test_a_semaphore_admits_as_many_as_it_has_permits(ann, bob):
 # ---- the other recipes ---------------------------------------------------------------------------
 
 
+@pytest.mark.short
 @with_two_clients
 async def test_ch_11_a_primary_is_elected_announced_and_replaced(ann, bob):
     """Observers learn each leader's address and fence; a deposed leader stands again."""
@@ -359,6 +364,7 @@ async def test_work_that_fails_resigns_and_raises(ann, bob):
     assert await ann.election("/e").leader() is None
 
 
+@pytest.mark.short
 @with_two_clients
 async def test_a_barrier_opens_for_whole_groups_again_and_again(ann, bob):
     """A party that gave up does not count, and no party gets a round ahead."""
@@ -386,6 +392,7 @@ async def test_a_barrier_opens_for_whole_groups_again_and_again(ann, bob):
     await asyncio.gather(first, bob.barrier("/b", parties=2).wait())
 
 
+@pytest.mark.short
 @with_two_clients
 async def test_ch_10_members_come_and_go_with_their_clients(ann, bob):
     """Observers hear of it, a deleted member returns, and a holder sees conflicting requests."""
@@ -442,6 +449,7 @@ async def test_ch_7_follow_never_goes_back_and_reaches_the_last_value(ann, bob):
     assert versions == sorted(set(versions))
 
 
+@pytest.mark.short
 @with_two_clients
 async def test_a_counter_loses_no_addition(ann, bob):
     """Every caller gets a number of its own."""
@@ -453,6 +461,7 @@ async def test_a_counter_loses_no_addition(ann, bob):
         await ann.counter("/a/n").add(1)
 
 
+@pytest.mark.short
 def test_a_transaction_reports_what_it_created(blocking):
     """The Stat is the one that a read gives."""
     blocking.ensure("/")
@@ -501,6 +510,7 @@ def test_a_thread_is_told_of_a_loss(blocking):
     assert blocking.election("/e").run(work) == 3
 
 
+@pytest.mark.short
 def test_locks_exclude_kazoos_on_the_same_path(blocking, kazoo):
     """Threads of both libraries take turns; readers share; the counter is the same too."""
     blocking.ensure("/l")

@@ -57,6 +57,7 @@ def test_a_fork_ends_with_its_time():
         assert one.recv(1) == b""
 
 
+@pytest.mark.short
 def test_outcomes_do_not_depend_on_the_number_of_jobs(tmp_path):
     """Two forks at a time give what this process gives."""
     clusters = [QuorateCluster("test", 3, None, tmp_path, jobs=jobs) for jobs in (0, 2)]
@@ -65,6 +66,7 @@ def test_outcomes_do_not_depend_on_the_number_of_jobs(tmp_path):
     assert [outcome.seed for outcome in forked] == [0, 1, 2]
 
 
+@pytest.mark.short
 def test_other_processes_find_lambdas_and_local_classes(report):
     """Closures come along, and two lambdas on one line are told apart."""
     shards = 1000

@@ -99,6 +99,7 @@ def test_the_manifest_covers_constants_of_interpreted_modules(tmp_path: Path) ->
     assert build.manifest(package) != before
 
 
+@pytest.mark.short
 def test_no_interpreted_class_inherits_from_a_compiled_one() -> None:
     """Creating such an object is a TypeError once the modules are compiled."""
     compiled = {f"quorate.{name[:-3].replace('/', '.')}" for name in build.modules(Path(PACKAGE))}

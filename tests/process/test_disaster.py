@@ -17,6 +17,7 @@ def members_of(cluster: Cluster) -> list[str]:
     return ["--cluster", cluster.members]
 
 
+@pytest.mark.short
 def test_a_backup_taken_under_load_becomes_a_new_cluster(tmp_path: Path) -> None:
     """Everything written before is in it; all members of the new cluster begin with it."""
     backup = tmp_path / "backup.q"
@@ -55,6 +56,7 @@ def test_a_backup_taken_under_load_becomes_a_new_cluster(tmp_path: Path) -> None
         assert page["zxid"] > 50
 
 
+@pytest.mark.short
 def test_a_lost_majority_is_recovered_from_one_directory(tmp_path: Path) -> None:
     """Two of three are gone: nothing without --force, then a new cluster of one with the data."""
     with SteadyCluster(tmp_path / "old") as old:

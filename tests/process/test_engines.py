@@ -11,6 +11,7 @@ from support.workloads import client
 pytestmark = pytest.mark.process
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("engine", ["paxos", "zab"])
 def test_pl_10_writes_survive_a_crash_a_silence_and_a_transfer(tmp_path, engine):
     """The leader is killed, stopped and deposed, and the others go on."""

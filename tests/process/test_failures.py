@@ -22,6 +22,7 @@ GAP_MS_MAX = ELECTION_SECONDS * 1000 / 2
 PATIENT_STOP = ("--drain-timeout", "10m")
 
 
+@pytest.mark.short
 def test_losing_the_leader_is_invisible_on_surviving_nodes(tmp_path: Path) -> None:
     """kill -9 of the leader: a client on a follower sees no error and waits for no timeout."""
     gaps, errors = measure_failovers(tmp_path, times=3, election_seconds=ELECTION_SECONDS)
@@ -29,6 +30,7 @@ def test_losing_the_leader_is_invisible_on_surviving_nodes(tmp_path: Path) -> No
     assert max(gaps) < GAP_MS_MAX
 
 
+@pytest.mark.short
 def test_ra_10_leadership_moves_on_request_without_a_gap(tmp_path: Path) -> None:
     """RA-10: asked through the admin API, leadership moves; a client on a follower sees nothing."""
     gaps, errors = measure_failovers(
@@ -62,6 +64,7 @@ def test_a_hung_leader_is_replaced_and_comes_back_as_follower(tmp_path: Path) ->
         assert cluster.leader() is not hung
 
 
+@pytest.mark.short
 def test_no_acknowledged_write_is_lost_and_none_applied_twice(tmp_path: Path) -> None:
     """RA-4: after kill -9 of all nodes under load, everything acknowledged is there, once."""
     results: list[RoundResult] = []
@@ -139,6 +142,7 @@ def _throw(port: int, rubbish: bytes) -> None:
             return
 
 
+@pytest.mark.short
 def test_a_failed_disk_stops_the_node_and_the_others_go_on(tmp_path: Path) -> None:
     """When a write fails, the node exits with 4 and says so; nobody else notices."""
     with SteadyCluster(tmp_path, options=["--segment-size", "4MiB"]) as cluster:

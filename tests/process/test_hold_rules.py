@@ -15,7 +15,7 @@ from quorate.client.recipes.lock import Lock
 from quorate.client.transaction import Transaction
 from quorate.testing import QuorateServer
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.short]
 
 
 @pytest.fixture(scope="module")

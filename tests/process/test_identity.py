@@ -22,6 +22,7 @@ from support.workloads import client
 pytestmark = pytest.mark.process
 
 
+@pytest.mark.short
 def test_a_wiped_node_is_refused_by_the_others_and_stops(tmp_path: Path) -> None:
     """PL-4: a node that lost its disk must not vote again under its old id."""
     with SteadyCluster(tmp_path) as cluster:
@@ -118,6 +119,7 @@ def test_wrong_settings_exit_with_2(
     assert not data.exists()
 
 
+@pytest.mark.short
 def test_settings_come_from_flag_environment_and_file(tmp_path: Path) -> None:
     """One node, three sources: the flag's port, the environment's tick, the file's timeout."""
     file = tmp_path / "quorate.toml"

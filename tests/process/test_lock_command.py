@@ -76,6 +76,7 @@ def finish(process, text=b""):
     return process.returncode, out.decode(), err.decode()
 
 
+@pytest.mark.short
 def test_commands_take_turns_with_rising_fences(start, tmp_path):
     """No two run at once."""
     script = "echo $FENCE >> log; sleep 0.2; echo $FENCE >> log"
@@ -166,6 +167,7 @@ def test_the_lock_is_held_during_a_slow_shutdown(start, server, client):
     assert finish(process) == (5, "", "")
 
 
+@pytest.mark.short
 def test_lead_runs_the_command_again_in_each_term(start, server, client):
     """Python's elections see the same leader and fence."""
     process = start("lead /a --note web-1 --fence-env F", "echo $F $$; exec sleep 60")

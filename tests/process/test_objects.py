@@ -100,6 +100,7 @@ def counting(servers: str, path: str) -> Iterator[list[int]]:
         assert [*seen, stock.put("apple")] == list(range(1, len(seen) + 2))
 
 
+@pytest.mark.short
 def test_or_1_an_unmodified_class_is_served_by_three_processes(client: quorate.SyncClient) -> None:
     """Its handle has the same methods with the same signatures."""
     one, ten = client.object("/counters/one", Counter), client.object("/counters/ten", TenCounter)
@@ -179,6 +180,7 @@ def test_a_cancelled_call_that_has_happened_keeps_its_result(
     assert taken == [0, 0]
 
 
+@pytest.mark.short
 def test_or_3_blocked_callers_are_released_after_their_node_and_leader_died(
     cluster: Cluster, client: quorate.SyncClient
 ) -> None:
@@ -226,6 +228,7 @@ def test_or_3_blocked_callers_are_released_after_their_node_and_leader_died(
         bounded.release()
 
 
+@pytest.mark.short
 def test_or_8_any_replica_answers_local_queries_without_the_log(cluster: Cluster) -> None:
     """Even while the other two are frozen."""
     for node in cluster.nodes.values():
@@ -235,6 +238,7 @@ def test_or_8_any_replica_answers_local_queries_without_the_log(cluster: Cluster
                 assert client.object("/local", Stock, reads="local").total() == total
 
 
+@pytest.mark.short
 def test_or_9_a_caller_without_the_objects_credentials_is_refused(
     cluster: Cluster, client: quorate.SyncClient
 ) -> None:
@@ -304,6 +308,7 @@ def test_or_5_or_7_rf_8_the_log_is_compacted_and_every_node_replaced(tmp_path: P
             assert client.object("/early", Stock).total() == total > 0
 
 
+@pytest.mark.short
 def test_a_rolling_upgrade_switches_at_the_end_and_cannot_be_undone(tmp_path: Path) -> None:
     """Old clients go on calling, and a parked call is served by the new version."""
     with SteadyCluster(tmp_path, 3, V1) as cluster, ThreadPoolExecutor(1) as pool:

@@ -17,7 +17,7 @@ from kazoo.recipe.lock import Lock
 
 from support.harness import Cluster, wait_until
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.short]
 SECONDS = 60.0
 
 

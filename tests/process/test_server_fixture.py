@@ -25,6 +25,7 @@ def run_pytest(directory, text):
     )
 
 
+@pytest.mark.short
 def test_expire_ends_one_session_of_any_client(quorate_server):
     """Ephemerals are gone on return, the client reports the loss, and others are unaffected."""
     hosts = quorate_server.hosts

@@ -53,6 +53,7 @@ def children(pid):
     return found
 
 
+@pytest.mark.short
 def test_th_10_a_farm_gives_what_one_process_gives():
     """Each seed once, with the digest that it has anywhere."""
     with Farm(SHORT, jobs=2) as farm:

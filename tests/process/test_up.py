@@ -70,6 +70,7 @@ def running(directory: Path, base_port: int, **environ: str) -> Iterator[Up]:
         up.end()
 
 
+@pytest.mark.short
 def test_up_serves_starts_again_and_leaves_nothing(tmp_path: Path) -> None:
     """Ready is said once all serve; data survives; SIGTERM exits 0 and no process is left.
 

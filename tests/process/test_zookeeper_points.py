@@ -28,6 +28,7 @@ pytestmark = pytest.mark.process
 SHORT_MS = 8_000
 
 
+@pytest.mark.short
 def test_zk_1_all_calls_in_both_forms_with_versions_and_errors(tmp_path: Path) -> None:
     """ZK-1: create, delete, exists, getData, setData, getChildren, sync; at once and later."""
     with SteadyCluster(tmp_path) as cluster:

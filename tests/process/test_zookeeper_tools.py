@@ -9,7 +9,7 @@ import pytest
 from support.harness import PATIENCE, Node, SteadyCluster, wait_until
 from support.workloads import client
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.short]
 
 TELEGRAF = re.compile(r"^zk_(\w+)\s+([\w\.\-]+)")
 """How Telegraf reads ``mntr``; it reports nothing for a node with a line that does not match."""

@@ -66,6 +66,7 @@ def test_a_backup_of_a_release_can_be_restored(archive: Path, tmp_path: Path) ->
     opened.close()
 
 
+@pytest.mark.short
 @pytest.mark.process
 @pytest.mark.parametrize("archive", ARCHIVES, ids=NAMES)
 def test_real_nodes_go_on_in_directories_of_a_release(archive: Path, tmp_path: Path) -> None:

@@ -79,6 +79,7 @@ def test_calls_lie_in_the_snapshot_and_in_the_log_after_it(release: Path, tmp_pa
             assert any(sized(path.encode()) in entry and asked in entry for entry in log), path
 
 
+@pytest.mark.short
 @pytest.mark.process
 @each_release
 def test_nodes_go_on_with_the_objects_of_a_release(release: Path, tmp_path: Path) -> None:

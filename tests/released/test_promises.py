@@ -41,6 +41,7 @@ def test_what_a_release_offered_is_offered_now(release: str, present: Any) -> No
     assert list(breaks(promised(release), present, changelog)) == []
 
 
+@pytest.mark.short
 @pytest.mark.process
 def test_nodes_and_commands_answer_as_they_did(tmp_path: Path) -> None:
     """Three nodes give every page, every key of what is JSON, and every code of a failure."""

@@ -31,6 +31,7 @@ def test_an_unknown_engine_in_a_scenario_is_refused():
         parse_scenario("quorate scenario 1\nseed 1\nworkload cells\nengine vr\n", "file")
 
 
+@pytest.mark.long
 def test_the_comparison_counts_each_engine_in_each_situation():
     """Without faults, every engine syncs once per write and node; a fault costs an election."""
     result = CliRunner().invoke(command, ["compare", "--seeds", "1", "--json"])

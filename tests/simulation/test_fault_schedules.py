@@ -22,6 +22,7 @@ def test_ra_1_zb_1_properties_hold_under_seeded_faults(first):
     assert all(outcome.elections for outcome in outcomes)
 
 
+@pytest.mark.long
 def test_the_faults_really_happen():
     """The schedules are not idle: across some seeds every kind of trouble and repair occurs."""
     outcomes = [run_seed(seed, WISHES) for seed in range(1_012, 1_032)]

@@ -56,6 +56,7 @@ def replay_seed(monkeypatch, seed, engine):
     return methods
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("engine", ENGINES)
 def test_segments_replay_under_faults(monkeypatch, engine):
     """Every field is equal after each segment, also across snapshots, transfers and lost links."""

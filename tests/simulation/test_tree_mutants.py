@@ -463,6 +463,7 @@ def test_scenarios_without_a_mutant_are_clean(scenario):
     assert caught([scenario()]) == "nothing"
 
 
+@pytest.mark.long
 def test_zk_2_search_finds_stale_answers_without_believing_any_zxid(monkeypatch):
     """ZK-2: with all judges of zxids silenced, the checker still misses the quorum."""
     for name in (

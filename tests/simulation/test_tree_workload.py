@@ -45,6 +45,7 @@ def test_ra_7_zk_2_zk_3_zk_5_zk_6_zk_7_promises_hold_under_seeded_faults(first):
     assert undecided <= 1  # one path of one tree, with more unknown outcomes than the budget allows
 
 
+@pytest.mark.long
 def test_clients_really_lose_and_miss_things():
     """The runs are not idle: sessions expire, are refused, outcomes stay unknown, watches fire."""
     outcomes = [run_seed(seed, WISHES) for seed in range(1_000, 1_030)]

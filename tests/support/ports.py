@@ -11,49 +11,57 @@ import atexit
 import functools
 import itertools
 import socket
-from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 HOST = "127.0.0.1"
 BLOCK_SIZE = 500
 # Below the kernel's ephemeral range, so that no outgoing connection takes a port meanwhile.
 BLOCKS = range(10_000, 32_500, BLOCK_SIZE)
-# The port of a node that has not started yet, or is down for the moment, looks free.
-_handed_out: deque[int] = deque(maxlen=BLOCK_SIZE // 2)
+_NODES_OF_UP = 5
 
 
 def free_ports(count: int) -> list[int]:
-    """Consecutive ports that are not in use, and that no recent call has returned."""
-    return _take(range(count))
+    """Consecutive ports that are not in use. A port recurs only after all others of the block."""
+    block, ports = _own_block()
+    for _ in block:
+        found = list(itertools.islice(ports, count))
+        if found[-1] - found[0] == count - 1 and all(map(_is_free, found)):
+            return found
+    raise RuntimeError(f"no {count} free ports from {block[0]} to {block[-1]}")
 
 
 def free_base_port() -> int:
     """A port for ``quorate up --base-port`` with up to five nodes."""
-    return _take([kind + node for kind in (0, 100, 200) for node in range(5)])[0]
-
-
-def _take(offsets: Sequence[int]) -> list[int]:
-    block, cursor = _claim_block()
-    for base in itertools.islice(cursor, len(block)):
-        ports = [base + offset for offset in offsets]
-        if ports[-1] in block and set(ports).isdisjoint(_handed_out) and all(map(_is_free, ports)):
-            _handed_out.extend(ports)
-            return ports
-    raise RuntimeError(f"no {len(offsets)} free ports from {block[0]} to {block[-1]}")
+    bases, base_ports = _own_base_ports()
+    for base in itertools.islice(base_ports, len(bases)):
+        ports = (base + kind + node for kind in (0, 100, 200) for node in range(_NODES_OF_UP))
+        if all(map(_is_free, ports)):
+            return base
+    raise RuntimeError(f"no free base port from {bases[0]} to {bases[-1]}")
 
 
 @functools.cache
-def _claim_block() -> tuple[range, Iterator[int]]:
-    """This process's ports, and an endless round through them."""
+def _own_block() -> tuple[range, Iterator[int]]:
+    block = _claim_block()
+    return block, itertools.cycle(block)
+
+
+@functools.cache
+def _own_base_ports() -> tuple[range, Iterator[int]]:
+    """A block of their own, because peer and admin ports lie 100 and 200 above each."""
+    bases = _claim_block()[:100:_NODES_OF_UP]
+    return bases, itertools.cycle(bases)
+
+
+def _claim_block() -> range:
     for first in BLOCKS:
         try:
             claim = socket.create_server((HOST, first))
         except OSError:
             continue
         atexit.register(claim.close)
-        block = range(first + 1, first + BLOCK_SIZE)
-        return block, itertools.cycle(block)
-    raise RuntimeError(f"{len(BLOCKS)} other processes hold all blocks of ports: end some of them")
+        return range(first + 1, first + BLOCK_SIZE)
+    raise RuntimeError("other test runs hold all blocks of ports: end some of them")
 
 
 def _is_free(port: int) -> bool:

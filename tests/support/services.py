@@ -37,7 +37,7 @@ STABLE_LEADER_VARIABLES = {
 needs_zookeeper = pytest.mark.skipif(
     not Path("/usr/share/java/zookeeper.jar").exists(), reason="no ZooKeeper here: make bench-peers"
 )
-SYSTEMS = ["quorate", pytest.param("zookeeper", marks=needs_zookeeper)]
+SYSTEMS = ["quorate", pytest.param("zookeeper", marks=[needs_zookeeper, pytest.mark.long])]
 """For tests that tell their story to both."""
 
 

@@ -133,6 +133,7 @@ def promtool(*arguments: str) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.long
 @needs_promtool
 def test_prometheus_understands_rules_and_panels(tmp_path: Path) -> None:
     """promtool parses every alert and, as recording rules, every panel's expression."""
@@ -148,6 +149,7 @@ def test_prometheus_understands_rules_and_panels(tmp_path: Path) -> None:
     promtool("check", "rules", str(file))
 
 
+@pytest.mark.long
 @needs_promtool
 def test_alerts_fire_when_they_should_and_only_then() -> None:
     """The stories of alerts_test.yml, played by promtool."""

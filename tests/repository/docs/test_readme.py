@@ -80,6 +80,7 @@ def base_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
         yield port
 
 
+@pytest.mark.short
 @pytest.mark.process
 def test_python_blocks_run_in_order_and_print_what_they_promise(
     readme: str, tutorial: str, base_port: int
@@ -92,6 +93,7 @@ def test_python_blocks_run_in_order_and_print_what_they_promise(
     assert "lock held" in run([sys.executable, "-"], input=on_ports(program, base_port))
 
 
+@pytest.mark.short
 @pytest.mark.process
 def test_shell_blocks_run(tutorial: str, base_port: int, tmp_path: Path) -> None:
     """Every shell block of the tutorial runs as written and exits 0."""
@@ -112,7 +114,7 @@ def test_the_two_commands_of_the_page_are_what_make_does(readme: str) -> None:
     assert commands == ["git clone ADDRESS quorate && cd quorate", "make up", "make test"]
     assert "quorate up" in run(["make", "--dry-run", "up"])
     recipe = run(["make", "--dry-run", "test"])
-    steps = ("ruff check", "ruff format --check", "mypy", "lint-imports", "pytest", "conformance")
+    steps = ("ruff check", "ruff format --check", "mypy", "lint-imports", "pytest")
     assert [step for step in steps if step not in recipe] == []
 
 

@@ -29,6 +29,7 @@ def test_th_8_pl_11_mutant_is_caught(name, seed, broken):
     assert found.property == broken
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", sorted({row[1] for row in SHOWN})[:20])
 def test_th_8_the_code_as_it_is_passes(seed):
     """With all rules in place the same seeds break nothing."""

@@ -116,6 +116,7 @@ def graph():
     return explore()
 
 
+@pytest.mark.long
 def test_initial_configuration_is_bivalent_th_3(graph):
     """With different wishes both values can still be decided; with equal ones only that value."""
     assert graph.valence[0] == BIVALENT

@@ -62,6 +62,7 @@ def test_a_story_fails_when_its_mutant_breaks_something_else(change):
         tell(story._replace(mutant_script=script))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("experiment", EXPERIMENTS, ids=lambda each: each.name)
 def test_experiment_supports_its_conclusion(experiment, capsys):
     """Each one confirms its conclusion, and has a picture and a text."""

@@ -50,6 +50,7 @@ def live(node: Node, saboteur: Saboteur) -> None:
         random_step(node, draw)
 
 
+@pytest.mark.long
 def test_th_14_every_operation_of_the_disk_fails_once():
     """An error of the disk is never swallowed, and costs nothing that was acknowledged."""
     quiet = Saboteur(0)

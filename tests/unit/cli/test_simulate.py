@@ -165,6 +165,7 @@ def test_violations_go_where_they_are_wanted(violated: Path) -> None:
     assert Path("a/b", violated.name).exists()
 
 
+@pytest.mark.long
 def test_shrinking_says_before_and_after(violated: Path) -> None:
     """The small scenario is printed, and written beside the large one; it replays."""
     output = simulate("shrink", violated.name, "--runs", 15)

@@ -84,6 +84,7 @@ def outcome(pristine: VirtualDisk, name: str, at: int, mask: int) -> str:
     return "repaired"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("mask", "is_closed"), [(0x01, True), (0xFF, False)], ids=["stopped", "crashed"]
 )

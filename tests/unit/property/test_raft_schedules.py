@@ -25,6 +25,7 @@ def test_ra_1_random_schedules_keep_fig_3_and_recover(block: int) -> None:
             raise AssertionError(f"seed {seed}: {error}\n{last}") from error
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("log_memory_bytes", [0, 20])
 def test_ra_1_random_schedules_with_next_to_no_log_in_memory(log_memory_bytes: int) -> None:
     """RA-1, RA-6: whoever lags is served from the disk, and everything holds as before."""
@@ -36,6 +37,7 @@ def test_ra_1_random_schedules_with_next_to_no_log_in_memory(log_memory_bytes: i
     assert read > 100
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("no_space_percent", [50, 95])
 def test_ra_1_random_schedules_with_votes_written_ahead_of_entries(no_space_percent: int) -> None:
     """RA-1: disks that often have space for terms and votes only."""

@@ -178,6 +178,7 @@ def first_failing():
     raise AssertionError("no seed fails, although nothing is ever sent again")
 
 
+@pytest.mark.long
 def test_a_real_failure_of_a_minute_becomes_a_story(monkeypatch):
     """A minute with a hundred actions and more is cut to a handful, replays, and is readable."""
     monkeypatch.setattr(outbox.Outbox, "resend", lambda _: None)

@@ -172,6 +172,7 @@ def test_a_forgotten_note_would_show(client):
     assert client.tree.digest() != fresh(client)
 
 
+@pytest.mark.long
 def test_changes_are_folded_before_they_pile_up(client, tree):
     """Asked after each batch, the digest never has more than a few thousand znodes to hash."""
     for number in range(2_500):

@@ -6,7 +6,7 @@
         client.create("/a", b"hello")
 
 Same names, same arguments, same errors as ``quorate.client``; values and errors are the same
-classes. Any number of threads may share a client. tests/tidy/sync_twin.py generates this package
+classes. Any number of threads may share a client. tools/sync_twin.py generates this package
 from the asyncio client, except for ``engine.py``, ``loop_thread.py`` and ``caller.py``.
 """
 

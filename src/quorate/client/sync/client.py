@@ -1,4 +1,4 @@
-# Written by tests/tidy/sync_twin.py from client/client.py: change that one.
+# Written by tools/sync_twin.py from client/client.py: change that one.
 """The public client API: ``connect``, and ``Client`` with one method per operation."""
 
 from __future__ import annotations

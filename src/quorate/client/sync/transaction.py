@@ -1,4 +1,4 @@
-# Written by tests/tidy/sync_twin.py from client/transaction.py: change that one.
+# Written by tools/sync_twin.py from client/transaction.py: change that one.
 """Transactions: several writes applied atomically (ZooKeeper's ``multi``)."""
 
 from __future__ import annotations

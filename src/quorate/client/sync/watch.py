@@ -1,4 +1,4 @@
-# Written by tests/tidy/sync_twin.py from client/watch.py: change that one.
+# Written by tools/sync_twin.py from client/watch.py: change that one.
 """Iterators over watch events and over connection states."""
 
 from __future__ import annotations

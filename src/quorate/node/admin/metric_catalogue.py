@@ -3,7 +3,7 @@
 Values are read at scrape time from the server's status, the store, ``Measures`` and the operating
 system. Counters start at 0 with the process.
 
-After adding a metric, run ``python tests/docs/metrics_page.py`` to regenerate docs/metrics.md, and
+After adding a metric, run ``python tools/metrics_page.py`` to regenerate docs/metrics.md, and
 consider a panel or an alert in ``deploy/``.
 """
 

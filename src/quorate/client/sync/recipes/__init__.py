@@ -1,2 +1,2 @@
-# Written by tests/tidy/sync_twin.py from client/recipes/__init__.py: change that one.
+# Written by tools/sync_twin.py from client/recipes/__init__.py: change that one.
 """Locks, elections, groups and shared values (docs/locks.md). ``core`` has their pure logic."""

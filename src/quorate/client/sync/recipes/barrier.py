@@ -1,4 +1,4 @@
-# Written by tests/tidy/sync_twin.py from client/recipes/barrier.py: change that one.
+# Written by tools/sync_twin.py from client/recipes/barrier.py: change that one.
 """A reusable barrier for a fixed number of parties."""
 
 from __future__ import annotations

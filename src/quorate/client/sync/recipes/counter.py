@@ -1,4 +1,4 @@
-# Written by tests/tidy/sync_twin.py from client/recipes/counter.py: change that one.
+# Written by tools/sync_twin.py from client/recipes/counter.py: change that one.
 """A shared integer, stored as decimal digits as kazoo's ``Counter`` stores it."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-# Written by tests/tidy/sync_twin.py from client/recipes/election.py: change that one.
+# Written by tools/sync_twin.py from client/recipes/election.py: change that one.
 """Leader election: a lock that is requested again whenever it is lost."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-# Written by tests/tidy/sync_twin.py from client/recipes/follow.py: change that one.
+# Written by tools/sync_twin.py from client/recipes/follow.py: change that one.
 """Following a value: set a watch, read, and read again after every event.
 
 Reads of one client never go back in time, even across nodes, so neither do the values.

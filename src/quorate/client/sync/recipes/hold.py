@@ -1,4 +1,4 @@
-# Written by tests/tidy/sync_twin.py from client/recipes/hold.py: change that one.
+# Written by tools/sync_twin.py from client/recipes/hold.py: change that one.
 """``Hold``: what the holder of a lock or a permit, or a leader, has in hand."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-# Written by tests/tidy/sync_twin.py from client/recipes/lock.py: change that one.
+# Written by tools/sync_twin.py from client/recipes/lock.py: change that one.
 """Locks and semaphores, which differ only in how many contenders may be ahead of a holder."""
 
 from __future__ import annotations

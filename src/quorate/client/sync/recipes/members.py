@@ -1,4 +1,4 @@
-# Written by tests/tidy/sync_twin.py from client/recipes/members.py: change that one.
+# Written by tools/sync_twin.py from client/recipes/members.py: change that one.
 """Group membership: which processes are alive, and what each says about itself."""
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-# Written by tests/tidy/sync_twin.py from client/recipes/objects.py: change that one.
+# Written by tools/sync_twin.py from client/recipes/objects.py: change that one.
 """Handles of replicated objects (docs/objects.md)."""
 
 from __future__ import annotations

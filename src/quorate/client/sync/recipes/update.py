@@ -1,4 +1,4 @@
-# Written by tests/tidy/sync_twin.py from client/recipes/update.py: change that one.
+# Written by tools/sync_twin.py from client/recipes/update.py: change that one.
 """Atomic read-modify-write of one znode, by optimistic concurrency control.
 
 Only a refused write is retried. One with an unknown outcome raises, so no change is applied twice.

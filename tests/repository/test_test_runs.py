@@ -1,0 +1,96 @@
+"""What a run of the tests relies on: tiers, ports, and the evidence of a failure."""
+
+from __future__ import annotations
+
+import os
+import re
+import socket
+import subprocess
+import sys
+
+from support import ROOT
+from support.ports import BLOCK_SIZE, HOST, free_base_port, free_ports
+
+ENVIRONMENT = os.environ | {
+    "PYTHONPATH": os.pathsep.join(str(ROOT / folder) for folder in ("tests", "src"))
+}
+
+TIERED = """
+import pytest
+def test_plain(): ...
+@pytest.mark.long
+def test_slow(): ...
+@pytest.mark.process
+def test_real(): ...
+@pytest.mark.process
+@pytest.mark.short
+@pytest.mark.parametrize("system", ["ours", pytest.param("theirs", marks=pytest.mark.long)])
+def test_both(system): ...
+@pytest.mark.parametrize("seed", range(6))
+def test_sweep(seed): ...
+@pytest.mark.parametrize("seed", [47, 11])
+def test_chosen(seed): ...
+"""
+
+FAILING = """
+import pytest
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    (tmp_path_factory.mktemp("shared") / "up.log").write_text("shared")
+def test_passes(shared, tmp_path):
+    (tmp_path / "log").write_text("another test's")
+def test_fails(shared, tmp_path):
+    (tmp_path / "node-1").mkdir()
+    (tmp_path / "node-1" / "log").write_text("own")
+    assert False
+"""
+
+
+def run_pytest(directory, text, *arguments):
+    (directory / "test_it.py").write_text(text)
+    (directory / "pytest.ini").write_text("[pytest]\n")
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "support.tiers"]
+    command += ["-p", "support.failures", f"--basetemp={directory / 'tmp'}", *arguments]
+    done = subprocess.run(
+        command, cwd=directory, env=ENVIRONMENT, capture_output=True, text=True, check=False
+    )
+    return done.stdout
+
+
+def test_the_two_tiers_run_every_test(tmp_path):
+    """Each kind of test is in its tier, and none is left out of both."""
+    short, long = (
+        set(re.findall(r"(?m)^test_it.py::test_(\S+)$", run_pytest(tmp_path, TIERED, "--co", tier)))
+        for tier in ("--tier=short", "--tier=long")
+    )
+    assert short == {"plain", "both[ours]", "sweep[0]", "sweep[1]", "chosen[47]", "chosen[11]"}
+    late = {f"sweep[{seed}]" for seed in range(2, 6)}
+    assert long == {"slow", "real", "both[ours]", "both[theirs]", *late}
+
+
+def test_a_failure_leaves_its_logs_and_is_named_last(tmp_path):
+    """The logs of its own and of shared nodes are kept, also from a worker, and no others."""
+    lines = run_pytest(tmp_path, FAILING, "-n", "1").splitlines()
+    kept = tmp_path / "build" / "failures" / "test_it-test_fails"
+    assert lines[-3].startswith("FAILED test_it.py::test_fails")
+    assert lines[-2] == f"LOGS test_it.py::test_fails: {kept}"
+    assert sorted(path.read_text() for path in kept.parent.rglob("*log")) == ["own", "shared"]
+
+
+def test_another_process_gets_other_ports():
+    """Even while none of this process's ports is in use; all are below the ephemeral range."""
+    own = {port for _ in range(BLOCK_SIZE) for port in free_ports(3)}
+    own |= {free_base_port() + above for _ in range(50) for above in (0, 104, 204)}
+    code = "from support.ports import *; print(*free_ports(9), free_base_port())"
+    printed = subprocess.check_output([sys.executable, "-c", code], env=ENVIRONMENT)
+    others = set(map(int, printed.split()))
+    assert len(others) == 10
+    assert own.isdisjoint(others)
+    assert max(own | others) < 32768
+
+
+def test_a_port_in_use_is_passed_over():
+    """A round through the whole block never gives the port of a running node."""
+    (used,) = free_ports(1)
+    with socket.create_server((HOST, used)):
+        assert used not in {free_ports(1)[0] for _ in range(BLOCK_SIZE)}

@@ -1,0 +1,91 @@
+"""A pytest plugin: a failed test leaves its evidence in ``build/failures``, and is named last.
+
+The evidence is the page of a simulated run, or the logs of the real nodes: files named ``log`` or
+``*.log`` in the temporary directories of the test's fixtures. pytest removes these directories
+three runs later, and a machine that runs CI may keep only the checkout.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+DEPTH_MAX = 5
+_DIRECTORIES = pytest.StashKey[dict[str, set[Path]]]()
+"""The temporary directories that each fixture made when it was last set up."""
+
+
+def _folder(config: pytest.Config) -> Path:
+    return config.rootpath / "build" / "failures"
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.stash[_DIRECTORIES] = {}
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_fixture_setup(
+    fixturedef: pytest.FixtureDef, request: pytest.FixtureRequest
+) -> Iterator[None]:
+    if "tmp_path_factory" not in fixturedef.argnames:
+        return (yield)
+    base = request.getfixturevalue("tmp_path_factory").getbasetemp()
+    before = set(base.iterdir())
+    try:
+        return (yield)
+    finally:
+        made = {path for path in set(base.iterdir()) - before if not path.is_symlink()}
+        request.config.stash[_DIRECTORIES][fixturedef.argname] = made
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
+    """Write the page of a simulated run that fails a test, while the test's patches still apply."""
+    try:
+        return (yield)
+    except Exception as error:
+        from support.seeded_runs import add_page
+
+        add_page(error, _folder(item.config), item.name)
+        raise
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
+    report = yield
+    if report.failed:
+        name = re.sub(r"\W+", "-", f"{item.path.stem}-{item.name}")[:160].strip("-")
+        target = _folder(item.config) / name
+        made = item.config.stash[_DIRECTORIES]
+        directories = [path for used in item.fixturenames for path in made.get(used, ())]
+        if _copy_logs(directories, target):
+            report.logs = str(target)
+    return report
+
+
+def _copy_logs(directories: list[Path], target: Path) -> bool:
+    shutil.rmtree(target, ignore_errors=True)
+    patterns = ["*/" * depth + name for depth in range(DEPTH_MAX) for name in ("log", "*.log")]
+    for directory in directories:
+        for log in (path for pattern in patterns for path in directory.glob(pattern)):
+            with suppress(OSError):  # a node that still runs may remove files
+                if log.is_file():
+                    copy = target / log.relative_to(directory.parent)
+                    copy.parent.mkdir(parents=True, exist_ok=True)
+                    shutil.copyfile(log, copy)
+    return target.exists()
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> Iterator[None]:
+    """After pytest's own list of failures, which are then still in view."""
+    result = yield
+    for report in terminalreporter.getreports("error") + terminalreporter.getreports("failed"):
+        if logs := getattr(report, "logs", None):
+            terminalreporter.write_line(f"LOGS {report.nodeid}: {logs}")
+    return result

@@ -1,0 +1,61 @@
+"""A pytest plugin: which tests ``make test`` and ``make test-long`` run, and on how many workers.
+
+The short tier has the tests in virtual time, with the first fifth of each sweep of seeds, and the
+tests of real nodes that are marked ``short``. A test marked ``long`` is never in it. The long tier
+has every other test, and repeats the short tier's real nodes, because its nodes are compiled.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+
+import pytest
+
+REAL_TIME = frozenset({"process", "conformance"})
+SWEEPS = ("seed", "first", "block")
+"""Parameters that number a sweep: a seed, the first seed of a group, or a group of seeds."""
+SWEEP_SHARE = 1 / 5
+WORKERS_MAX = 8
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--tier",
+        choices=("short", "long"),
+        help="run only the tests of `make test`, or of `make test-long` (default: all)",
+    )
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
+    """``-n logical``: a worker per core. ``-n auto``: two, since real nodes mostly wait."""
+    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
+    return min((cores or 1) * (2 if config.option.numprocesses == "auto" else 1), WORKERS_MAX)
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if tier := config.getoption("--tier"):
+        config.hook.pytest_deselected(items=[item for item in items if tier not in tiers_of(item)])
+        items[:] = [item for item in items if tier in tiers_of(item)]
+
+
+def tiers_of(item: pytest.Item) -> set[str]:
+    """The tiers that run this test; never none."""
+    marks = {mark.name for mark in item.iter_markers()}
+    if "long" in marks or _is_late_in_a_sweep(item):
+        return {"long"}
+    if marks & REAL_TIME:
+        return {"short", "long"} if "short" in marks else {"long"}
+    return {"short"}
+
+
+def _is_late_in_a_sweep(item: pytest.Item) -> bool:
+    for mark in item.iter_markers("parametrize"):
+        name, values = mark.args[:2]
+        # Only a range is a sweep. Seeds in a list were chosen, each for what it shows.
+        if name in SWEEPS and isinstance(values, range):
+            early = values[: math.ceil(len(values) * SWEEP_SHARE)]
+            if item.callspec.params[name] not in early:
+                return True
+    return False
