@@ -24,7 +24,7 @@ import quorate
 from quorate.cli.main import main
 from quorate.objects.shipped import Counter
 from released.offered import Facts
-from support.harness import Cluster, Node, wait_until
+from support.harness import PATIENCE, Cluster, Node, SteadyCluster, wait_until
 from support.ports import HOST, free_ports
 
 _OBJECTS = "quorate.objects.shipped:Counter"
@@ -79,10 +79,9 @@ _KINDS = {str: "text", bool: "bool", int: "number", float: "number", type(None):
 def answers(directory: Path) -> dict[str, Facts]:
     """Start three nodes in an empty directory, and ask each question once."""
     options = ["--log-format", "json", "--objects", _OBJECTS]
-    with Cluster(directory, 3, [*options, "--four-letter-words", "*"]) as cluster:
+    with SteadyCluster(directory, 3, [*options, "--four-letter-words", "*"]) as cluster:
         cluster.nodes[1].options += ["--record", str(directory / "recording")]
-        cluster.start(60)
-        cluster.wait_quiet_log()
+        cluster.start()
         return _of_nodes(cluster) | _of_commands(cluster, directory)
 
 
@@ -142,10 +141,10 @@ def _of_commands(cluster: Cluster, directory: Path) -> dict[str, Facts]:
     assert saved.exit_code == 0, saved.output
     # Stopped, so that its directory and its recording are whole while commands read them.
     first = cluster.nodes[1]
-    assert first.terminate(60) == 0
+    assert first.terminate() == 0
     shutil.copytree(first.data, places["data"])
     first.options = list(cluster.options)
-    cluster.start(60)
+    cluster.start()
     listen, peer = (f"{HOST}:{port}" for port in free_ports(2))
     words = places | {
         "servers": cluster.servers,
@@ -201,11 +200,11 @@ def _answered(node: Node, path: str, content: object) -> tuple[int, str, str]:
         is_temporary = found[0] == 409 and json.loads(found[2]).get("retry")
         return None if is_temporary or found[0] in (503, 504) else found
 
-    return wait_until(final, 60, f"{path} answers")
+    return wait_until(final, PATIENCE, f"{path} answers")
 
 
 def _ask_once(node: Node, path: str, content: object) -> tuple[int, str, str]:
-    connection = http.client.HTTPConnection(HOST, node.admin_port, timeout=60)
+    connection = http.client.HTTPConnection(HOST, node.admin_port, timeout=PATIENCE)
     try:
         if content is None:
             connection.request("GET", path)
@@ -238,6 +237,6 @@ def _succeeded(command: str, environ: dict[str, str], code: int) -> str:
         return results[-1].exit_code == code
 
     with suppress(TimeoutError):
-        wait_until(is_done, 60, command)
+        wait_until(is_done, PATIENCE, command)
     assert results[-1].exit_code == code, f"{command}: {results[-1].output}"
     return results[-1].stdout

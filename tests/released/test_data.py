@@ -74,7 +74,7 @@ def test_real_nodes_go_on_in_directories_of_a_release(archive: Path, tmp_path: P
     ZipFile(archive).extractall(tmp_path)
     node_ids = tuple(int(path.name.removeprefix("node-")) for path in tmp_path.glob("node-*"))
     with MovedCluster(tmp_path, node_ids) as cluster:
-        cluster.start(60)
+        cluster.start()
         with quorate.connect_sync(cluster.servers, auth=("super", "test")) as client:
             client.sync("/")
             found, then = listing(client), expected(archive)

@@ -86,7 +86,7 @@ def test_nodes_go_on_with_the_objects_of_a_release(release: Path, tmp_path: Path
     """Three nodes find every field of every object, and serve the calls that were parked."""
     expected = unpack(release, tmp_path)
     with MovedCluster(tmp_path, (1, 2, 3), options(expected, tmp_path)) as cluster:
-        cluster.start(60)
+        cluster.start()
         check(cluster, expected["cluster"], expected["afterwards"]["cluster"])
 
 
@@ -100,5 +100,5 @@ def test_objects_are_restored_from_a_backup_of_a_release(release: Path, tmp_path
         arguments += ["--data", str(cluster.nodes[1].data), "--cluster", cluster.members]
         done = CliRunner().invoke(cli, arguments)
         assert done.exit_code == 0, done.output
-        cluster.start(60)
+        cluster.start()
         check(cluster, expected["backup"], expected["afterwards"]["backup"])

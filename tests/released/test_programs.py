@@ -22,7 +22,7 @@ from pathlib import Path
 
 import pytest
 
-from support.harness import Cluster, environment, quorate_command
+from support.harness import Cluster, SteadyCluster, environment, quorate_command
 from support.ports import free_ports
 
 HERE = Path(__file__).parent
@@ -32,9 +32,8 @@ pytestmark = pytest.mark.process
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with Cluster(tmp_path_factory.mktemp("cluster"), 3) as running:
-        running.start(60)
-        running.wait_quiet_log()
+    with SteadyCluster(tmp_path_factory.mktemp("cluster"), 3) as running:
+        running.start()
         yield running
 
 
