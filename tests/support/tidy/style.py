@@ -34,6 +34,7 @@ ENGINE_NEUTRAL = re.compile(
 )
 
 SLEEP_ALLOWED = (
+    "tests/released/7f81bcd/programs/",  # users' programs, which poll real nodes
     "tests/process/",
     "tests/faults/",
     "tests/conformance/",
