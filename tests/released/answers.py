@@ -24,7 +24,7 @@ import quorate
 from quorate.cli.main import main
 from quorate.objects.shipped import Counter
 from released.offered import Facts
-from support.harness import PATIENCE, Cluster, Node, SteadyCluster, wait_until
+from support.harness import PATIENCE, Cluster, Node, wait_until
 from support.ports import HOST, free_ports
 
 _OBJECTS = "quorate.objects.shipped:Counter"
@@ -79,7 +79,7 @@ _KINDS = {str: "text", bool: "bool", int: "number", float: "number", type(None):
 def answers(directory: Path) -> dict[str, Facts]:
     """Start three nodes in an empty directory, and ask each question once."""
     options = ["--log-format", "json", "--objects", _OBJECTS]
-    with SteadyCluster(directory, 3, [*options, "--four-letter-words", "*"]) as cluster:
+    with Cluster(directory, 3, [*options, "--four-letter-words", "*"]) as cluster:
         cluster.nodes[1].options += ["--record", str(directory / "recording")]
         cluster.start()
         return _of_nodes(cluster) | _of_commands(cluster, directory)
