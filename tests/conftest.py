@@ -7,6 +7,7 @@ them; nodes that tests start run what ``make compiled`` made, if it is there. An
 
 from __future__ import annotations
 
+import gc
 import os
 
 import pytest
@@ -30,3 +31,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="write what trace stories give now into their files, instead of comparing",
     )
+
+
+def pytest_collection_finish() -> None:
+    """Thousands of collected tests would be traversed by every full garbage collection."""
+    gc.freeze()

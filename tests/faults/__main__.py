@@ -1,7 +1,7 @@
 """Nodes under faults and load, as long as you like: ``python tests/faults COMMAND --help``.
 
 Each command is a file of the same name in this directory. Its exit code is 1 when something broke
-that clients were promised. ``make test`` runs short versions of most of them.
+that clients were promised. ``make test-long`` runs short versions of most of them.
 """
 
 from __future__ import annotations

@@ -431,6 +431,7 @@ async def test_ch_7_follow_never_shows_an_old_value(ann, bob):
     assert [value async for value in values] == []
 
 
+@pytest.mark.short
 @with_two_clients
 async def test_ch_7_follow_never_goes_back_and_reaches_the_last_value(ann, bob):
     """While another client writes without a pause, versions only rise."""

@@ -80,7 +80,6 @@ def run(script: str, hash_seed: int) -> str:
     return done.stdout
 
 
-@pytest.mark.short
 @pytest.mark.parametrize("script", [CLUSTER, ENSEMBLE], ids=["cluster", "ensemble"])
 def test_pl_9_seed_repeats_a_run_in_another_process_with_another_hash_seed(script: str) -> None:
     """PL-9: outcomes, digests, replies, numbers of events and of disk operations are equal."""

@@ -7,6 +7,7 @@ from quorate.simulation.plan import ScenarioOptions
 from support.seeded_runs import run_seed
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("workload", ["cells", "tree"])
 def test_promises_hold_with_slices_of_one_entry(workload, monkeypatch):
     """Simulated backlogs are too small for slices of the real size."""

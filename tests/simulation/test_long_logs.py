@@ -15,6 +15,7 @@ SECOND = 1_000_000
 FAULTS = ("crash", "partition", "links", "damage")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("workload", ["cells", "tree"])
 def test_ra_6_nothing_is_lost_with_next_to_no_log_in_memory(workload, monkeypatch):
     """All properties hold, and entries are really read back."""

@@ -85,7 +85,8 @@ def _copy_logs(directories: list[Path], target: Path) -> bool:
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> Iterator[None]:
     """After pytest's own list of failures, which are then still in view."""
     result = yield
-    for report in terminalreporter.getreports("error") + terminalreporter.getreports("failed"):
-        if logs := getattr(report, "logs", None):
-            terminalreporter.write_line(f"LOGS {report.nodeid}: {logs}")
+    reports = terminalreporter.getreports("error") + terminalreporter.getreports("failed")
+    kept = {report.nodeid: report.logs for report in reports if hasattr(report, "logs")}
+    for test, logs in kept.items():
+        terminalreporter.write_line(f"LOGS {test}: {logs}")
     return result

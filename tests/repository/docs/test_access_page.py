@@ -18,7 +18,6 @@ from support.ports import free_base_port
 @pytest.mark.process
 def test_the_page_on_access_does_what_it_says(tmp_path: Path) -> None:
     """Digests, ACLs, SASL and quotas, pasted as they stand, print what the page promises."""
-    pytest.importorskip("puresasl", reason="no pure-sasl here: pip install -e '.[conformance]'")
     text = (ROOT / "docs" / "access.md").read_text(encoding="utf-8")
     (settings,), (users,) = blocks(text, "toml"), blocks(text, "text")
     (tmp_path / "quorate.toml").write_text(settings)

@@ -151,6 +151,7 @@ def run(engine: str, seed: int, wrap: WrapEngine = PrimaryIntegrity) -> None:
     Run(draw_scenario(seed, wishes, workload_named), wrap_engine=wrap).run()
 
 
+@pytest.mark.long
 @each_engine
 def test_zb_4_established_means_that_earlier_epochs_are_delivered(engine: str) -> None:
     """ZB-4: under faults, on every node, at every change of leadership."""

@@ -178,6 +178,7 @@ def test_zk_2_writes_and_synced_reads_are_linearizable_under_faults(seed: int) -
     assert_linearizable(history)
 
 
+@pytest.mark.long
 def test_zk_2_histories_hold_everything_that_can_happen() -> None:
     """ZK-2: among the runs are refused conditions, unknown outcomes and overlapping calls."""
     operations = [o for seed in (0, 2, 4) for o in history_under_faults(seed).operations]

@@ -220,6 +220,7 @@ def ready_znode(seed: int, reader: type[Subscriber] = Subscriber) -> tuple[int, 
     return sum(client.whole for client in readers), sum(client.torn for client in readers)
 
 
+@pytest.mark.long
 def test_zk_4_reader_that_saw_ready_sees_no_mix_before_it_is_told() -> None:
     """ZK-4: what is read behind ready, up to the event, is one generation: ready's own."""
     whole = torn = 0

@@ -33,6 +33,7 @@ def test_equal_timeouts_never_elect_th_1_ra_11():
     assert times == [20_000.0] * 6
 
 
+@pytest.mark.long
 def test_more_randomness_elects_sooner_th_1_ra_11():
     """A few milliseconds of randomness cost seconds, tens of milliseconds are enough."""
     one = median(151, trials=8, cap_us=20_000_000)
@@ -51,6 +52,7 @@ def test_recommended_range_elects_within_a_second_th_1_ra_11():
         assert 120 < statistics.median(times) < 260
 
 
+@pytest.mark.long
 def test_a_split_vote_costs_milliseconds_when_lost_rounds_are_retried_early():
     """As the product does: no machine's loss is felt longer than the longest timeout."""
     common = {"logs_differ": False, "resolution_us": 1000}

@@ -124,6 +124,7 @@ def test_initial_configuration_is_bivalent_th_3(graph):
     assert set(explore((0, 0)).counts()) == {"0-valent"}
 
 
+@pytest.mark.long
 def test_every_bivalent_configuration_has_a_bivalent_successor_th_3(graph):
     """A scheduler that wants no decision always has a step to take."""
     bivalent = [at for at, bits in enumerate(graph.valence) if bits == BIVALENT]
@@ -204,6 +205,7 @@ def test_acceptors_that_forget_their_promise_are_seen_th_3(monkeypatch):
 # ---- partial synchrony -------------------------------------------------------------------------
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_every_seed_decides_after_stabilisation_th_4(nodes):
     """After GST every seed elects and decides within ten election timeouts, as stated."""

@@ -145,6 +145,7 @@ def test_a_violation_is_told_written_and_replayed(violated: Path) -> None:
     assert found["outcome"] is None
 
 
+@pytest.mark.long
 def test_violations_go_where_they_are_wanted(violated: Path) -> None:
     """--out names the directory, which is made; --json lists them."""
     seed = violated.stem.removeprefix("quorate-")

@@ -105,6 +105,7 @@ def test_pl_4_every_flip_is_detected_or_harmless(mask: int, *, is_closed: bool) 
         assert found["wal"]["taken for torn"] == 0
 
 
+@pytest.mark.long
 def test_looking_without_the_look_out_for_later_groups_would_be_noticed(monkeypatch) -> None:
     """The counterpart: a start that cuts at any bad record disagrees with what looking finds."""
     monkeypatch.setattr("quorate.storage.recovery.find_later_group", lambda *a, **k: -1)

@@ -38,6 +38,7 @@ def test_th_7_all_searches_agree_with_the_definition(name: str, data: st.DataObj
         assert (verdict.counterexample is None) is expected
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", NAMES)
 @settings(max_examples=60, deadline=None)
 @given(data=st.data())
@@ -65,6 +66,7 @@ def test_th_8_a_window_has_no_order_and_without_its_last_return_it_has(
         assert all(operation.invoked < last for operation in window)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", NAMES)
 @settings(max_examples=150, deadline=None)
 @given(data=st.data())

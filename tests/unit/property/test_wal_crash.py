@@ -206,6 +206,7 @@ def test_mutant_trusting_bytes_that_only_the_page_cache_holds_is_caught(monkeypa
     assert_caught()
 
 
+@pytest.mark.long
 def test_mutant_trusting_names_that_are_not_durable_is_caught(monkeypatch):
     """A recovery that builds on an un-synced rename loses the file in the next power failure."""
 

@@ -97,6 +97,7 @@ def test_a_farm_that_is_interrupted_at_once_gets_no_complaint():
     assert out.getvalue() == ""
 
 
+@pytest.mark.long
 def test_a_failure_travels_whole():
     """Property, detail, moment and scenario arrive, and the scenario fails there as well."""
     found = [verdict_of(answer) for answer in answers(LOSING, *range(12))]

@@ -122,6 +122,7 @@ def test_a_failure_is_short_and_says_what_to_do(run, pytester):
     assert Path(pytester.path, "quorate-failures", "test_it-0.scenario").exists()
 
 
+@pytest.mark.long
 def test_options_choose_seeds(run):
     """--quorate-seed tries one, --quorate-seeds that many, --quorate-out says where files go."""
     counting = COUNTER + (
