@@ -24,6 +24,8 @@ from quorate.storage.wal import Wal
 from support.harness import PATIENCE, Cluster, environment, wait_until
 from support.ports import HOST, free_ports
 
+pytestmark = pytest.mark.process
+
 
 class SoldOut(quorate.Refused):
     pass
@@ -101,7 +103,7 @@ def test_three_members_share_objects_and_outlive_their_leader(tmp_path):
     asyncio.run(main())
 
 
-@pytest.mark.process
+@pytest.mark.short
 def test_a_member_joins_nodes_of_quorate_serve(tmp_path):
     """It has caught up when its block begins."""
     with Cluster(tmp_path, 1, ["--objects", "quorate.objects.shipped:Counter"]) as cluster:
@@ -130,6 +132,7 @@ def process_state():
     )
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("loop", ["uvloop", "asyncio"])
 def test_or_1_a_plain_counter_survives_its_members(tmp_path, monkeypatch, caplog, loop):
     """OR-1, embedded. Members leave the process as it was, and log through its handlers."""
@@ -137,6 +140,7 @@ def test_or_1_a_plain_counter_survives_its_members(tmp_path, monkeypatch, caplog
         monkeypatch.setitem(sys.modules, "uvloop", None)
     monkeypatch.setenv("QUORATE_ID", "not read")
     caplog.set_level(logging.INFO)
+    gc.unfreeze()  # the count falls whenever an object that earlier code froze is freed
     before, threads, descriptors = process_state(), set(threading.enumerate()), []
     for expected in (1, 2, 3):
         with quorate.member(1, tmp_path, objects=[Counter]) as member:
@@ -154,6 +158,7 @@ def test_or_1_a_plain_counter_survives_its_members(tmp_path, monkeypatch, caplog
     assert "serves its own program" in caplog.text
 
 
+@pytest.mark.short
 def test_a_local_copy_belongs_to_its_caller(tmp_path):
     """Later commands do not change it, and changing it reaches neither the object nor a thread."""
     with quorate.member(1, tmp_path, objects=[Stock, Counter]) as member:
@@ -325,7 +330,6 @@ with quorate.member(1, sys.argv[1], objects=[Counter]) as member:
 """
 
 
-@pytest.mark.process
 def test_signals_and_exit_code_are_the_programs(tmp_path):
     """And a forked child neither uses nor closes its parent's member."""
     command = [sys.executable, "-c", PROGRAM, tmp_path]
