@@ -79,7 +79,10 @@ class Nemesis(threading.Thread):
             "cut connections": lambda: self._arena.cut_some(self._rng),
         }
         while not self._stop_asked.wait(self._rng.uniform(0.3, 1.7) * self._calm_seconds):
-            name = self._rng.choices(list(self._weights), list(self._weights.values()))[0]
+            # Each kind once before any recurs, so that a short round leaves none out.
+            unused = [name for name in self._weights if not self.injected[name]]
+            names = unused or list(self._weights)
+            (name,) = self._rng.choices(names, [self._weights[name] for name in names])
             faults[name]()
             self.injected[name] += 1
 

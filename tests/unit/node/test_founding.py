@@ -3,7 +3,8 @@
 import asyncio
 
 from quorate.identity.founding import Founding
-from quorate.node.founding import _Founder
+from quorate.node.founding import CALL_SECONDS, _Founder
+from quorate.node.peers import link
 from quorate.node.settings.units import Address
 from quorate.node.tls.security import PeerSecurity
 from quorate.simulation.disk import VirtualDisk
@@ -32,3 +33,8 @@ def test_only_a_founder_that_was_missing_ends_the_pause() -> None:
         assert not founder._woken.is_set()
 
     asyncio.run(story())
+
+
+def test_a_single_founder_listens_longer_than_members_pause_between_dials() -> None:
+    """Otherwise a wiped founder can miss its cluster, and found a second one beside it."""
+    assert CALL_SECONDS > link._BACKOFF_SECONDS_MAX
