@@ -3,9 +3,10 @@
     python tools/newest_python.py
 
 The interpreter comes from conda-forge if micromamba is on the PATH, else from uv, else from this
-machine. Only final releases count. If the dependencies or mypyc fail on one, the next older one is
-tried, and the last line says so. Everything is kept in ``build/newest-python``; remove that to look
-for a newer interpreter. Nothing is done while the installation matches the sources.
+machine. Only final releases count. A failure on a version that pyproject.toml names is an error;
+after one on a newer version, the next older one is tried, and the last line says so. Everything is
+kept in ``build/newest-python``; remove that to look for a newer interpreter. Nothing is done while
+the installation matches the sources.
 """
 
 from __future__ import annotations
@@ -106,7 +107,7 @@ def _from_this_machine() -> Iterator[Offer]:
     pyenv = Path(os.environ.get("PYENV_ROOT") or Path.home() / ".pyenv")
     places = [*map(Path, os.get_exec_path()), *pyenv.glob("versions/*/bin")]
     files = [file for place in places for file in place.glob("python3.??")]
-    for file in [Path(sys.executable), *files]:
+    for file in [Path(sys.executable), *(file for file in files if os.access(file, os.X_OK))]:
         asked = subprocess.run([file, "--version"], capture_output=True, text=True, check=False)
         yield asked.stdout.strip().removeprefix("Python "), partial(str, file)
 
@@ -179,6 +180,12 @@ def install() -> None:
     shutil.copy(_COPY / "pyproject.toml", FINISHED)
 
 
+def is_supported(version: str) -> bool:
+    """Whether the distribution's classifiers name this Python."""
+    minor = version.rpartition(".")[0]
+    return f'Python :: {minor}"' in (ROOT / "pyproject.toml").read_text(encoding="utf-8")
+
+
 def install_on_newest() -> list[str]:
     """Install on the first interpreter that works; return the versions that did not."""
     failed: list[str] = []
@@ -188,8 +195,14 @@ def install_on_newest() -> list[str]:
         PLACE.mkdir(parents=True)
         try:
             run(provide(), "-m", "venv", _TOOLS)
+        except subprocess.CalledProcessError:
+            failed.append(version)
+            continue
+        try:
             install()
         except subprocess.CalledProcessError:
+            if is_supported(version):
+                sys.exit(f"error: quorate cannot be installed on Python {version}; see above")
             failed.append(version)
         else:
             return failed
