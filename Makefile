@@ -11,7 +11,9 @@ VENV := .venv
 BIN  := $(VENV)/bin
 PIP  := $(BIN)/python -m pip install --quiet --disable-pip-version-check
 PURE := not process and not conformance
-QUICK := tests/unit tests/consensus --ignore tests/unit/property --ignore tests/unit/simulation
+# As testpaths, so that a path in TESTS replaces them.
+QUICK := -o testpaths='tests/unit tests/consensus' \
+	--ignore tests/unit/property --ignore tests/unit/simulation
 
 .PHONY: help up compiled wheel quick test test-long lint types unit process conformance \
 	newest-python applications browser generated acceptance bench bench-peers promtool clean

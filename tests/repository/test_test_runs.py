@@ -8,7 +8,10 @@ import socket
 import subprocess
 import sys
 
+import pytest
+
 from support import ROOT
+from support.harness import PATIENCE, is_alive, wait_until
 from support.ports import BLOCK_SIZE, HOST, free_base_port, free_ports
 
 ENVIRONMENT = os.environ | {
@@ -28,7 +31,7 @@ def test_real(): ...
 def test_both(system): ...
 @pytest.mark.parametrize("seed", range(6))
 def test_sweep(seed): ...
-@pytest.mark.parametrize("seed", [47, 11])
+@pytest.mark.parametrize("seed", argvalues=[47, 11])
 def test_chosen(seed): ...
 """
 
@@ -39,7 +42,8 @@ def shared(tmp_path_factory):
     (tmp_path_factory.mktemp("shared") / "up.log").write_text("shared")
 def test_passes(shared, tmp_path):
     (tmp_path / "log").write_text("another test's")
-def test_fails(shared, tmp_path):
+def test_fails(shared, tmp_path, tmp_path_factory):
+    (tmp_path_factory.mktemp("more") / "log").write_text("more")
     (tmp_path / "node-1").mkdir()
     (tmp_path / "node-1" / "log").write_text("own")
     assert False
@@ -71,10 +75,29 @@ def test_the_two_tiers_run_every_test(tmp_path):
 def test_a_failure_leaves_its_logs_and_is_named_last(tmp_path):
     """The logs of its own and of shared nodes are kept, also from a worker, and no others."""
     lines = run_pytest(tmp_path, FAILING, "-n", "1").splitlines()
-    kept = tmp_path / "build" / "failures" / "test_it-test_fails"
+    (kept,) = (tmp_path / "build" / "failures").iterdir()
     assert lines[-3].startswith("FAILED test_it.py::test_fails")
     assert lines[-2] == f"LOGS test_it.py::test_fails: {kept}"
-    assert sorted(path.read_text() for path in kept.parent.rglob("*log")) == ["own", "shared"]
+    assert sorted(path.read_text() for path in kept.rglob("*log")) == ["more", "own", "shared"]
+    run_pytest(tmp_path, FAILING.replace("assert False", ""))
+    assert not kept.exists(), "the logs of a failure go when the test passes"
+
+
+@pytest.mark.short
+@pytest.mark.process
+def test_nodes_end_with_a_killed_test_run(tmp_path):
+    """A node that outlived it would keep ports of a block that the next run claims."""
+    code = f"""if True:
+        import os, pathlib
+        from support.harness import Cluster
+        cluster = Cluster(pathlib.Path({str(tmp_path)!r}), 1)
+        cluster.start()
+        print(cluster.nodes[1].process.pid, flush=True)
+        os.kill(os.getpid(), 9)
+    """
+    command = [sys.executable, "-c", code]
+    pid = int(subprocess.run(command, env=ENVIRONMENT, stdout=subprocess.PIPE, check=False).stdout)
+    wait_until(lambda: not is_alive(pid), PATIENCE, "the node has ended")
 
 
 def test_another_process_gets_other_ports():

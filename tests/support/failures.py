@@ -1,7 +1,7 @@
 """A pytest plugin: a failed test leaves its evidence in ``build/failures``, and is named last.
 
 The evidence is the page of a simulated run, or the logs of the real nodes: files named ``log`` or
-``*.log`` in the temporary directories of the test's fixtures. pytest removes these directories
+``*.log`` in the temporary directories of the test and its fixtures. pytest removes these
 three runs later, and a machine that runs CI may keep only the checkout.
 """
 
@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import re
 import shutil
+import zlib
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -24,8 +25,24 @@ def _folder(config: pytest.Config) -> Path:
     return config.rootpath / "build" / "failures"
 
 
+def _logs_of(item: pytest.Item) -> Path:
+    name = re.sub(r"\W+", "-", item.name)[:120].strip("-")
+    return _folder(item.config) / f"{name}-{zlib.crc32(item.nodeid.encode()):08x}"
+
+
 def pytest_configure(config: pytest.Config) -> None:
     config.stash[_DIRECTORIES] = {}
+
+
+@contextmanager
+def _noting_directories(request: pytest.FixtureRequest, name: str) -> Iterator[None]:
+    base = request.getfixturevalue("tmp_path_factory").getbasetemp()
+    before = set(base.iterdir())
+    try:
+        yield
+    finally:
+        made = {path for path in set(base.iterdir()) - before if not path.is_symlink()}
+        request.config.stash[_DIRECTORIES][name] = made
 
 
 @pytest.hookimpl(wrapper=True)
@@ -34,20 +51,23 @@ def pytest_fixture_setup(
 ) -> Iterator[None]:
     if "tmp_path_factory" not in fixturedef.argnames:
         return (yield)
-    base = request.getfixturevalue("tmp_path_factory").getbasetemp()
-    before = set(base.iterdir())
-    try:
+    with _noting_directories(request, fixturedef.argname):
         return (yield)
-    finally:
-        made = {path for path in set(base.iterdir()) - before if not path.is_symlink()}
-        request.config.stash[_DIRECTORIES][fixturedef.argname] = made
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """What an earlier run left would pass for this run's."""
+    shutil.rmtree(_logs_of(item), ignore_errors=True)
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
     """Write the page of a simulated run that fails a test, while the test's patches still apply."""
     try:
-        return (yield)
+        if "tmp_path_factory" not in item.fixturenames:
+            return (yield)
+        with _noting_directories(item._request, "tmp_path_factory"):  # made by the test itself
+            return (yield)
     except Exception as error:
         from support.seeded_runs import add_page
 
@@ -59,8 +79,7 @@ def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
 def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
     report = yield
     if report.failed:
-        name = re.sub(r"\W+", "-", f"{item.path.stem}-{item.name}")[:160].strip("-")
-        target = _folder(item.config) / name
+        target = _logs_of(item)
         made = item.config.stash[_DIRECTORIES]
         directories = [path for used in item.fixturenames for path in made.get(used, ())]
         if _copy_logs(directories, target):
@@ -69,7 +88,6 @@ def pytest_runtest_makereport(item: pytest.Item) -> Iterator[None]:
 
 
 def _copy_logs(directories: list[Path], target: Path) -> bool:
-    shutil.rmtree(target, ignore_errors=True)
     patterns = ["*/" * depth + name for depth in range(DEPTH_MAX) for name in ("log", "*.log")]
     for directory in directories:
         for log in (path for pattern in patterns for path in directory.glob(pattern)):

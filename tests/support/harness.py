@@ -28,6 +28,8 @@ from support.ports import HOST, free_ports
 SOURCE = Path(quorate.__file__).parents[1]
 PATIENCE = 60.0
 """Seconds to wait for what must happen. It ends a test that hangs, and claims no speed."""
+# Nodes read this pipe, so they stop even if this process is killed or loses its terminal.
+_LIFELINE, _ = os.pipe()
 
 
 @contextlib.contextmanager
@@ -144,6 +146,7 @@ class Node:
             *("--admin-listen", f"{HOST}:{self.admin_port}"),
             *(("--cluster", self.cluster) if self.cluster else ()),
             *(("--join", self.join) if self.join else ()),
+            "--stop-with-stdin",
             *self.timing,
             *self.options,
         ]
@@ -153,7 +156,7 @@ class Node:
             self.process = subprocess.Popen(
                 command,
                 env=environment() | self.environ,
-                stdin=subprocess.DEVNULL,
+                stdin=_LIFELINE,
                 stdout=log,
                 stderr=log if self.stderr is None else self.stderr,
                 start_new_session=True,

@@ -40,6 +40,12 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         items[:] = [item for item in items if tier in tiers_of(item)]
 
 
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, exitstatus: int) -> None:
+    tier = terminalreporter.config.getoption("--tier")
+    if tier and exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+        terminalreporter.write_line(f"no test of the {tier} tier matches; pytest alone runs all")
+
+
 def tiers_of(item: pytest.Item) -> set[str]:
     """The tiers that run this test; never none."""
     marks = {mark.name for mark in item.iter_markers()}
@@ -52,7 +58,8 @@ def tiers_of(item: pytest.Item) -> set[str]:
 
 def _is_late_in_a_sweep(item: pytest.Item) -> bool:
     for mark in item.iter_markers("parametrize"):
-        name, values = mark.args[:2]
+        given = dict(zip(("argnames", "argvalues"), mark.args, strict=False)) | mark.kwargs
+        name, values = given["argnames"], given["argvalues"]
         # Only a range is a sweep. Seeds in a list were chosen, each for what it shows.
         if name in SWEEPS and isinstance(values, range):
             early = values[: math.ceil(len(values) * SWEEP_SHARE)]

@@ -16,9 +16,9 @@ import sync_twin
 )
 @pytest.mark.parametrize("name", sync_twin.NAMES)
 def test_the_blocking_client_is_up_to_date(name: str) -> None:
-    """Nobody changed one twin alone. To write it anew: ``python tools/sync_twin.py``."""
+    """Nobody changed one twin alone."""
     written = (sync_twin.SOURCE / "sync" / name).read_text(encoding="utf-8")
-    assert written == sync_twin.twin(name)
+    assert written == sync_twin.twin(name), "run: make generated"
 
 
 def test_every_rule_of_translation_is_used() -> None:
