@@ -154,7 +154,8 @@ def test_zk_8_read_write_lock(clients: list[KazooClient]) -> None:
 def test_zk_8_double_barrier(clients: list[KazooClient]) -> None:
     """Nobody works before all are there, and nobody goes before all are done."""
     late, *early = (kazoo.DoubleBarrier("/barrier", len(clients)) for kazoo in clients)
-    late.node_name = "z"  # the highest name: all others but the lowest remove theirs and wait
+    # The highest name: all others but the lowest remove theirs and wait.
+    late.node_name, late.create_path = "z", "/barrier/z"
     clients[0].ensure_path("/barrier")
 
     def passes_only_with_the_last(step: str, znodes: int) -> None:
