@@ -105,19 +105,20 @@ def test_the_full_disk_of_a_leader_costs_no_client_an_error(tmp_path: Path) -> N
 def test_full_disks_refuse_writes_and_serve_reads_until_there_is_space(tmp_path: Path) -> None:
     """All three are full: reads are answered, a write says that it did not happen."""
     with cluster_on_small_disks(tmp_path) as cluster:
-        nodes = list(cluster.nodes.values())
+        nodes = [cluster.leader(), *cluster.followers()]
         with client(nodes[0].server) as kazoo:
             kazoo.create("/kept", b"before")
             cluster.wait_quiet_log()  # a full node that misses a commit stops serving
-            for node in nodes:
+            for node in reversed(nodes):  # the leader last, so that nobody takes over
                 occupy(node)
-            wait_until(lambda: all(is_full(node) for node in nodes), PATIENCE, "all notice")
+                wait_until(lambda node=node: is_full(node), PATIENCE, "it notices")
             with pytest.raises(ThrottledOpError):
                 kazoo.set("/kept", b"refused")
             assert kazoo.get("/kept")[0] == b"before"
+            # A full leader is not ready while it offers its leadership to another node.
+            wait_until(lambda: serves(nodes[0]), PATIENCE, "it serves with a full disk")
             page = nodes[0].status()
             assert page is not None
-            assert page["serving"]
             assert page["writes_refused"] >= 1
             saved = run_quorate(
                 *("snapshot", "save", str(tmp_path / "backup")),
