@@ -59,15 +59,16 @@ from quorate.errors import CorruptData, InvariantBroken
 
 if TYPE_CHECKING:
     from quorate.consensus.common.repair import Repair
+NEWER_EPOCH = "another node has a newer epoch"
 _CAMPAIGN_CAUSES = (
     *("cold start", "connection of the leader closed", "election timeout"),
-    "leadership handed over",
+    *("leadership handed over", NEWER_EPOCH),
 )
 ROLE_CHANGES = (
     *(("candidate", cause) for cause in _CAMPAIGN_CAUSES),
     *(("leader", cause) for cause in _CAMPAIGN_CAUSES),
     ("follower", "no majority answers"),
-    ("follower", "another node has a newer epoch"),
+    ("follower", NEWER_EPOCH),
     ("follower", "leadership handed over"),
     ("follower", "removed from the cluster"),
 )
@@ -326,6 +327,11 @@ class EngineState:
         """Whether this node leads and accepts proposals."""
         return self.role is Role.LEADER and self.is_term_committed and not self.transfer_target
 
+    @property
+    def is_handed_over(self) -> bool:
+        """Whether this leader has told the target of its transfer to campaign."""
+        return self.transfer_target != 0 and self.is_transfer_sent
+
     def ignore(self, reason: str) -> None:
         """Count an event or message that has no effect; the reasons show up in statistics."""
         self.ignored[reason] = self.ignored.get(reason, 0) + 1
@@ -372,9 +378,7 @@ class EngineState:
         self.is_leader_gone = False
         self.fail_forwarded_reads()
 
-    def become_follower(
-        self, term: int, leader: int, cause: str = "another node has a newer epoch"
-    ) -> None:
+    def become_follower(self, term: int, leader: int, cause: str = NEWER_EPOCH) -> None:
         """Become a follower because of a newer term, a live leader, or a lost majority.
 
         Only a current leader, a granted vote or a campaign may reset the election timer, so it
@@ -383,7 +387,7 @@ class EngineState:
         """
         assert term >= self.term, "terms never fall"
         was_leader = self.role is Role.LEADER
-        if was_leader and self.transfer_target and self.is_transfer_sent and term > self.term:
+        if was_leader and self.is_handed_over and term > self.term:
             cause = "leadership handed over"
         if term > self.term:
             self.set_vote(term, 0)

@@ -7,7 +7,7 @@ random backoff that doubles. Only leases depend on time for safety.
 from __future__ import annotations
 
 from quorate.consensus.common import log_paging
-from quorate.consensus.common.state import EngineState, Role
+from quorate.consensus.common.state import NEWER_EPOCH, EngineState, Role
 from quorate.consensus.engine import NO_LEADER
 
 HINT_STAGGER_MS = 25
@@ -57,6 +57,19 @@ def begin_fast_retries(state: EngineState, cause: str) -> None:
     state.campaign_cause = cause
     soon = state.promise.until_ms(state.now_ms) + state.draw(HINT_STAGGER_MS)
     state.election_deadline_ms = min(state.election_deadline_ms, soon)
+
+
+def adopt_epoch(state: EngineState, epoch: int) -> None:
+    """Step down to a newer epoch, whose leader is not known.
+
+    A deposed leader campaigns again within milliseconds, because that epoch may never get a leader:
+    its candidate may lack our entries, and our followers refuse everyone else for an election
+    timeout. Hearing a successor, or voting for one, puts the timer back.
+    """
+    was_deposed = state.role is Role.LEADER and not state.is_handed_over
+    state.become_follower(epoch, NO_LEADER)
+    if was_deposed and state.settings.election_retries:
+        begin_fast_retries(state, NEWER_EPOCH)
 
 
 def arm_retry(state: EngineState) -> None:

@@ -176,7 +176,7 @@ def _answer(state: RaftState, sender: int, message: VoteRequest, *, granted: boo
 def on_vote_reply(state: RaftState, sender: int, message: VoteReply) -> None:
     """Count a reply if it belongs to the current vote."""
     if message.term > state.term:
-        state.become_follower(message.term, NO_LEADER)
+        timers.adopt_epoch(state, message.term)
         return
     if state.role is Role.CANDIDATE:
         expected = (state.term, False)

@@ -33,7 +33,6 @@ from quorate.consensus.common import (
     transfer,
 )
 from quorate.consensus.engine import (
-    NO_LEADER,
     Announce,
     ChangeMembership,
     Clock,
@@ -236,7 +235,7 @@ def _on_received(state: RaftState, event: Received) -> None:
         if message.term < state.term:
             _on_older_term(state, event.sender, message)
             return
-        state.become_follower(message.term, NO_LEADER)
+        timers.adopt_epoch(state, message.term)
     _ON_MESSAGE[kind](state, event.sender, message)
 
 

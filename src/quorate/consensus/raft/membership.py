@@ -159,7 +159,7 @@ def on_commit(state: RaftState) -> None:
     assert state.is_term_committed, "nothing is decided before an entry of our own term"
     if not is_committed(state):
         return
-    if state.transfer_target and state.is_transfer_sent:
+    if state.is_handed_over:
         return  # a longer log here would be a reason not to vote for our successor
     configuration = state.configuration
     if configuration.is_joint:

@@ -287,7 +287,7 @@ class StudyEngine(ABC):
         if epoch < state.term:
             self.refuse(tell)
         elif epoch > state.term:
-            state.become_follower(epoch, NO_LEADER)
+            timers.adopt_epoch(state, epoch)
         return epoch == state.term
 
     def refuse(self, sender: int) -> None:
