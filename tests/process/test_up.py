@@ -45,9 +45,13 @@ class Up:
 
     def wait_for(self, words: str) -> str:
         """The first line with these words."""
-        return str(
-            wait_until(lambda: next((x for x in self.lines if words in x), None), SECONDS, words)
-        )
+        try:
+            return wait_until(
+                lambda: next((x for x in self.lines if words in x), ""), SECONDS, words
+            )
+        except TimeoutError as error:
+            error.add_note("\n".join(["it has said:", *self.lines]))
+            raise
 
     def node_pids(self) -> list[int]:
         return [int(found) for found in re.findall(r"\(pid (\d+)\)", "\n".join(self.lines))]

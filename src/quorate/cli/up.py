@@ -11,6 +11,7 @@ import sys
 import threading
 import webbrowser
 from pathlib import Path
+from queue import Empty, SimpleQueue
 from typing import Any, Protocol
 
 import click
@@ -192,13 +193,14 @@ def command(
     cluster.check_ports()
     if engine != DEFAULT_ENGINE:
         click.echo(f"the {engine} engine is for study, and has fixed membership (docs/engines.md)")
-    stopping = threading.Event()
+    # Not an Event: its ``set`` would wait for a lock that the interrupted ``wait`` may hold.
+    signals: SimpleQueue[int] = SimpleQueue()
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # by nohup
-            signal.signal(number, lambda *_: stopping.set())
+            signal.signal(number, lambda caught, _: signals.put(caught))
     screen = _open_screen()
     try:
-        is_alive = _run(cluster, screen, stopping, opens_page)
+        is_alive = _run(cluster, screen, signals, opens_page)
     finally:
         cluster.stop()
         screen.close()
@@ -218,7 +220,7 @@ def _make_certificates(directory: Path, nodes: int) -> Path:
 
 
 def _run(
-    cluster: LocalCluster, screen: Screen, stopping: threading.Event, opens_page: bool
+    cluster: LocalCluster, screen: Screen, signals: SimpleQueue[int], opens_page: bool
 ) -> bool:
     """Watch until told to stop (True) or until no node is left (False)."""
     cluster.start()
@@ -228,9 +230,12 @@ def _run(
             opens_page = False
             # In a thread, because some browsers return only when they are closed.
             threading.Thread(target=_open_page, args=(cluster, screen), daemon=True).start()
-        if stopping.wait(_POLL_SECONDS if watcher.is_ready else _POLL_SECONDS_STARTING):
-            screen.say("stopping")
-            return True
+        try:
+            signals.get(timeout=_POLL_SECONDS if watcher.is_ready else _POLL_SECONDS_STARTING)
+        except Empty:
+            continue
+        screen.say("stopping")
+        return True
     return False
 
 
