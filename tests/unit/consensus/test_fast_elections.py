@@ -7,6 +7,7 @@ import pytest
 from quorate.consensus.common.messages import TermNotice
 from quorate.consensus.common.state import NEWER_EPOCH, Role
 from quorate.consensus.engine import PeerClosed, PeerOpened, Received
+from quorate.consensus.paxos.messages import Prepare
 from quorate.consensus.registry import ENGINES
 from quorate.consensus.settings import EngineSettings
 from support.raft_cluster import RaftCluster
@@ -15,7 +16,10 @@ PATIENT = EngineSettings(election_timeout_ms=60_000, heartbeat_ms=6_000)
 STEP_MS = 5
 BUSY_MS = 500
 
-pytestmark = pytest.mark.parametrize("engine", ENGINES)
+
+@pytest.fixture(params=ENGINES)
+def engine(request):
+    return request.param
 
 
 def elects_on_a_busy_machine(cluster, rng, hints):
@@ -103,3 +107,19 @@ def test_a_leader_that_hands_over_does_not_compete_with_its_target(engine):
     cluster.step(1, Received(2, TermNotice(cluster.nodes[1].state.term + 1)))
     cluster.advance(200, only=[1])
     assert cluster.nodes[1].state.role is Role.FOLLOWER
+
+
+def test_a_promise_to_a_candidate_that_gives_up_costs_no_timeout():
+    """Paxos promises whatever the log, but node 1 gets no support for a second attempt."""
+    cluster = RaftCluster(settings=PATIENT, engine="paxos")
+    cluster.isolate([1], [2, 3])
+    cluster.elect(2)
+    cluster.propose(2, "chosen")
+    cluster.run(200)
+    cluster.crash(2)
+    cluster.tell_closed(2)
+    cluster.step(3, Received(1, Prepare(ballot=10, is_forced=False)))
+    cluster.heal()
+    cluster.campaign(1)
+    cluster.run(300)
+    assert cluster.leader() == 3

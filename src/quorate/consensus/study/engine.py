@@ -365,6 +365,9 @@ class StudyEngine(ABC):
         if end < (log.epoch_at(state.commit_index) or 0, state.commit_index):
             # It could lead, but only after fetching what may already be compacted.
             state.ignore("vote refused: the candidate lacks committed entries")
+            has_given_up = sender == state.voted_for and state.role is Role.FOLLOWER
+            if has_given_up and state.fast_retries_left:
+                timers.arm_retry(state)  # our promise to it has postponed them by a whole timeout
             return
         state.send(sender, self.support(message.number))
         is_better = (*end, -sender) > (log.last_epoch, log.last_index, -state.node_id)
