@@ -59,6 +59,19 @@ def test_an_old_copy_is_refused_although_all_others_were_started_again():
     assert run.cluster.hosts[2].alive
 
 
+@pytest.mark.parametrize("seed", [2, 5, 7])
+def test_an_old_copy_that_deceives_a_damaged_peer_is_stopped_by_an_intact_one(seed):
+    """Node 3 has lost the entries about node 2's later starts, so its link is no violation."""
+    starts = [f"at {at}s {word} 2" for at in (1, 2, 3, 4) for word in ("kill", "restart")]
+    copy = ["at 6s partition 2 1,3", "at 7s old-copy 2"]
+    damage = ["at 8s kill 3", *["at 8s rot 3 wal"] * 8, "at 8s partition 1 2,3", "at 9s restart 3"]
+    run = run_of(*starts, *copy, *damage, "at 11s heal", "at 20s mount 2", seconds=22, seed=seed)
+    run.cluster.world.at(19_900_000, lambda: seen.append(run.cluster.outsiders.at(2).retired))
+    seen = []
+    run.run()
+    assert "old copy" in seen[0]
+
+
 def test_a_clone_of_a_running_machine_waits_outside():
     """Whoever is linked to the original does not let it in, and the original runs on."""
     run = run_of("at 4s clone 2 5s")

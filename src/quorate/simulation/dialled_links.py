@@ -498,9 +498,11 @@ class Link:
         answered, reason = process.judge_answer(self.node, hello, refusal)
         if answered is DialOutcome.LINKED:
             assert isinstance(listener, Process)
-            self._exchange.judge.outsiders_are_never_linked(
-                process.host.node_id, self.node, process.host.outsider, listener.host.outsider
-            )
+            one, other = process.host, listener.host
+            if not (_may_be_deceived(one, other) or _may_be_deceived(other, one)):
+                self._exchange.judge.outsiders_are_never_linked(
+                    one.node_id, self.node, one.outsider, other.outsider
+                )
             self.far, self.since_us = listener, self._exchange.world.now_us
             self.book.worked(self.address)
             self._backoff_us = BACKOFF_US_MIN
@@ -511,3 +513,8 @@ class Link:
         if answered is DialOutcome.STOP:
             process.host.obey(f"node {self.node} {reason}")
         return answered
+
+
+def _may_be_deceived(member: Host, peer: Host) -> bool:
+    """Only its log tells a restarted member that a copy is old, and damage can take that away."""
+    return peer.is_old_copy and member.is_harmed and not member.outsider

@@ -164,6 +164,7 @@ class Host:
         listed: the node ids and addresses in its settings, as an operator wrote them.
         joins: whether its settings say that it joins a cluster.
         outsider: its description if it is not part of the cluster (``outsiders.py``), else empty.
+        is_old_copy: this outsider runs on a member's directory from an earlier start.
         is_leaving: the operator asked for its removal.
         is_removed: the node was removed from its cluster.
         joins_as: the role it asks for; None: it waits for the operator to add it.
@@ -188,6 +189,7 @@ class Host:
         self.listed: dict[int, str] = {}
         self.joins = False
         self.outsider = ""
+        self.is_old_copy = False
         self.is_leaving = False
         self.is_removed = False
         self.joins_as: MemberRole | None = MemberRole.VOTER

@@ -135,6 +135,7 @@ class Outsiders:
             identity = load_identity(copy)
             if identity is not None and identity.incarnation + 1 < known:
                 self._displace(host, copy.clone(), "an old copy")
+                self.at(number).is_old_copy = True
                 return True
         return False
 
