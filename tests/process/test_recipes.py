@@ -15,10 +15,9 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 from kazoo.recipe.lock import Lock
 
-from support.harness import Cluster, wait_until
+from support.harness import PATIENCE, Cluster, wait_until
 
 pytestmark = [pytest.mark.process, pytest.mark.short]
-SECONDS = 60.0
 
 
 @pytest.fixture(scope="module")
@@ -32,7 +31,7 @@ def clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[KazooClie
             for _ in range(2)
         ]
         for kazoo in found:
-            kazoo.start(timeout=SECONDS)
+            kazoo.start(timeout=PATIENCE)
         yield found
         for kazoo in found:
             kazoo.stop()
@@ -50,7 +49,7 @@ def together(*works: Callable[[], None]) -> list[threading.Thread]:
 def ends(threads: list[threading.Thread]) -> None:
     """Wait for all of them."""
     for thread in threads:
-        thread.join(SECONDS)
+        thread.join(PATIENCE)
         assert not thread.is_alive()
 
 
@@ -67,9 +66,9 @@ def test_zk_8_configuration(clients: list[KazooClient]) -> None:
         reader.sync("/")  # its node may not have applied the creation yet
         read(number)
     everybody = range(len(readers))
-    assert {seen.get(timeout=SECONDS) for _ in readers} == {(n, b"1") for n in everybody}
+    assert {seen.get(timeout=PATIENCE) for _ in readers} == {(n, b"1") for n in everybody}
     owner.set("/settings", b"2")
-    assert {seen.get(timeout=SECONDS) for _ in readers} == {(n, b"2") for n in everybody}
+    assert {seen.get(timeout=PATIENCE) for _ in readers} == {(n, b"2") for n in everybody}
 
 
 def test_zk_8_rendezvous(clients: list[KazooClient]) -> None:
@@ -85,7 +84,7 @@ def test_zk_8_rendezvous(clients: list[KazooClient]) -> None:
         look(worker)
     assert found.empty()
     master.create("/master", b"10.0.0.1:80", ephemeral=True)
-    assert [found.get(timeout=SECONDS) for _ in workers] == [b"10.0.0.1:80"] * len(workers)
+    assert [found.get(timeout=PATIENCE) for _ in workers] == [b"10.0.0.1:80"] * len(workers)
 
 
 def test_zk_8_group_membership(clients: list[KazooClient]) -> None:
@@ -97,9 +96,9 @@ def test_zk_8_group_membership(clients: list[KazooClient]) -> None:
     for number, member in enumerate(members):
         member.create(f"/group/m{number}", ephemeral=True)
     everybody = [f"m{number}" for number in range(len(members))]
-    wait_until(lambda: seen[-1] == everybody, SECONDS, "all are seen")
+    wait_until(lambda: seen[-1] == everybody, PATIENCE, "all are seen")
     members[0].restart()  # its session ends and another one begins
-    wait_until(lambda: seen[-1] == everybody[1:], SECONDS, "who left is gone")
+    wait_until(lambda: seen[-1] == everybody[1:], PATIENCE, "who left is gone")
     assert seen[0] == []
 
 
@@ -123,13 +122,13 @@ def test_zk_8_lock_wakes_one_waiter_and_no_herd(clients: list[KazooClient]) -> N
     def contend(kazoo: KazooClient) -> None:
         lock = Counting(kazoo, "/lock")
         lock.wake_event = Waking()
-        assert lock.acquire(timeout=SECONDS)
+        assert lock.acquire(timeout=PATIENCE)
         holders.put(lock)
 
     threads = together(*(lambda kazoo=kazoo: contend(kazoo) for kazoo in clients))
-    wait_until(lambda: len(waiting) == len(clients) - 1, SECONDS, "all but the holder wait")
+    wait_until(lambda: len(waiting) == len(clients) - 1, PATIENCE, "all but the holder wait")
     for number in range(len(clients)):
-        lock = holders.get(timeout=SECONDS)
+        lock = holders.get(timeout=PATIENCE)
         assert holders.empty()  # nobody else came in
         assert len(woken) == number
         lock.release()
@@ -141,12 +140,12 @@ def test_zk_8_read_write_lock(clients: list[KazooClient]) -> None:
     """Readers come in together, a writer alone."""
     readers = [kazoo.ReadLock("/shared") for kazoo in clients[:3]]
     for reader in readers:
-        assert reader.acquire(timeout=SECONDS)
+        assert reader.acquire(timeout=PATIENCE)
     writer = clients[3].WriteLock("/shared")
     assert not writer.acquire(blocking=False)
     for reader in readers:
         reader.release()
-    assert writer.acquire(timeout=SECONDS)
+    assert writer.acquire(timeout=PATIENCE)
     assert not clients[0].ReadLock("/shared").acquire(blocking=False)
     writer.release()
 
@@ -160,7 +159,7 @@ def test_zk_8_double_barrier(clients: list[KazooClient]) -> None:
 
     def passes_only_with_the_last(step: str, znodes: int) -> None:
         threads = together(*(getattr(barrier, step) for barrier in early))
-        wait_until(lambda: len(clients[0].get_children("/barrier")) == znodes, SECONDS, step)
+        wait_until(lambda: len(clients[0].get_children("/barrier")) == znodes, PATIENCE, step)
         for kazoo in clients:
             kazoo.sync("/")  # whoever could pass has had the answers that let it
         assert all(thread.is_alive() for thread in threads)
@@ -198,7 +197,7 @@ def test_zk_8_election_follows_a_leader_that_dies(clients: list[KazooClient]) ->
     def run(number: int) -> None:
         def lead() -> None:
             led.put(number)
-            leave[number].wait(SECONDS)
+            leave[number].wait(PATIENCE)
 
         try:
             clients[number].Election("/election", str(number)).run(lead)
@@ -207,11 +206,11 @@ def test_zk_8_election_follows_a_leader_that_dies(clients: list[KazooClient]) ->
 
     clients[3].ensure_path("/election")
     threads = together(*(lambda n=n: run(n) for n in range(3)))
-    first = led.get(timeout=SECONDS)
-    wait_until(lambda: len(clients[3].get_children("/election")) == 3, SECONDS, "all stand")
+    first = led.get(timeout=PATIENCE)
+    wait_until(lambda: len(clients[3].get_children("/election")) == 3, PATIENCE, "all stand")
     assert led.empty()
     clients[first].restart()
-    assert led.get(timeout=SECONDS) != first
+    assert led.get(timeout=PATIENCE) != first
     for event in leave:
         event.set()
     ends(threads)

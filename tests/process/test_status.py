@@ -8,22 +8,21 @@ from pathlib import Path
 import pytest
 
 from quorate.cli.dev_authority import DevAuthority
-from support.harness import Cluster, run_quorate, wait_until
+from support.harness import PATIENCE, Cluster, run_quorate, wait_until
 from support.ports import HOST
 
 pytestmark = pytest.mark.process
-SECONDS = 60
 
 
 def eventually_says(words: str, code: int, *arguments: str, **environ: str) -> str:
     """Run a command until it prints this and exits so; a busy node may miss one question."""
 
     def output() -> str:
-        done = run_quorate(*arguments, seconds=SECONDS, **environ)
+        done = run_quorate(*arguments, **environ)
         print(done.returncode, text := done.stdout + done.stderr)
         return text if done.returncode == code and words in text else ""
 
-    return str(wait_until(output, SECONDS, f"{arguments} says {words!r} and exits with {code}"))
+    return str(wait_until(output, PATIENCE, f"{arguments} says {words!r} and exits with {code}"))
 
 
 def admin_of(cluster: Cluster) -> tuple[str, str]:
@@ -34,7 +33,7 @@ def admin_of(cluster: Cluster) -> tuple[str, str]:
 def test_pl_12_status_says_who_leads_and_what_can_still_fail(tmp_path: Path) -> None:
     """PL-12: three nodes tolerate one failure, two none, and one alone has no quorum."""
     with Cluster(tmp_path) as cluster:
-        cluster.start(SECONDS)
+        cluster.start()
         status = ("status", "--servers", cluster.servers)
         table = eventually_says("leads 3 voters; tolerates 1 more failure", 0, *status, "--strict")
         assert table.count("follower") == 2
@@ -50,7 +49,7 @@ def test_pl_12_status_says_who_leads_and_what_can_still_fail(tmp_path: Path) -> 
         states = {server["server"]: server["state"] for server in page["servers"]}
         assert page["quorum"] is True
         assert (states[page["leader"]], states[dead.server]) == ("leader", "no answer")
-        cluster.leader(SECONDS).kill()
+        cluster.leader().kill()
         assert "tolerates" not in eventually_says("no answer", 1, *status)
 
 
@@ -65,35 +64,35 @@ def test_why_nobody_answers(tmp_path: Path) -> None:
         door = ["--listen", "none", "--client-tls", "on", "--client-tls-listen", node.server]
         pair = ["--tls-cert", str(own.cert), "--tls-key", str(own.key)]
         node.options = [*ca, *pair, *door, "--peer-tls", "off"]
-        cluster.start(SECONDS)
+        cluster.start()
         status = ("status", "--servers", node.server)
         eventually_says(f"{node.server}: it speaks TLS: give --tls-ca", 1, *status)
         eventually_says("tolerates", 0, *status, *ca)
-        assert node.terminate(SECONDS) == 0
+        assert node.terminate() == 0
         node.options = []
-        cluster.start(SECONDS)
+        cluster.start()
         eventually_says("it does not speak TLS: leave --tls-ca out", 1, *status, *ca)
 
 
 def test_a_restart_with_settings_that_differ_and_a_full_disk(tmp_path: Path) -> None:
     """The wait ends when the node is back; then a node without space costs the last tolerance."""
     with Cluster(tmp_path) as cluster:
-        cluster.start(SECONDS)
+        cluster.start()
         follower, admin = cluster.followers()[0], admin_of(cluster)
-        assert follower.terminate(SECONDS) == 0
+        assert follower.terminate() == 0
         absent = f"node {follower.node_id}: no answer"
         eventually_says(absent, 1, "cluster", "wait", "--timeout", "1s", *admin)
         follower.options = ["--heartbeat", "50ms"]
         follower.start()
-        done = cluster.quorate("wait", "--timeout", f"{SECONDS}s", seconds=2 * SECONDS)
+        done = cluster.quorate("wait", "--timeout", f"{PATIENCE:.0f}s", seconds=2 * PATIENCE)
         assert (done.returncode, done.stderr) == (0, "")
         assert "tolerates 1 more failure" in done.stdout
         eventually_says(f"50ms on node {follower.node_id}", 0, "cluster", "status", *admin)
-        assert follower.terminate(SECONDS) == 0
+        assert follower.terminate() == 0
         follower.options = ["--disk-reserve", "1000000GiB"]  # more than there is
         follower.start()
         full, none = f"the disk of {follower.server} is full", "tolerates no more failure"
         eventually_says(full, 4, "status", "--strict", "--servers", cluster.servers)
         eventually_says(none, 4, "cluster", "status", "--strict", *admin)
         eventually_says(none, 0, "cluster", "status", *admin)
-        eventually_says("leads", 0, "status", "--servers", cluster.leader(SECONDS).server)
+        eventually_says("leads", 0, "status", "--servers", cluster.leader().server)
