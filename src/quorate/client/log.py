@@ -1,4 +1,4 @@
-"""What the client reports to the logger ``quorate.client``.
+"""What the client reports to the loggers ``quorate.client`` and ``quorate.work``.
 
 Closing logs nothing: a signal handler may close the blocking client while the interrupted thread
 holds a logging handler's lock.
@@ -16,6 +16,9 @@ from quorate.client.values import Session, State
 
 logger = logging.getLogger("quorate.client")
 logger.addHandler(logging.NullHandler())
+
+work_logger = logging.getLogger("quorate.work")
+"""For failures that no caller may see. Without a handler, so that Python prints them by default."""
 
 
 class SessionLog:
