@@ -13,7 +13,8 @@ same without ``await``. docs/client.md has a tutorial and a reference.
 ``client.py`` and ``recipes`` are the public API, ``core`` is the pure logic, ``engine.py`` the I/O.
 """
 
-from quorate.client.client import Client, connect
+from quorate.client.client import Client
+from quorate.client.connecting import connect
 from quorate.client.errors import (
     AuthFailed,
     BadVersion,

@@ -10,7 +10,8 @@ classes. Any number of threads may share a client. tools/sync_twin.py generates 
 from the asyncio client, except for ``engine.py``, ``loop_thread.py`` and ``caller.py``.
 """
 
-from quorate.client.sync.client import Client, connect
+from quorate.client.sync.client import Client
+from quorate.client.sync.connecting import connect
 from quorate.client.sync.recipes.barrier import Barrier
 from quorate.client.sync.recipes.counter import Counter
 from quorate.client.sync.recipes.election import Election
