@@ -7,57 +7,74 @@ from pathlib import Path
 from typing import Final
 
 import click
+from click.core import ParameterSource
 
-from quorate.cli.tls_options import client_context
-from quorate.errors import UsageError
+from quorate.cli.tls_options import option_names
+from quorate.client.hosts import read_hosts
+from quorate.client.settings import AUTH_VARIABLE, DEFAULT_SERVERS, SERVERS_VARIABLE, split_user
+from quorate.client.tls import tls_context
 
-DEFAULT_SERVERS: Final = "127.0.0.1:2181,127.0.0.1:2182,127.0.0.1:2183"
-"""Client addresses of a default ``quorate up`` cluster."""
+_URL_HAS_USER: Final = "quorate.url_has_user"
+
+
+def check_servers(context: click.Context, option: click.Parameter, text: str) -> str:
+    """The callback of options that take hosts or a URL.
+
+    Raises:
+        UsageError: they are invalid.
+    """
+    source = _source(context, option)
+    if read_hosts(text, source).auth and option.envvar and source != option.envvar:
+        context.meta[_URL_HAS_USER] = True  # click reads the command line before the variables
+    return text
 
 
 def read_user(
-    _context: click.Context, option: click.Parameter, text: str | None
+    context: click.Context, option: click.Parameter, text: str | None
 ) -> tuple[str, str] | None:
     """The callback of options that take ``USER:PASSWORD``.
+
+    The variable yields to a user in a URL on the command line.
 
     Raises:
         UsageError: there is no colon.
     """
-    if text is None:
+    source = _source(context, option)
+    if text is None or (source == AUTH_VARIABLE and _URL_HAS_USER in context.meta):
         return None
-    name, colon, password = text.partition(":")
-    if not colon:
-        raise UsageError(f"{option.opts[0]} must be USER:PASSWORD")
-    return name, password
+    return split_user(text, source)
+
+
+def _source(context: click.Context, option: click.Parameter) -> str:
+    """The name of the option, or of its variable if the value comes from there."""
+    is_variable = context.get_parameter_source(option.name or "") is ParameterSource.ENVIRONMENT
+    return str(option.envvar) if is_variable else option.opts[0]
 
 
 servers_option = click.option(
     "--servers",
     default=DEFAULT_SERVERS,
     show_default=True,
-    envvar="QUORATE_SERVERS",
+    callback=check_servers,
+    envvar=SERVERS_VARIABLE,
     metavar="HOST:PORT,...[/PATH]",
-    help="Client addresses, with an optional chroot (QUORATE_SERVERS).",
+    help=f"Client addresses, with an optional chroot; or a URL ({SERVERS_VARIABLE}).",
 )
 auth_option = click.option(
     "--auth",
     callback=read_user,
-    envvar="QUORATE_AUTH",
+    envvar=AUTH_VARIABLE,
     metavar="USER:PASSWORD",
-    help="Credentials for access control lists (QUORATE_AUTH).",
+    help=f"Credentials for access control lists ({AUTH_VARIABLE}).",
 )
 
 
 def client_tls(
     ca: Path | None, cert: Path | None, key: Path | None, option: str = "--tls"
-) -> ssl.SSLContext | bool:
+) -> ssl.SSLContext | None:
     """Build the ``tls`` argument of ``connect`` from the options of ``tls_options``.
 
     Raises:
         UsageError: the files do not match or cannot be used.
     """
-    context = client_context(ca, cert, key, option)
-    if context is None:
-        return False
-    context.check_hostname = True
-    return context
+    return tls_context(ca, cert, key, option_names(option))

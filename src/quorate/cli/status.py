@@ -15,12 +15,13 @@ from pathlib import Path
 import click
 
 from quorate.cli.ask import mntr, why_silent
-from quorate.cli.client_options import DEFAULT_SERVERS
+from quorate.cli.client_options import check_servers
 from quorate.cli.columns import print_table
 from quorate.cli.strict import EXIT_AT_RISK, strict_option
 from quorate.cli.summary import SILENT, ClusterStatus, Metrics, ServerStatus, summarise
 from quorate.cli.tls_options import client_context, tls_options
-from quorate.client.address import parse_hosts
+from quorate.client.hosts import read_hosts
+from quorate.client.settings import DEFAULT_SERVERS
 from quorate.node.settings.units import Address
 
 _TIMEOUT_SECONDS = 2.0
@@ -29,7 +30,7 @@ _NUMBERS = ("zxid", "lag", "sessions", "connections", "watches", "znodes")
 
 def _parse_servers(text: str) -> list[Address]:
     """Parse a host list as the client does, ignoring any chroot."""
-    return [Address(*endpoint) for endpoint in parse_hosts(text)[0]]
+    return [Address(*endpoint) for endpoint in read_hosts(text).endpoints]
 
 
 def _ask_all(servers: list[Address], context: ssl.SSLContext | None) -> ClusterStatus:
@@ -64,6 +65,7 @@ def _row(server: ServerStatus) -> list[str]:
 @click.command("status")
 @click.option(
     "--servers",
+    callback=check_servers,
     envvar="QUORATE_SERVERS",
     default=DEFAULT_SERVERS,
     show_default=True,
@@ -86,7 +88,10 @@ def command(
     Sends the four-letter word mntr to the client ports. Exits with 0 when a quorum serves, else
     with 1; with --strict, exits with 4 if one more failure would lose the quorum.
     """
-    status = _ask_all(_parse_servers(servers), client_context(tls_ca, tls_cert, tls_key))
+    context = client_context(tls_ca, tls_cert, tls_key) or read_hosts(servers).tls()
+    if context is not None:
+        context.check_hostname = False  # ``ask.py`` checks the name
+    status = _ask_all(_parse_servers(servers), context)
     if as_json:
         shown = {**asdict(status), "quorum": status.has_quorum, "verdict": status.verdict}
         click.echo(json.dumps(shown, indent=2))

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
 import click
 
-from quorate.errors import UsageError
+from quorate.client.tls import tls_context
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 _FILE = click.Path(dir_okay=False, path_type=Path)
@@ -50,30 +49,12 @@ def client_context(
     Raises:
         UsageError: the files do not match or cannot be used.
     """
-    if (cert is None) != (key is None):
-        raise UsageError(f"{option}-cert and {option}-key belong together: give both or none")
-    if ca is None:
-        if cert is not None:
-            raise UsageError(f"{option}-cert needs {option}-ca to verify the nodes' certificates")
-        return None
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False  # ``ask.py`` checks the name, which may be a node id
-    with _blaming(f"{option}-ca {ca}"):
-        context.load_verify_locations(ca)
-    if cert is not None:
-        with _blaming(f"{option}-cert {cert} with {option}-key {key}"):
-            context.load_cert_chain(cert, key, password=_no_passphrase)
+    context = tls_context(ca, cert, key, option_names(option))
+    if context is not None:
+        context.check_hostname = False  # ``ask.py`` checks the name, which may be a node id
     return context
 
 
-@contextmanager
-def _blaming(files: str) -> Iterator[None]:
-    try:
-        yield
-    except (OSError, ValueError) as error:  # ssl.SSLError is an OSError
-        words = getattr(error, "strerror", None) or error
-        raise UsageError(f"{files} cannot be used: {words}") from None
-
-
-def _no_passphrase() -> str:
-    raise ValueError("keys with a passphrase are not supported")
+def option_names(option: str) -> tuple[str, ...]:
+    """The three options that begin with this prefix."""
+    return tuple(f"{option}-{kind}" for kind in ("ca", "cert", "key"))

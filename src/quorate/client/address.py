@@ -113,5 +113,5 @@ def encode_user(auth: object) -> bytes:
         UsageError: ``auth`` is not a pair; a ``"user:password"`` string is rejected too.
     """
     if isinstance(auth, (tuple, list)) and len(auth) == 2:
-        return f"{auth[0]}:{auth[1]}".encode()
+        return f"{auth[0]}:{auth[1]}".encode(errors="surrogateescape")  # as os.environ has it
     raise UsageError('auth is a pair of user and password, as in ("ann", "secret")')

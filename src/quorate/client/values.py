@@ -195,6 +195,9 @@ class Sasl(NamedTuple):
     user: str
     password: str
 
+    def __repr__(self) -> str:
+        return f"Sasl(user={self.user!r}, password=...)"
+
 
 class Session(NamedTuple):
     """A session's id and timeout.

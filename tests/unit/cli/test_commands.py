@@ -139,7 +139,7 @@ def test_status_of_one() -> None:
 def test_status_refuses_bad_addresses() -> None:
     """The address is named."""
     result = CliRunner().invoke(cli, ["status", "--servers", "nowhere:x"])
-    assert str(result.exception) == "'nowhere:x': 'x' is not a port from 1 to 65535"
+    assert str(result.exception) == "--servers: 'nowhere:x': 'x' is not a port from 1 to 65535"
 
 
 class Lines:

@@ -17,11 +17,12 @@ from pathlib import Path
 
 import click
 
-from quorate.cli.client_options import DEFAULT_SERVERS, client_tls, read_user
+from quorate.cli.client_options import check_servers, client_tls, read_user
 from quorate.cli.importing.copier import SYSTEM, Copier, Tally
 from quorate.cli.tls_options import tls_options
 from quorate.client import EventKind, NoAuth, Unsupported, Watch, connect
-from quorate.client.address import parse_hosts
+from quorate.client.hosts import read_hosts
+from quorate.client.settings import DEFAULT_SERVERS
 from quorate.errors import QuorateError, UsageError
 
 POLL_SECONDS = 10.0
@@ -50,13 +51,19 @@ Exit codes: 0 both were equal at the end, 1 something failed, 2 usage error.
 
 @click.command("import", help=_HELP, context_settings={"max_content_width": 100})
 @click.option(
-    "--from", "source", required=True, metavar="HOST:PORT,...[/PATH]", help="Where to copy from."
+    "--from",
+    "source",
+    required=True,
+    callback=check_servers,
+    metavar="HOST:PORT,...[/PATH]",
+    help="Where to copy from.",
 )
 @click.option(
     "--to",
     "target",
     default=DEFAULT_SERVERS,
     show_default=True,
+    callback=check_servers,
     envvar="QUORATE_SERVERS",
     metavar="HOST:PORT,...[/PATH]",
     help="Where to copy to (QUORATE_SERVERS).",
@@ -99,9 +106,9 @@ def command(
         connect(source, auth=from_auth, tls=from_tls),
         connect(target, auth=auth, tls=tls),
     )
-    are_parts = all(parse_hosts(hosts)[1] for hosts in (source, target))
+    are_parts = all(read_hosts(hosts).root for hosts in (source, target))
     copier = Copier(
-        *clients, excluded="" if are_parts else SYSTEM, target_root=parse_hosts(target)[1]
+        *clients, excluded="" if are_parts else SYSTEM, target_root=read_hosts(target).root
     )
     try:
         tally = asyncio.run(_import(copier, once=once, merge=merge))

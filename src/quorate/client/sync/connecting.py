@@ -6,32 +6,36 @@ from __future__ import annotations
 import ssl
 from collections.abc import Iterable
 
-from quorate.client.address import encode_user, milliseconds, parse_hosts
-from quorate.client.core.effects import SessionSettings
+from quorate.client.settings import read_settings
 from quorate.client.sync.client import Client
 from quorate.client.sync.engine import Engine
 from quorate.client.values import Sasl
-from quorate.errors import UsageError
 
 
 def connect(
-    hosts: str | Iterable[str],
+    hosts: str | Iterable[str] | None = None,
     *,
-    session_timeout_ms: float = 10_000,
-    request_timeout_ms: float = 30_000,
+    session_timeout_ms: float | None = None,
+    request_timeout_ms: float | None = None,
     auth: tuple[str, str] | Sasl | None = None,
-    tls: ssl.SSLContext | bool = False,
+    tls: ssl.SSLContext | bool | None = None,
     exactly_once: bool | None = None,
     hangup_timeout_ms: float | None = None,
 ) -> Client:
     """Create a client. It connects when opened: ``with quorate.connect_sync(...) as client``.
 
+    Without ``hosts`` it reads the variables that the commands read: ``QUORATE_SERVERS``,
+    ``QUORATE_AUTH``, ``QUORATE_TLS_CA``, ``QUORATE_TLS_CERT`` and ``QUORATE_TLS_KEY``. An argument
+    wins over a variable and over a URL.
+
     Args:
-        hosts: ``"host:port,host:port"``, optionally followed by a chroot ``/path``; or a list of
-            ``"host:port"``. Names are resolved at every attempt.
+        hosts: ``"host:port,host:port"``, optionally followed by a chroot ``/path``; a list of
+            ``"host:port"``; or a URL, ``"quorate://user:password@host:port,host:port/path"``.
+            Names are resolved at every attempt.
         session_timeout_ms: how long the session and its ephemeral znodes survive without a
-            heartbeat. The service may grant another value.
-        request_timeout_ms: how long a request may take, including reconnects and retries.
+            heartbeat; by default 10,000. The service may grant another value.
+        request_timeout_ms: how long a request may take, including reconnects and retries; by
+            default 30,000.
         auth: user and password for the ``digest`` ACL scheme, or ``Sasl(user, password)``.
         tls: an SSL context, or True to trust the system's certificate authorities.
         exactly_once: whether the service supports exactly-once writes (quorate does, ZooKeeper does
@@ -41,22 +45,15 @@ def connect(
             election, barrier or group, and 500 from then on. ZooKeeper does not support it.
 
     Raises:
-        UsageError: an argument is invalid.
+        UsageError: an argument or a variable is invalid.
     """
-    endpoints, root = parse_hosts(hosts)
-    if hangup_timeout_ms is not None:
-        hangup_timeout_ms = milliseconds("hangup_timeout_ms", hangup_timeout_ms, 0)
-    if tls and not isinstance(tls, (bool, ssl.SSLContext)):  # would silently disable TLS
-        raise UsageError(f"tls is True, False or an ssl.SSLContext, not {tls!r}")
-    sasl = auth if isinstance(auth, Sasl) else None
-    settings = SessionSettings(
-        endpoints,
-        milliseconds("session_timeout_ms", session_timeout_ms),
-        milliseconds("request_timeout_ms", request_timeout_ms),
-        credentials=(("digest", encode_user(auth)),) if auth and not sasl else (),
-        sasl=sasl,
+    settings, context, root = read_settings(
+        hosts,
+        session_timeout_ms=session_timeout_ms,
+        request_timeout_ms=request_timeout_ms,
+        auth=auth,
+        tls=tls,
         exactly_once=exactly_once,
         hangup_timeout_ms=hangup_timeout_ms,
     )
-    context = tls if isinstance(tls, ssl.SSLContext) else None
-    return Client(Engine(settings, ssl.create_default_context() if tls is True else context), root)
+    return Client(Engine(settings, context), root)

@@ -1,0 +1,138 @@
+"""Reads ``hosts``: a list of nodes, or a URL that also has credentials and options.
+
+No error repeats a part of a text that may be a password. ``urllib.parse.urlsplit`` cannot be used:
+it refuses several IPv6 addresses, and its errors quote the text.
+"""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+from urllib.parse import unquote
+
+from quorate.client.address import encode_path, milliseconds, parse_hosts
+from quorate.client.core.host_selector import Endpoint
+from quorate.client.tls import tls_context
+from quorate.client.values import Sasl
+from quorate.errors import UsageError
+
+_SCHEMES: Final = ("quorate", "zk", "zookeeper")
+_DURATIONS: Final = ("session_timeout_ms", "request_timeout_ms")
+_TLS_FILES: Final = ("tls_ca", "tls_cert", "tls_key")
+_OPTIONS: Final = (*_DURATIONS, "auth", *_TLS_FILES)
+_FORM: Final = "quorate://user:password@host:port,host:port/chroot"
+
+
+@dataclass(frozen=True)
+class Hosts:
+    """The nodes and the chroot, and what a URL says beside them."""
+
+    endpoints: tuple[Endpoint, ...]
+    root: str
+    auth: tuple[str, str] | None = field(default=None, repr=False)
+    has_tls: bool = False
+    options: Mapping[str, str] = field(default_factory=dict)
+
+    def duration_ms(self, name: str, default_ms: int) -> int:
+        """The value of an option that is a duration."""
+        return int(self.options.get(name, default_ms))
+
+    def tls(self) -> ssl.SSLContext | None:
+        """The context that the URL asks for, if any.
+
+        Raises:
+            UsageError: its files cannot be used.
+        """
+        ca, cert, key = map(self.options.get, _TLS_FILES)
+        return tls_context(ca, cert, key, _TLS_FILES, is_required=self.has_tls)
+
+
+def read_hosts(hosts: str | Iterable[str], source: str = "") -> Hosts:
+    """Read a URL, or what ``parse_hosts`` reads. Errors begin with the name of its ``source``.
+
+    Raises:
+        UsageError: it is invalid.
+    """
+    try:
+        text = hosts if isinstance(hosts, str) else ",".join(hosts)
+    except TypeError:
+        raise UsageError('hosts is "host:port,host:port", a list of such texts, or a URL') from None
+    try:
+        return _read_url(text.strip()) if "://" in text else _read_list(text)
+    except UsageError as error:
+        raise UsageError(f"{source}: {error}" if source else str(error)) from None
+
+
+def _read_list(text: str) -> Hosts:
+    if "@" not in text:
+        return Hosts(*parse_hosts(text))
+    nodes = text.partition("/")[0]
+    misplaced = UsageError(f"a user and a password need a URL: {_FORM}")
+    if "@" in nodes or nodes.endswith(":"):
+        raise misplaced
+    try:
+        return Hosts(*parse_hosts(text))  # the name of a chroot may contain "@"
+    except UsageError:
+        raise misplaced from None
+
+
+def _read_url(text: str) -> Hosts:
+    scheme, _, rest = text.partition("://")
+    scheme = scheme.lower()
+    if scheme.removesuffix("+tls") not in _SCHEMES:
+        raise UsageError(
+            "the URL must begin with quorate://, zk:// or zookeeper://; for TLS, quorate+tls://"
+        )
+    user, at, rest = rest.rpartition("@")
+    if "#" in rest or any(mark in user for mark in "/?#"):
+        raise UsageError(
+            "the URL is ambiguous: in a user or password write / as %2F and ? as %3F, "
+            "after the hosts @ as %40, and everywhere # as %23"
+        )
+    rest, _, query = rest.partition("?")
+    nodes, slash, chroot = rest.partition("/")
+    try:
+        endpoints, _ = parse_hosts(_decode(nodes) + slash + chroot)
+    except UsageError:
+        raise UsageError(f"the URL has an invalid host, port or chroot; write {_FORM}") from None
+    root = _decode(slash + chroot).rstrip("/")
+    encode_path(root or "/")
+    options = _read_options(query)
+    auth = None
+    if at:
+        name, colon, password = user.partition(":")
+        if not name or not colon:
+            raise UsageError(f"the URL needs both a user and a password before its @: {_FORM}")
+        auth = _decode(name), _decode(password)
+    if options.get("auth") == "sasl":
+        if auth is None:
+            raise UsageError(f"auth=sasl needs a user and a password: {_FORM}")
+        auth = Sasl(*auth)
+    return Hosts(endpoints, root, auth, scheme.endswith("+tls"), options)
+
+
+def _read_options(query: str) -> dict[str, str]:
+    options: dict[str, str] = {}
+    for pair in filter(None, query.split("&")):
+        name, equals, value = pair.partition("=")
+        if name not in _OPTIONS:
+            which = f"the unknown option {name!r}" if equals else "an option without a value"
+            raise UsageError(f"the URL has {which}; its options are {', '.join(_OPTIONS)}")
+        if name in options or not value:
+            raise UsageError(f"the URL must give {name} one value")
+        value = options[name] = _decode(value)
+        if name in _DURATIONS:
+            is_number = value.isascii() and value.isdecimal() and len(value) < 20
+            milliseconds(name, int(value) if is_number else value)
+        if name == "auth" and value not in ("digest", "sasl"):
+            raise UsageError("the URL's option auth is digest or sasl")
+    return options
+
+
+def _decode(text: str) -> str:
+    try:
+        return unquote(text, errors="strict")
+    except UnicodeDecodeError:
+        raise UsageError("the URL has an escape that is not UTF-8; write % as %25") from None

@@ -1,0 +1,59 @@
+"""The SSL context of a client, from the files that options, variables or a URL name."""
+
+from __future__ import annotations
+
+import os
+import ssl
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from quorate.errors import UsageError
+
+File = str | os.PathLike[str] | None
+
+
+def tls_context(
+    ca: File, cert: File, key: File, names: tuple[str, ...], *, is_required: bool = False
+) -> ssl.SSLContext | None:
+    """Build a context that verifies the nodes' certificates and names; None: no TLS.
+
+    Args:
+        ca: the certificates to trust.
+        cert: the client's own certificate.
+        key: its key.
+        names: what the user calls these three, for errors.
+        is_required: without ``ca``, trust the system's certificate authorities.
+
+    Raises:
+        UsageError: the files do not match or cannot be used.
+    """
+    ca_name, cert_name, key_name = names
+    if (cert is None) != (key is None):
+        raise UsageError(f"{cert_name} and {key_name} belong together: give both or none")
+    if ca is not None:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        with _blaming(f"{ca_name} {ca}"):
+            context.load_verify_locations(ca)
+    elif is_required:
+        context = ssl.create_default_context()
+    elif cert is None:
+        return None
+    else:
+        raise UsageError(f"{cert_name} needs {ca_name} to verify the nodes' certificates")
+    if cert is not None:
+        with _blaming(f"{cert_name} {cert} with {key_name} {key}"):
+            context.load_cert_chain(cert, key, password=_no_passphrase)
+    return context
+
+
+@contextmanager
+def _blaming(files: str) -> Iterator[None]:
+    try:
+        yield
+    except (OSError, ValueError) as error:  # ssl.SSLError is an OSError
+        words = getattr(error, "strerror", None) or error
+        raise UsageError(f"{files} cannot be used: {words}") from None
+
+
+def _no_passphrase() -> str:
+    raise ValueError("keys with a passphrase are not supported")
