@@ -66,6 +66,7 @@ class JobRecord(NamedTuple):
         last: the occurrence that was claimed last.
         error: the last failure; later runs that succeed leave it.
         missed: how many occurrences were never started.
+        usual_ms: how long the last run took that ended well.
     """
 
     schedule: str
@@ -74,6 +75,7 @@ class JobRecord(NamedTuple):
     last: Occurrence | None = None
     error: Failure | None = None
     missed: int = 0
+    usual_ms: int = 0
 
 
 def every(period_ms: int) -> str:
@@ -101,6 +103,7 @@ def decode(data: bytes) -> JobRecord | None:
             None if last is None else _occurrence(last),
             None if error is None else Failure(_date(error["date_ms"]), _text(error["text"])),
             _number(fields.get("missed", 0)),
+            _number(fields.get("usual_ms", 0)),
         )
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
         return None

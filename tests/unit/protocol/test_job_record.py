@@ -12,7 +12,7 @@ from quorate.protocol.job_record import Failure, JobRecord, Occurrence, decode, 
 STORED = (
     b'{"schedule": "every 1h", "settled_ms": 3600000, "next_due_ms": 7200000, "last": {"due_ms": '
     b'3600000, "started_ms": 3600002, "by": "web:7", "fence": 9, "outcome": "failed", "ended_ms": '
-    b'3600050}, "error": {"date_ms": 3600050, "text": "KeyError: 1"}, "missed": 2}'
+    b'3600050}, "error": {"date_ms": 3600050, "text": "KeyError: 1"}, "missed": 2, "usual_ms": 40}'
 )
 RECORD = JobRecord(
     "every 1h",
@@ -21,6 +21,7 @@ RECORD = JobRecord(
     Occurrence(3_600_000, 3_600_002, "web:7", 9, job_record.FAILED, 3_600_050),
     Failure(3_600_050, "KeyError: 1"),
     2,
+    40,
 )
 
 
