@@ -22,6 +22,7 @@ HEAD = "# Written by tools/sync_twin.py from client/{name}: change that one.\n"
 RULES = (
     (r"    def __await__.*\n.*\n\n", ""),
     (r"\bAwaitable\[(\w+)\]", r"\1"),
+    (r"\bCoroutine\[Any, Any, ([\w |]+)\]", r"\1"),
     (r"-> Handle\[T\]", "-> T"),  # a blocking handle has the signatures of the plain class
     (r"-> S: ", "-> Handle[S]: "),  # and not the awaitable ones of a Shared
     (r"\basync def\b", "def"),

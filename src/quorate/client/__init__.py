@@ -29,6 +29,7 @@ from quorate.client.errors import (
     HoldLostBefore,
     HoldLostMeanwhile,
     InvalidAcl,
+    LockBusy,
     NoAuth,
     NodeExists,
     NoNode,
@@ -42,16 +43,18 @@ from quorate.client.errors import (
     TimedOut,
     TimedOutBefore,
     TimedOutMeanwhile,
+    TimedOutUnreachable,
     Unreachable,
     Unsupported,
     UsageError,
 )
+from quorate.client.naming import escape
 from quorate.client.recipes.barrier import Barrier
 from quorate.client.recipes.counter import Counter
 from quorate.client.recipes.election import Election
 from quorate.client.recipes.follow import Changes
 from quorate.client.recipes.hold import Hold
-from quorate.client.recipes.lock import Lock
+from quorate.client.recipes.lock import IfFree, Lock
 from quorate.client.recipes.members import Members, Membership
 from quorate.client.recipes.objects import Handle
 from quorate.client.transaction import Result, Transaction
@@ -103,8 +106,10 @@ __all__ = [
     "HoldLost",
     "HoldLostBefore",
     "HoldLostMeanwhile",
+    "IfFree",
     "InvalidAcl",
     "Lock",
+    "LockBusy",
     "Members",
     "Membership",
     "NoAuth",
@@ -127,6 +132,7 @@ __all__ = [
     "TimedOut",
     "TimedOutBefore",
     "TimedOutMeanwhile",
+    "TimedOutUnreachable",
     "Transaction",
     "Unreachable",
     "Unsupported",
@@ -134,4 +140,5 @@ __all__ = [
     "Watch",
     "Znode",
     "connect",
+    "escape",
 ]

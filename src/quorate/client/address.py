@@ -75,7 +75,7 @@ def encode_path(path: str, root: str = "", *, sequential: bool = False) -> bytes
     if _UNUSUAL.search(path) and not (sequential and not _UNUSUAL.search(path[:-1])):
         raise UsageError(
             f"invalid path {path!r}: names must not be empty, '.' or '..', or contain "
-            "control characters; a trailing slash is not allowed"
+            "control characters; a trailing slash is not allowed; quorate.escape(text) makes a name"
         )
     try:
         return (root + path if path != "/" else root or path).encode()

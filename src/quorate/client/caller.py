@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
+from quorate.client.executor_calls import ExecutorCalls
 from quorate.client.recipes.hold import Hold
 from quorate.errors import UsageError
 
@@ -29,6 +30,15 @@ def checked_work(result: Awaitable[T]) -> Awaitable[T]:
     return result
 
 
+def check_decorated(function: Callable[..., object]) -> None:
+    """Check what a lock decorates."""
+    if not inspect.iscoroutinefunction(function):
+        raise UsageError(
+            f"this lock decorates an `async def` without `yield`, not {function!r}; "
+            "for a plain function use connect_sync"
+        )
+
+
 class Interruption:
     """Cancels the current task if a hold is lost before ``end``."""
 
@@ -36,6 +46,7 @@ class Interruption:
         self._task = asyncio.current_task()
         self._cancelling = self._task.cancelling() if self._task is not None else 0
         self._has_cancelled = False
+        self._hold, self._calls = hold, ExecutorCalls()
         # Always from the event loop: Python 3.11 cannot take back a task's cancellation of itself.
         hold.on_lost(self._cancel)
 
@@ -49,3 +60,9 @@ class Interruption:
         if task is None or not self._has_cancelled:
             return False
         return task.uncancel() <= self._cancelling and isinstance(error, asyncio.CancelledError)
+
+    async def wait_for_threads(self) -> None:
+        """Keep others out while a thread runs on that the block has stopped waiting for."""
+        running = self._calls.end()
+        if running is not None and not self._hold.engine.is_forked:
+            await self._hold.engine.outlast(self._hold.contender, running)

@@ -20,6 +20,7 @@ from quorate.client.core.groups import PartyCore
 from quorate.client.core.watching import WatchInbox
 from quorate.client.engine import Engine
 from quorate.client.errors import NoAuth, NodeExists, NoNode, NotEmpty
+from quorate.client.naming import keyed, noted
 from quorate.client.recipes.barrier import Barrier
 from quorate.client.recipes.counter import Counter
 from quorate.client.recipes.election import Election
@@ -86,7 +87,8 @@ class Client:
     async def close(self) -> None:
         """End the session; the service deletes its ephemeral znodes at once.
 
-        If the client is disconnected, they remain until the session times out.
+        If the client is disconnected, they remain until the session times out. Blocks of locks
+        and the work of leaders lose their holds, and this waits for them, at most for a lease.
         """
         await self._engine.stop()
 
@@ -441,7 +443,8 @@ class Client:
         self,
         path: str,
         *,
-        note: bytes = b"",
+        key: str | None = None,
+        note: bytes | str | None = None,
         shared: bool = False,
         delay_ms: float = 0,
         acl: Sequence[AclEntry] = OPEN_ACL,
@@ -451,44 +454,45 @@ class Client:
 
         Args:
             path: names the lock; created if missing.
-            note: tells other clients who holds or waits.
+            key: any text, such as an e-mail address; the lock is then a child of ``path``.
+            note: tells other clients who holds or waits; by default ``host:pid``.
             shared: hold together with other shared holders, but never with an exclusive one.
             delay_ms: withhold the lock this long if the hold is lost rather than released.
             acl: of the znodes that the lock creates.
-            timeout_ms: raise ``TimedOut`` after waiting this long; by default wait for ever.
+            timeout_ms: raise ``LockBusy`` after waiting this long; by default wait for ever.
         """
         contender = partial(
             ContenderCore,
-            path,
+            keyed(path, key),
             root=self._root,
-            note=note,
             acl=acl,
             shared=shared,
             delay_ms=milliseconds("delay_ms", delay_ms, 0),
         )
-        return Lock(self, self._engine, contender, timeout_ms)
+        return Lock(self, self._engine, noted(contender, note), timeout_ms)
 
     def semaphore(
         self,
         path: str,
         permits: int,
         *,
-        note: bytes = b"",
+        key: str | None = None,
+        note: bytes | str | None = None,
         acl: Sequence[AclEntry] = OPEN_ACL,
         timeout_ms: float | None = None,
     ) -> Lock:
         """A ``lock`` with up to ``permits`` holders. All clients must pass the same number."""
         permits = positive("permits", permits)
         contender = partial(
-            ContenderCore, path, root=self._root, note=note, acl=acl, permits=permits
+            ContenderCore, keyed(path, key), root=self._root, acl=acl, permits=permits
         )
-        return Lock(self, self._engine, contender, timeout_ms)
+        return Lock(self, self._engine, noted(contender, note), timeout_ms)
 
     def election(
         self,
         path: str,
         *,
-        note: bytes = b"",
+        note: bytes | str | None = None,
         delay_ms: float = 0,
         acl: Sequence[AclEntry] = OPEN_ACL,
     ) -> Election:

@@ -31,7 +31,13 @@ from quorate.client.core.participant import Participant, Stage
 from quorate.client.core.requests import Request, add_watch
 from quorate.client.core.session import CLOSE_TIMEOUT_MS, SessionCore
 from quorate.client.core.watching import Inbox, WatchInbox
-from quorate.client.errors import ClientClosed, TimedOutBefore, TimedOutMeanwhile, Unreachable
+from quorate.client.errors import (
+    ClientClosed,
+    TimedOutBefore,
+    TimedOutMeanwhile,
+    TimedOutUnreachable,
+    Unreachable,
+)
 from quorate.client.log import SessionLog
 from quorate.client.values import State
 from quorate.errors import QuorateError, UsageError
@@ -42,6 +48,9 @@ T = TypeVar("T")
 
 STATES_MAX: Final = 1_000
 """Maximum number of unread state changes per iterator; the oldest are dropped first."""
+
+LOOK_MS: Final = 100
+"""How often a holder reads the clock. The event loop's timers stand still during a suspend."""
 
 FORKED: Final = (
     "this client was opened before a fork and belongs to the parent process; "
@@ -59,12 +68,14 @@ class Engine:
     Attributes:
         is_forked: this is a forked child, and the session is its parent's.
         has_own_thread: the event loop does not survive a fork.
+        stop_awaits: a hold whose own work has closed the client; its end must call ``stop``.
     """
 
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
         self.settings = settings
         self.core = SessionCore(settings, random.SystemRandom(), 0)
         self.is_forked = self.has_own_thread = False
+        self.stop_awaits: ContenderCore | None = None
         self._pid = 0
         self._log = SessionLog()
         self._lingering: _Link | None = None
@@ -118,16 +129,25 @@ class Engine:
         if self.core.failure is not None:
             raise self.core.failure
 
-    async def stop(self) -> None:
-        """End the session and close the connection."""
+    async def stop(self, caller: object = None) -> bool:
+        """End the session and close the connection, when the work under its holds has ended.
+
+        A caller that is such work cannot wait for itself, and gets False at once.
+        """
         if self._loop is None or self.core.state is State.CLOSED or self.is_forked:
-            return
+            return True
         self._callers_loop()
-        states = self.listen()
         self.core.close(now_ms())
         self._turn()
+        caller = caller or asyncio.current_task()
+        for each in self.core.participants:
+            if isinstance(each, ContenderCore) and each.is_at_work and each.worker == caller:
+                self.stop_awaits = each
+                return False
+        states = self.listen()
         while await self.next(states) is not None:
             pass
+        return True
 
     async def call(self, request: Request[T]) -> T:
         """Send a request and wait for its result."""
@@ -210,13 +230,17 @@ class Engine:
 
         Raises:
             TimedOutBefore: its turn did not come before ``due_ms``.
+            TimedOutUnreachable: the same, and the client is not connected.
         """
         self._callers_loop()
         self.core.enter(participant, now_ms())
         self._turn_soon()
         try:
             if not await self.until(participant, partial(_is_decided, participant), due_ms):
-                raise TimedOutBefore(f"{participant.parent}: still waiting after timeout_ms")
+                if self.core.state_at(now_ms()) is State.CONNECTED:
+                    raise TimedOutBefore(f"{participant.parent}: still waiting after timeout_ms")
+                reason = f"no node could be reached within timeout_ms; {self.core.last_failure}"
+                raise TimedOutUnreachable(f"{participant.parent}: {reason}")
         except BaseException:
             self.abandon(participant)
             raise
@@ -272,6 +296,16 @@ class Engine:
             self.core.leave(participant, now_ms())
             self._turn()
 
+    async def outlast(self, contender: ContenderCore, work: asyncio.Future[Any]) -> None:
+        """End a hold, and release it when this work is done; wait for that, within the lease."""
+        self.core.tick(now_ms())
+        contender.retire()
+        self._turn()
+        work.add_done_callback(lambda _: self.abandon(contender))  # the wait may be cancelled
+        while not work.done() and now_ms() < contender.work_due_ms:
+            await asyncio.wait([work], timeout=_seconds_until(contender.work_due_ms))
+        await self.refute(contender, None)
+
     async def until(
         self, participant: Participant, is_reached: Callable[[], bool], due_ms: int | None
     ) -> bool:
@@ -310,7 +344,7 @@ class Engine:
 
     def warn_if_open(self) -> None:
         """Report a client that its program can no longer close. Its session goes on."""
-        if self.core.state is not State.CLOSED and self._pid == os.getpid():
+        if not self.core.is_closing and self._pid == os.getpid():
             message = (
                 f"unclosed quorate client: session {self.core.session.id:#x} keeps its locks and "
                 "ephemeral znodes; call close(), or use the client as a context manager"
@@ -449,6 +483,8 @@ class Engine:
 
     def _set_timer(self) -> None:
         due_ms = self.core.deadline_ms
+        if due_ms is not None and self.core.participants.holders:
+            due_ms = min(due_ms, now_ms() + LOOK_MS)
         if self._timer is not None:
             if due_ms is not None and due_ms >= self._timer_ms:
                 return  # the earlier timer will reschedule

@@ -22,6 +22,8 @@ The branches are those of ``quorate.errors``; catch the branch, or the single er
     │   ├── ClientClosed               this client is closed
     │   ├── HoldLostBefore             a HoldLost: the transaction under it was refused
     │   ├── TimedOutBefore             a TimedOut: ``timeout_ms`` passed; no write was sent
+    │   │   ├── LockBusy               others hold the lock; ``holders`` says who
+    │   │   └── TimedOutUnreachable    also an Unreachable: a recipe waited for the service
     │   └── ExpiredBefore              a SessionExpired: the session ended first
     └── OutcomeUnknown                 it may or may not have happened
         ├── ConnectionLost             the connection broke before the answer came
@@ -34,7 +36,8 @@ The branches are those of ``quorate.errors``; catch the branch, or the single er
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
 
 from quorate.errors import (
     CallFailed,
@@ -46,6 +49,9 @@ from quorate.errors import (
     UsageError,
 )
 from quorate.protocol.zookeeper import ErrorCode
+
+if TYPE_CHECKING:
+    from quorate.client.values import Contender
 
 __all__ = [
     "AuthFailed",
@@ -61,6 +67,7 @@ __all__ = [
     "HoldLostBefore",
     "HoldLostMeanwhile",
     "InvalidAcl",
+    "LockBusy",
     "NoAuth",
     "NoNode",
     "NodeExists",
@@ -74,6 +81,7 @@ __all__ = [
     "TimedOut",
     "TimedOutBefore",
     "TimedOutMeanwhile",
+    "TimedOutUnreachable",
     "Unreachable",
     "Unsupported",
     "UsageError",
@@ -165,6 +173,22 @@ class TimedOut(TimeoutError, QuorateError):
 
 class TimedOutBefore(TimedOut, DidNotHappen):
     """A wait or a read timed out, or a write that was never sent."""
+
+
+class LockBusy(TimedOutBefore):
+    """Others held the lock, or all permits, until ``timeout_ms`` had passed.
+
+    Attributes:
+        holders: who held just afterwards, at most 16; empty if the lock has become free.
+    """
+
+    def __init__(self, message: str, holders: Sequence[Contender] = ()) -> None:
+        super().__init__(message)
+        self.holders = list(holders)
+
+
+class TimedOutUnreachable(TimedOutBefore, Unreachable):
+    """A recipe's ``timeout_ms`` passed while the service did not answer. The lock may be free."""
 
 
 class TimedOutMeanwhile(TimedOut, OutcomeUnknown):

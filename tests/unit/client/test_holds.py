@@ -208,7 +208,7 @@ def test_a_timeout_passes_through_a_process_pool():
     ("call", "words"),
     [
         (lambda client: client.lock("l"), "begin with a slash"),
-        (lambda client: client.lock("/l", note="me"), "encode"),
+        (lambda client: client.lock("/l", note=17), "bytes"),
         (lambda client: client.lock("/l", delay_ms=-1), "delay_ms"),
         (lambda client: client.lock("/l").acquire(), "not open"),
         (lambda client: client.semaphore("/s", permits=0), "permits"),

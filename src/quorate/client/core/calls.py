@@ -119,6 +119,11 @@ class ParkedCall(Participant):
         self._unwatch(keep=())
         self._set_stage(Stage.HOLDING)
 
+    def wind_down(self, error: QuorateError) -> None:
+        """Answer the caller as ``end`` does, and withdraw the call."""
+        self.end(error)
+        self.wants_out = True
+
     def end(self, error: QuorateError) -> None:
         """Stop because the client is closed."""
         self._give_up(str(error))

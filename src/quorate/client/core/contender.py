@@ -8,6 +8,7 @@ Invariants:
     * a contender holds at most once, and a lost hold never comes back
     * it holds only after a listing that shows its own znode, with a watch on that znode
     * it holds only while the lease lasts, in the session that owns its znode
+    * a hold that ends while its work runs keeps its znode until the work ends, or for one lease
 """
 
 from __future__ import annotations
@@ -36,6 +37,9 @@ class ContenderCore(Participant):
 
     Attributes:
         lost: why the hold was lost; "" if it was not.
+        worker: the task or thread whose work the hold protects, until ``leave``; opaque.
+        work_due_ms: once the hold has ended, until when the znode waits for that work.
+        was_blocked: it has seen contenders that it must wait for.
     """
 
     def __init__(
@@ -55,7 +59,9 @@ class ContenderCore(Participant):
         super().__init__(parent, label, root=root, note=note, acl=acl)
         self.shared, self.permits, self.delay_ms, self.wait = shared, permits, delay_ms, wait
         self.lost = ""
-        self._lost_ms = 0
+        self.worker: object = None
+        self.work_due_ms = self._ended_ms = 0
+        self.was_blocked = False
         self._foreign: set[str] = set()  # named like contenders, but not ephemeral
         self._delay_ends_ms: dict[str, int] = {}  # by marker, on this client's clock alone
         self._adjacent: set[str] = set()  # markers with no contender between them and this one
@@ -74,9 +80,36 @@ class ContenderCore(Participant):
     def lose(self, reason: str) -> None:
         """End the hold against its caller's will."""
         if self.stage is Stage.HOLDING:
-            self.lost, self._lost_ms = reason, self.core.now_ms
+            self.lost = reason
+            self.retire()
+
+    def retire(self) -> None:
+        """End the hold, so that its work stops; the next contender waits for ``leave``."""
+        if self.stage is Stage.HOLDING:
+            self._ended_ms = self.core.now_ms
+            self.work_due_ms = self._ended_ms + self.core.lease.span_ms
             self._set_stage(Stage.LEAVING)
             self.core.participants.wake(self)
+
+    def leave(self) -> None:
+        """Release, or stop waiting. The work has ended."""
+        self.worker = None
+        super().leave()
+
+    @property
+    def is_at_work(self) -> bool:
+        """Whether its znode keeps others from running beside its work."""
+        has_znode = bool(self._name) and self._owner == self.core.session.id
+        return self.worker is not None and self.was_granted and has_znode
+
+    def wind_down(self, error: QuorateError) -> None:
+        """Stop waiting. A holder has been told, and leaves when its work ends."""
+        if not self.was_granted:
+            super().wind_down(error)
+
+    def owns(self, name: str) -> bool:
+        """Whether this is, or may be, the name of its znode."""
+        return bool(self._prefix) and name.startswith(self._prefix)
 
     def guard(self) -> requests.Request[None]:
         """The part of a transaction that fails once its znode is gone."""
@@ -136,6 +169,7 @@ class ContenderCore(Participant):
             ahead = yield from self._alike(self._ahead(names), "permits", self.permits)
             if len(ahead) < self.permits:
                 return True
+            self.was_blocked = True
             # Its turn cannot come before one of these leaves, so a release wakes few waiters.
             nearest = ahead[-self.permits :]
             # The delays of several dead readers run side by side.
@@ -221,9 +255,13 @@ class ContenderCore(Participant):
     # ---- leaving -------------------------------------------------------------------------------
 
     def _delete_own(self) -> Steps[None]:
+        while self.is_at_work and self.core.now_ms < self.work_due_ms:
+            yield self.work_due_ms
+        if self.is_at_work and not self.lost:
+            self.lost = "its work did not end within a lease"
         if self.lost:
             # The session may live on. Leave the holder the lease's margin to stop in.
-            due_ms = self._lost_ms + self.core.session.timeout_ms // MARGIN_PARTS
+            due_ms = self._ended_ms + self.core.session.timeout_ms // MARGIN_PARTS
             while not self.wants_out and self.core.now_ms < due_ms:
                 yield due_ms
         elif self.delay_ms and self._name:

@@ -124,6 +124,17 @@ class Participant(ABC):
     def _on_deleted(self) -> None:
         self._owner = None
 
+    @property
+    def is_at_work(self) -> bool:
+        """Whether a closing client must keep its session for this participant."""
+        return False
+
+    def wind_down(self, error: QuorateError) -> None:
+        """Leave, because the client is closing; its session stays while another one is at work."""
+        if not self.was_granted:
+            self.error = self.error or copy(error)
+        self.leave()
+
     def end(self, error: QuorateError) -> None:
         """Stop at once because the client is closed, which deletes the znode."""
         if not self.was_granted:

@@ -10,6 +10,7 @@ Invariants:
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -51,6 +52,14 @@ class Participants:
 
     def __len__(self) -> int:
         return len(self._runs)
+
+    def __iter__(self) -> Iterator[Participant]:
+        return iter(self._runs)
+
+    @property
+    def are_at_work(self) -> bool:
+        """Whether ending the session would hand over a hold whose work still runs."""
+        return any(participant.is_at_work for participant in self._runs)
 
     def add(self, participant: Participant) -> None:
         """Start a participant."""
@@ -164,6 +173,13 @@ class Participants:
         """End all holds; the other participants notice that their znodes are gone."""
         self._lose_all("the session has expired")
         for participant in self._runs:
+            self.wake(participant)
+
+    def wind_down(self, error: QuorateError) -> None:
+        """End all holds and waits, because the client closes when their work has ended."""
+        self._lose_all("the client was closed")
+        for participant in self._runs:
+            participant.wind_down(error)
             self.wake(participant)
 
     def end(self, error: QuorateError) -> None:

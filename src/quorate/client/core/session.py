@@ -12,6 +12,7 @@ Invariants:
     * a connection with a hang-up timeout stays open until another one owns the session
     * on a new connection, credentials, watches and in-doubt probes precede all other requests
     * an idle client pings after a third of its timeout, and leaves a silent node after two thirds
+    * closing ends the session only when the work under its holds has ended, or a lease later
 """
 
 from __future__ import annotations
@@ -101,6 +102,7 @@ class SessionCore:
         self._pending_replies = 0  # to auth and negotiate requests, before the state is CONNECTED
         self._knows_limits = False
         self._frames = Frames()
+        self._work_due_ms: int | None = None  # closed for callers; the session waits for work
         self._closing_due_ms: int | None = None
         self._hang_up = self._linger = False
         self._dial: Endpoint | None = None
@@ -111,7 +113,7 @@ class SessionCore:
     def submit(self, request: Request[Any], now_ms: int) -> None:
         """Queue a request. The next ``take`` sends it if there is a connection."""
         self.now_ms = now_ms
-        if self.is_closing:
+        if self.is_closing and (self._work_due_ms is None or request.reply_to is None):
             error = self.failure or ClientClosed("this client is closed")
             self.traffic.finish(request, None, error)
         else:
@@ -156,10 +158,13 @@ class SessionCore:
     @property
     def is_closing(self) -> bool:
         """Whether the client is closed or about to be."""
-        return self._closing_due_ms is not None or self._phase is Phase.OVER
+        is_begun = self._work_due_ms is not None or self._closing_due_ms is not None
+        return is_begun or self._phase is Phase.OVER
 
     def state_at(self, now_ms: int) -> State:
         """The state, even if the process was paused and ``tick`` is overdue."""
+        if self._work_due_ms is not None:
+            return State.CLOSED
         is_stale = now_ms - self._heard_ms >= self.session.timeout_ms
         return State.SUSPENDED if is_stale and self.state is State.CONNECTED else self.state
 
@@ -215,7 +220,9 @@ class SessionCore:
         self.participants.check_lease()
         self.participants.tick()
         self.traffic.expire(now_ms, self.last_failure)
-        if self._closing_due_ms is not None and now_ms >= self._closing_due_ms:
+        if self._work_due_ms is not None and now_ms >= self._work_due_ms:
+            self._close_session()
+        elif self._closing_due_ms is not None and now_ms >= self._closing_due_ms:
             self._end()
         elif self._phase is Phase.READY:
             timeout_ms = self.session.timeout_ms
@@ -232,18 +239,27 @@ class SessionCore:
                 self._drop("no answer in time")
 
     def close(self, now_ms: int) -> None:
-        """End the session after all submitted requests."""
+        """Refuse further calls; end the session after all submitted requests and all work."""
         self.now_ms = now_ms
         if self.is_closing:
             return
+        if self.failure is None and self.participants.are_at_work:
+            self._work_due_ms = now_ms + self.lease.span_ms
+            self.participants.wind_down(ClientClosed("the client was closed"))
+            self.watching.end()
+        else:
+            self._close_session()
+
+    def _close_session(self) -> None:
+        self._work_due_ms = None
         if self._phase is not Phase.READY:
             self._end()
             return
         self.participants.end(ClientClosed("the client was closed"))
-        self._closing_due_ms = now_ms + CLOSE_TIMEOUT_MS
+        self._closing_due_ms = self.now_ms + CLOSE_TIMEOUT_MS
         close_request = close_session()
         close_request.then = self._on_session_closed
-        self.traffic.submit(close_request, now_ms)
+        self.traffic.submit(close_request, self.now_ms)
 
     @property
     def deadline_ms(self) -> int | None:
@@ -256,6 +272,8 @@ class SessionCore:
             due_ms = min(self._sent_ms + third_ms, self._heard_ms + 2 * third_ms + 1)
         if self._closing_due_ms is not None:
             due_ms = min(due_ms, self._closing_due_ms)
+        if self._work_due_ms is not None:
+            due_ms = min(due_ms, self._work_due_ms)
         if self.participants:
             is_connected = self._phase is Phase.READY
             due_ms = min([due_ms, *self.participants.deadlines_ms(is_connected=is_connected)])
@@ -270,6 +288,8 @@ class SessionCore:
             self._drop(f"silent for {self.now_ms - self._heard_ms} ms")
         while True:
             participants.advance()
+            if self._work_due_ms is not None and not participants.are_at_work:
+                self._close_session()
             if self._phase is Phase.READY and self._knows_limits and traffic:
                 traffic.pump(self.now_ms)
             if not participants.ready:
@@ -351,7 +371,7 @@ class SessionCore:
             return
         self._phase = Phase.OVER
         self._hang_up = True
-        self._dial = None
+        self._dial = self._work_due_ms = None
         self.is_lingering = False
         self.participants.end(self.failure or ClientClosed("the client was closed"))
         self.traffic.end(self.failure)

@@ -6,7 +6,15 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeVar
 
 from quorate.client.caller import checked_work
-from quorate.client.errors import ConnectionLost, HoldLost, SessionExpired, TimedOut, Unreachable
+from quorate.client.errors import (
+    ClientClosed,
+    ConnectionLost,
+    HoldLost,
+    SessionExpired,
+    TimedOut,
+    Unreachable,
+)
+from quorate.client.log import work_logger
 from quorate.client.recipes.follow import Changes
 from quorate.client.recipes.hold import Hold
 from quorate.client.recipes.lock import Lock
@@ -32,7 +40,8 @@ class Election:
 
         When a term is lost, a task's work is cancelled; a thread's work must notice and return.
         The next candidacy begins after the work has ended. If the work returns or raises during
-        its term, the leader resigns and ``run`` returns or raises the same.
+        its term, the leader resigns and ``run`` returns or raises the same. An exception
+        is also logged, since ``run`` is often a task that nobody awaits.
         """
         given: object = work
         if not callable(given):
@@ -43,7 +52,10 @@ class Election:
                 async with self._lock as term:
                     return await checked_work(work(term))
             except Exception as error:
-                if term is None or not term.lost or not _comes_with_a_loss(error):
+                if term is None or (term.lost and isinstance(error, ClientClosed)):
+                    raise
+                if not term.lost or not _comes_with_a_loss(error):
+                    work_logger.exception("election %s: the work failed; resigned", self.path)
                     raise
 
     async def leader(self, *, timeout_ms: float | None = None) -> Contender | None:

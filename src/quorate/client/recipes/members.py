@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Self
 from quorate.client.clock import due
 from quorate.client.core.groups import MemberCore
 from quorate.client.engine import Engine
+from quorate.client.naming import noted
 from quorate.client.recipes.follow import Changes, read_queue
 from quorate.client.values import AclEntry
 from quorate.errors import UsageError
@@ -30,9 +31,11 @@ class Members:
         self._engine = engine
         self._member = partial(MemberCore, path, MEMBER, root=root, acl=acl)
 
-    def join(self, note: bytes = b"", *, timeout_ms: float | None = None) -> Membership:
+    def join(
+        self, note: bytes | str | None = None, *, timeout_ms: float | None = None
+    ) -> Membership:
         """Be a member during a block: ``async with members.join(b"10.0.0.7:80")``."""
-        return Membership(self._engine, partial(self._member, note=note), timeout_ms)
+        return Membership(self._engine, noted(self._member, note), timeout_ms)
 
     async def get(self, *, timeout_ms: float | None = None) -> list[bytes]:
         """The members' notes, in the order in which they joined."""

@@ -17,7 +17,7 @@ from quorate.client.sync.recipes.counter import Counter
 from quorate.client.sync.recipes.election import Election
 from quorate.client.sync.recipes.follow import Changes
 from quorate.client.sync.recipes.hold import Hold
-from quorate.client.sync.recipes.lock import Lock
+from quorate.client.sync.recipes.lock import IfFree, Lock
 from quorate.client.sync.recipes.members import Members, Membership
 from quorate.client.sync.transaction import Transaction
 from quorate.client.sync.watch import States, Watch
@@ -29,6 +29,7 @@ __all__ = [
     "Counter",
     "Election",
     "Hold",
+    "IfFree",
     "Lock",
     "Members",
     "Membership",

@@ -25,6 +25,16 @@ def checked_work(result: T) -> T:
     return result
 
 
+def check_decorated(function: object) -> None:
+    """Check what a lock decorates: the body of a coroutine or generator would run without it."""
+    if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
+        raise UsageError(f"{function!r} is an `async def`; use a lock of quorate.connect")
+    if not callable(function) or inspect.isgeneratorfunction(inspect.unwrap(function)):
+        raise UsageError(
+            f"a lock decorates a function without `yield`, not {function!r}; use `with` inside it"
+        )
+
+
 class Interruption:
     """The counterpart of ``quorate.client.caller.Interruption``: the block runs to its end."""
 
@@ -34,3 +44,6 @@ class Interruption:
     def end(self, _error: BaseException | None) -> bool:
         """No error of the block is an interruption."""
         return False
+
+    def wait_for_threads(self) -> None:
+        """A thread has ended its own work."""

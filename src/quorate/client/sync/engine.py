@@ -63,6 +63,10 @@ class Engine:
     def is_forked(self) -> bool:
         return self._engine.is_forked
 
+    @property
+    def stop_awaits(self) -> ContenderCore | None:
+        return self._engine.stop_awaits
+
     def start(self) -> None:
         if self._thread is not None:
             raise UsageError("this client was opened before; make another one")
@@ -76,7 +80,8 @@ class Engine:
     def stop(self) -> None:
         if self._thread is not None and not self.is_forked:
             with suppress(ClientClosed):
-                self._run(self._engine.stop)
+                if not self._run(partial(self._engine.stop, threading.get_ident())):
+                    return
             self._end_thread()
 
     def call(self, request: Request[T]) -> T:

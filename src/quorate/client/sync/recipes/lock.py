@@ -4,27 +4,41 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial, wraps
+from itertools import takewhile
 from types import TracebackType
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
 
-from quorate.client.clock import due, now_ms
+from quorate.client.address import join
+from quorate.client.clock import due, left, now_ms
 from quorate.client.core.contender import ContenderCore
-from quorate.client.errors import HoldLost, HoldLostMeanwhile, TimedOutBefore
-from quorate.client.sync.caller import Interruption, current
+from quorate.client.errors import (
+    LockBusy,
+    NoNode,
+    TimedOutBefore,
+    TimedOutUnreachable,
+    Unreachable,
+)
+from quorate.client.sync.caller import check_decorated, checked_work, current
 from quorate.client.sync.engine import Engine
+from quorate.client.sync.recipes.blocks import Blocks
 from quorate.client.sync.recipes.follow import read_queue
 from quorate.client.sync.recipes.hold import Hold
 from quorate.client.values import Contender
-from quorate.errors import UsageError
+from quorate.errors import QuorateError
 from quorate.protocol import recipe_layout as layout
 
 if TYPE_CHECKING:
     from quorate.client.sync.client import Client
 
+P = ParamSpec("P")
+T = TypeVar("T")
+MaybeHold = Hold | None
 
-class _Block(NamedTuple):
-    hold: Hold
-    interruption: Interruption
+HOLDERS_MAX: Final = 16
+INQUIRY_TIMEOUT_MS: Final = 500
+"""How long a caller that did not get the lock asks who holds it."""
 
 
 class Lock:
@@ -47,47 +61,45 @@ class Lock:
         self._engine = engine
         self._contender = contender
         self._timeout_ms = timeout_ms
-        self._blocks: dict[object, _Block] = {}  # by caller
+        self._blocks = Blocks(self.path)
 
     def acquire(self, *, timeout_ms: float | None = None) -> Hold:
         """Wait for the lock, through outages and expired sessions. The caller must release it.
 
         Raises:
-            TimedOut: its turn did not come within ``timeout_ms``; with 0, it is not free now.
+            LockBusy: its turn did not come within ``timeout_ms``; with 0, it is not free now.
+            TimedOutUnreachable: the service did not answer within ``timeout_ms``.
         """
-        timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
-        hold = self._contend(timeout_ms or None, wait=timeout_ms != 0)
-        if hold is None:
-            raise TimedOutBefore(f"{self.path} is not free")
-        return hold
+        return self._acquire(timeout_ms, None)
 
     def try_acquire(self, *, timeout_ms: float | None = None) -> Hold | None:
         """Take the lock if it is free now; otherwise return None. The caller must release it."""
-        return self._contend(timeout_ms or self._timeout_ms or None, wait=False)
+        return self._try_acquire(timeout_ms, None)
 
     def contenders(self, *, timeout_ms: float | None = None) -> list[Contender]:
         """The holders, then the waiters in the order of their turns."""
         labels = (layout.EXCLUSIVE, layout.SHARED)
         return read_queue(self._client, self.path, labels, timeout_ms)
 
-    def _contend(self, timeout_ms: float | None, *, wait: bool) -> Hold | None:
-        due_ms = due(timeout_ms)
-        if due_ms is None and not wait:  # the search after an unanswered create has no limit
-            due_ms = now_ms() + 2 * self._engine.core.settings.request_timeout_ms
-        while True:
-            contender = self._contender(wait=wait)
-            if not self._engine.enter(contender, due_ms):
-                return None
-            hold = Hold(self._engine, contender)
-            if hold.is_sure:
-                return hold
-            self._engine.abandon(contender)  # lost before the caller ran
+    def if_free(self) -> IfFree:
+        """Skip the work if the lock is held: ``with lock.if_free() as hold: if hold:``."""
+        return IfFree(self.path, partial(self._try_acquire, None))
+
+    def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
+        """Decorate a function, so that each call is a block of this lock."""
+        check_decorated(function)
+
+        @wraps(function)
+        def locked(*args: P.args, **kwargs: P.kwargs) -> T:
+            with self:
+                return checked_work(function(*args, **kwargs))
+
+        return locked
 
     def __enter__(self) -> Hold:
-        if current() in self._blocks:
-            raise UsageError(f"the caller already holds {self.path}; locks are not reentrant")
-        hold = self.acquire()
-        self._blocks[current()] = _Block(hold, Interruption(hold))
+        self._blocks.refuse_nesting()
+        hold = self._acquire(None, current())
+        self._blocks.begin(hold)
         return hold
 
     def __exit__(
@@ -96,17 +108,114 @@ class Lock:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        # Frameworks may run the two halves of a fixture or dependency in different callers.
-        caller = current() if current() in self._blocks else next(iter(self._blocks))
-        hold, interruption = self._blocks.pop(caller)
-        was_interrupted = interruption.end(error)
-        if hold.lost:
-            self._engine.abandon(hold.contender)
-        else:
-            hold.release()
-        if hold.lost:  # the release checks the lease once more
-            reason = f"the hold on {self.path} was lost during its block: {hold.lost}"
-            if error is None or was_interrupted:
-                raise HoldLostMeanwhile(reason) from error
-            if not isinstance(error, HoldLost):
-                error.add_note(reason)
+        self._blocks.end(error)
+
+    def _acquire(self, timeout_ms: float | None, worker: object) -> Hold:
+        timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
+        result = self._contend(timeout_ms or None, worker, wait=timeout_ms != 0)
+        if isinstance(result, Hold):
+            return result
+        raise self._explain(result)
+
+    def _try_acquire(self, timeout_ms: float | None, worker: object) -> Hold | None:
+        result = self._contend(timeout_ms or self._timeout_ms or None, worker, wait=False)
+        return result if isinstance(result, Hold) else None
+
+    def _contend(
+        self, timeout_ms: float | None, worker: object, *, wait: bool
+    ) -> Hold | ContenderCore:
+        """Return the hold, or the contender that did not get one."""
+        due_ms = due(timeout_ms)
+        if due_ms is None and not wait:  # the search after an unanswered create has no limit
+            due_ms = now_ms() + 2 * self._engine.core.settings.request_timeout_ms
+        while True:
+            contender = self._contender(wait=wait)
+            contender.worker = worker
+            try:
+                if not self._engine.enter(contender, due_ms):
+                    return contender
+            except TimedOutUnreachable:
+                raise
+            except TimedOutBefore:
+                if not (wait or contender.was_blocked):
+                    raise self._unanswered() from None
+                return contender
+            hold = Hold(self._engine, contender)
+            if hold.is_sure:
+                return hold
+            self._engine.abandon(contender)  # lost before the caller ran
+
+    def _explain(self, contender: ContenderCore) -> TimedOutBefore:
+        """Ask who holds. That also shows whether a node that seems connected still answers."""
+        holders: list[Contender] = []
+        try:
+            holders = self._holders(contender)
+        except (TimedOutBefore, Unreachable):
+            if contender.wait:
+                return self._unanswered()
+        except QuorateError:
+            pass  # what the contender saw must do
+        if not (holders or contender.was_blocked):
+            return self._unanswered()
+        notes = ", ".join(repr(each.note[:100].decode(errors="replace")) for each in holders)
+        return LockBusy(f"{self.path} is not free" + (notes and f": held by {notes}"), holders)
+
+    def _holders(self, contender: ContenderCore) -> list[Contender]:
+        """Those that hold and exclude this contender; a long queue is not read."""
+        due_ms = due(INQUIRY_TIMEOUT_MS)
+        names = self._client.children(self.path, timeout_ms=left(due_ms))
+        places = [
+            place
+            for place in layout.queue(names, layout.EXCLUSIVE, layout.SHARED)
+            if not place.delay_ms and not contender.owns(place.name)
+        ]
+        readers = list(takewhile(lambda place: place.label == layout.SHARED, places))
+        holders = []
+        for place in (readers or places[: contender.permits])[:HOLDERS_MAX]:
+            with suppress(NoNode):
+                path = join(self.path, place.name)
+                data, stat = self._client.get(path, timeout_ms=left(due_ms))
+                if stat.is_ephemeral and not 0 < contender.fence < stat.fence:
+                    holders.append(Contender(data, stat.fence))
+        is_full = len(places) >= contender.permits and not (readers == places and contender.shared)
+        return holders if is_full or contender.was_blocked else []
+
+    def _unanswered(self) -> TimedOutUnreachable:
+        reason = f"the node {self._client.server} did not answer within timeout_ms"
+        return TimedOutUnreachable(f"{self.path}: {reason}; the lock may be free")
+
+
+class IfFree:
+    """Made by ``Lock.if_free``. A block gets a hold if the lock is free now, and otherwise None.
+
+    An outage raises, so that skipped work always means that another client is doing it.
+    """
+
+    def __init__(self, path: str, attempt: Callable[[object], MaybeHold]) -> None:
+        self._attempt = attempt
+        self._blocks = Blocks(path)
+
+    def __call__(self, function: Callable[P, T]) -> Callable[P, T | None]:
+        """Decorate a function, so that a call returns None at once if the lock is held."""
+        check_decorated(function)
+
+        @wraps(function)
+        def locked(*args: P.args, **kwargs: P.kwargs) -> T | None:
+            with self as hold:
+                return checked_work(function(*args, **kwargs)) if hold else None
+
+        return locked
+
+    def __enter__(self) -> Hold | None:
+        self._blocks.refuse_nesting()
+        hold = self._attempt(current())
+        self._blocks.begin(hold)
+        return hold
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        self._blocks.end(error)

@@ -1,0 +1,81 @@
+"""Finds the threads that the block of a lock has started, and that its cancellation left running.
+
+Cancelling ``await asyncio.to_thread(step)`` ends the wait, but not the step, and asyncio has no way
+to learn when the step ends. So the first block on an event loop wraps that loop's
+``run_in_executor``. Calls from outside a block pass through unchanged.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import weakref
+from collections.abc import Callable
+from concurrent.futures import Executor, Future
+from contextvars import ContextVar
+from functools import partial
+from typing import Any, Final
+
+_OPEN: Final[ContextVar[tuple[ExecutorCalls, ...]]] = ContextVar("quorate_calls", default=())
+_WRAPPED: Final[weakref.WeakSet[asyncio.AbstractEventLoop]] = weakref.WeakSet()
+
+
+class ExecutorCalls:
+    """The calls that the current task, and tasks that it starts, give to executors from now on."""
+
+    def __init__(self) -> None:
+        self.is_open = True
+        self.waiters: dict[Future[Any], asyncio.Future[Any]] = {}  # by the call's real end
+        loop: Any = asyncio.get_running_loop()
+        if loop not in _WRAPPED:
+            _WRAPPED.add(loop)
+            loop.run_in_executor = partial(_run_in_executor, loop, loop.run_in_executor)
+        _OPEN.set((*_open_calls(), self))
+
+    def end(self) -> asyncio.Future[Any] | None:
+        """Stop recording. Return the end of the calls that run on after a cancellation, if any."""
+        self.is_open = False
+        ends = [end for end, waiter in self.waiters.copy().items() if waiter.cancelled()]
+        if not ends:
+            return None
+        return asyncio.gather(*map(asyncio.wrap_future, ends), return_exceptions=True)
+
+    def add(self, end: Future[Any], waiter: asyncio.Future[Any]) -> None:
+        """Record a call until it has ended."""
+        self.waiters[end] = waiter
+        end.add_done_callback(self.waiters.pop)
+
+
+def _open_calls() -> list[ExecutorCalls]:
+    return [calls for calls in _OPEN.get() if calls.is_open]
+
+
+def _run_in_executor(
+    loop: asyncio.AbstractEventLoop,
+    original: Callable[..., asyncio.Future[Any]],
+    executor: Executor | None,
+    func: Callable[..., Any],
+    *args: object,
+) -> asyncio.Future[Any]:
+    blocks = _open_calls()
+    if not blocks or func is socket.getaddrinfo:  # a slow name server changes nothing
+        return original(executor, func, *args)
+    if executor is None:
+        end: Future[Any] = Future()
+        waiter = original(None, _call, end, func, *args)
+        waiter.add_done_callback(lambda _: end.cancel())  # succeeds only if it has not begun
+    else:  # a process pool could not pickle ``_call``
+        end = executor.submit(func, *args)
+        waiter = asyncio.wrap_future(end, loop=loop)
+    for calls in blocks:
+        calls.add(end, waiter)
+    return waiter
+
+
+def _call(end: Future[None], func: Callable[..., object], *args: object) -> object:
+    if not end.set_running_or_notify_cancel():
+        return None
+    try:
+        return func(*args)
+    finally:
+        end.set_result(None)

@@ -1,0 +1,53 @@
+"""Text as the name of a znode, and as the note of a contender."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import socket
+from collections.abc import Callable
+from typing import Final, TypeVar
+from urllib.parse import quote
+
+from quorate.client.address import encode_path, join
+from quorate.errors import UsageError
+
+T = TypeVar("T")
+
+NAME_CHARACTERS_MAX: Final = 200
+
+
+def escape(text: str) -> str:
+    """A valid name of a znode for any text; different texts give different names.
+
+    It is percent-encoded like a part of a URL. A long name is shortened and ends with a digest.
+    """
+    given: object = text
+    if not isinstance(given, str):
+        raise UsageError(f"a key is a str, not {type(text).__name__}: {text!r}")
+    name = quote(text, safe="@:+,=", errors="surrogatepass") or "%"
+    if name in (".", ".."):
+        return name.replace(".", "%2E")
+    if "__" in name or "-lock-" in name:  # a lock on the parent would take it for a contender
+        name = name.replace("__", "_%5F").replace("-lock-", "-lock%2D")
+    if len(name) > NAME_CHARACTERS_MAX:
+        return f"{name[: NAME_CHARACTERS_MAX - 65]}#{hashlib.sha256(name.encode()).hexdigest()}"
+    return name
+
+
+def keyed(path: str, key: str | None) -> str:
+    """The path of the lock that a key names below this path."""
+    encode_path(path)
+    return path if key is None else join(path, escape(key))
+
+
+def noted(make: Callable[..., T], note: bytes | str | None) -> Callable[..., T]:
+    """Let ``make`` pass a note. The default is found at each call, since the process may fork."""
+    return lambda **options: make(note=own_note(note), **options)
+
+
+def own_note(note: bytes | str | None = None) -> bytes:
+    """The data of a contender's znode: this note, or by default ``host:pid``."""
+    if note is None:
+        note = f"{socket.gethostname()}:{os.getpid()}"
+    return note.encode(errors="backslashreplace") if isinstance(note, str) else note

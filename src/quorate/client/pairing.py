@@ -1,0 +1,127 @@
+"""Finds the ``__enter__`` to which an ``__exit__`` belongs, when many callers share one lock.
+
+Python passes nothing from one to the other, and the thread does not tell: a web framework runs the
+halves of a dependency in whichever threads of its pool are free. The stack does. Both halves run in
+the frame of the generator, or else of the function, that contains the ``with`` statement.
+
+Invariant: a block is never given up while it may still run. An exit that matches no block is only
+counted, and the remaining blocks end together when there are as many such exits as blocks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import os
+import threading
+from collections.abc import Iterator
+from contextvars import ContextVar
+from types import FrameType
+from typing import Any, Final, Generic, TypeVar
+
+T = TypeVar("T")
+
+_GENERATOR: Final = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
+_MACHINERY: Final = (__name__, "recipes.blocks")
+_ENTERED: Final[ContextVar[tuple[_Block[Any], ...]]] = ContextVar("quorate_blocks", default=())
+_GUARD: Final = [threading.RLock()]  # reentrant for signal handlers, and replaced in a forked child
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=lambda: _GUARD.__setitem__(0, threading.RLock()))
+
+
+class _Block(Generic[T]):
+    """One open block.
+
+    Attributes:
+        keys: the frames of the generators around it, and its task; unlike threads, not shared.
+        function: the frame of the function that entered it. A pool's main loop is one too, so it
+            counts only together with the caller and its context.
+    """
+
+    def __init__(self, value: T, caller: object) -> None:
+        self.value, self.caller = value, caller
+        self.keys: list[object] = [caller] if asyncio.isfuture(caller) else []
+        self.function: FrameType | None = None
+        for each in _stack():
+            if each.f_code.co_flags & _GENERATOR:
+                self.keys.append(each)
+            elif not _passes_on(each):
+                self.function = each
+                break
+
+
+class Pairing(Generic[T]):
+    """The open blocks of one context manager, each with a value. Thread-safe.
+
+    In every method, ``caller`` is the task or thread.
+    """
+
+    def __init__(self) -> None:
+        self._open: dict[_Block[T], None] = {}
+        self._by_key: dict[object, _Block[T]] = {}
+        self._unmatched = 0
+
+    def is_inside(self, caller: object) -> bool:
+        """Whether the caller runs within one of the blocks."""
+        block = self._find(caller)
+        return block is not None and block.caller == caller
+
+    def enter(self, value: T, caller: object) -> None:
+        """Record a block."""
+        block = _Block(value, caller)
+        with _GUARD[0]:
+            self._open[block] = None
+            self._by_key.update(dict.fromkeys(block.keys, block))
+        _ENTERED.set((*(each for each in _ENTERED.get() if each.function), block))
+
+    def exit(self, caller: object) -> tuple[list[T], list[T]]:
+        """Return the values of the blocks that this one may be, and of those that have ended."""
+        with _GUARD[0]:
+            block = self._find(caller)
+            possible = [block] if block else list(self._open)
+            self._unmatched += bool(possible) and block is None
+            ended = [block] if block else []
+            if self._unmatched >= len(self._open) - len(ended):
+                ended, self._unmatched = list(self._open), 0
+            values = [each.value for each in possible], [each.value for each in ended]
+            for each in ended:
+                self._forget(each)
+        return values
+
+    def _find(self, caller: object) -> _Block[T] | None:
+        if not self._open:
+            return None
+        entered = {
+            each.function: each
+            for each in _ENTERED.get()
+            if each in self._open and each.caller == caller
+        }
+        for each in _stack():
+            if block := self._by_key.get(each) or entered.get(each):
+                return block
+        return self._by_key.get(caller)
+
+    def _forget(self, block: _Block[T]) -> None:
+        del self._open[block]
+        for key in block.keys:
+            if self._by_key.get(key) is block:
+                del self._by_key[key]
+        # Contexts may keep the block for long; they must not keep the program's variables.
+        del block.value
+        block.keys, block.function, block.caller = [], None, None
+
+
+def _stack() -> Iterator[FrameType]:
+    """The caller's frames, from the innermost, without those of the machinery here."""
+    frame = inspect.currentframe()
+    while frame is not None:
+        if not str(frame.f_globals.get("__name__")).endswith(_MACHINERY):
+            yield frame
+        frame = frame.f_back
+
+
+def _passes_on(frame: FrameType) -> bool:
+    """Whether a function only enters the block on behalf of its caller."""
+    is_contextlib = frame.f_globals.get("__name__") == "contextlib"
+    return is_contextlib or frame.f_code.co_name in ("__enter__", "__aenter__")

@@ -1,0 +1,60 @@
+# Written by tools/sync_twin.py from client/recipes/blocks.py: change that one.
+"""The ``with`` blocks of a lock: each releases its own hold, and reports its loss."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from quorate.client.errors import HoldLost, HoldLostMeanwhile
+from quorate.client.pairing import Pairing
+from quorate.client.sync.caller import Interruption, current
+from quorate.client.sync.recipes.hold import Hold
+from quorate.errors import UsageError
+
+
+class _Block(NamedTuple):
+    hold: Hold
+    interruption: Interruption
+
+
+class Blocks:
+    """The open blocks of one context manager."""
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        self._pairing: Pairing[_Block | None] = Pairing()
+
+    def refuse_nesting(self) -> None:
+        """Raise if the caller would wait for itself."""
+        if self._pairing.is_inside(current()):
+            raise UsageError(f"the caller already holds {self._path}; locks are not reentrant")
+
+    def begin(self, hold: Hold | None) -> None:
+        """Record a block, which has no hold if the lock was not free."""
+        self._pairing.enter(_Block(hold, Interruption(hold)) if hold else None, current())
+
+    def end(self, error: BaseException | None) -> None:
+        """Release the caller's hold; raise if it was lost."""
+        possible, ended = self._pairing.exit(current())
+        blocks = [block for block in ended if block]
+        interrupted = [block.interruption.end(error) for block in blocks]
+        for block in blocks:
+            _release(block)
+        # The release has checked the lease once more.
+        if lost := next((block.hold.lost for block in possible if block and block.hold.lost), ""):
+            reason = f"the hold on {self._path} was lost during its block: {lost}"
+            if error is None or any(interrupted):
+                raise HoldLostMeanwhile(reason) from error
+            if not isinstance(error, HoldLost):
+                error.add_note(reason)
+
+
+def _release(block: _Block) -> None:
+    hold, engine = block.hold, block.hold.engine
+    block.interruption.wait_for_threads()
+    if hold.lost:
+        engine.abandon(hold.contender)
+    else:
+        hold.release()
+    if engine.stop_awaits is hold.contender:
+        engine.stop()
