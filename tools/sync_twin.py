@@ -32,7 +32,7 @@ RULES = (
     (r"\b__a(enter|exit|iter|next)__\b", r"__\1__"),
     (r"\bStopAsyncIteration\b", "StopIteration"),
     (
-        r"\bquorate\.client\.(caller|client|engine|recipes|transaction|watch)\b",
+        r"\bquorate\.client\.(caller|client|engine|job_worker|recipes|transaction|watch)\b",
         r"quorate.client.sync.\1",
     ),
     (r"\bquorate\.connect\b", "quorate.connect_sync"),

@@ -54,9 +54,11 @@ from quorate.client.recipes.counter import Counter
 from quorate.client.recipes.election import Election
 from quorate.client.recipes.follow import Changes
 from quorate.client.recipes.hold import Hold
+from quorate.client.recipes.job import Job
 from quorate.client.recipes.lock import IfFree, Lock
 from quorate.client.recipes.members import Members, Membership
 from quorate.client.recipes.objects import Handle
+from quorate.client.run import Run
 from quorate.client.transaction import Result, Transaction
 from quorate.client.values import (
     CREATOR_ACL,
@@ -108,6 +110,7 @@ __all__ = [
     "HoldLostMeanwhile",
     "IfFree",
     "InvalidAcl",
+    "Job",
     "Lock",
     "LockBusy",
     "Members",
@@ -123,6 +126,7 @@ __all__ = [
     "QuotaExceeded",
     "Refused",
     "Result",
+    "Run",
     "Sasl",
     "Session",
     "SessionExpired",

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Generator, Sequence
 from functools import partial
 from types import TracebackType
 from typing import Any, Literal, Self, TypeVar, overload
+from zoneinfo import ZoneInfo
 
 from quorate.client.address import (
     encode_path,
@@ -26,10 +27,13 @@ from quorate.client.recipes.counter import Counter
 from quorate.client.recipes.election import Election
 from quorate.client.recipes.follow import Changes, get_or_none, last_change
 from quorate.client.recipes.hold import Hold
+from quorate.client.recipes.job import Job
 from quorate.client.recipes.lock import Lock
 from quorate.client.recipes.members import Members
 from quorate.client.recipes.objects import Handle, ObjectLink
 from quorate.client.recipes.update import update
+from quorate.client.run import Run
+from quorate.client.schedule import schedule_of
 from quorate.client.transaction import Transaction
 from quorate.client.values import (
     OPEN_ACL,
@@ -498,6 +502,35 @@ class Client:
     ) -> Election:
         """Elect one leader: ``await client.election("/a").run(work)``. See ``lock``."""
         return Election(self, self.lock(path, note=note, delay_ms=delay_ms, acl=acl))
+
+    def job(
+        self,
+        path: str,
+        work: Callable[[Run], Any],
+        *,
+        every_ms: float | None = None,
+        cron: str | None = None,
+        zone: str | ZoneInfo = "UTC",
+        missed: Literal["once", "all", "skip"] = "once",
+        note: bytes | str | None = None,
+        acl: Sequence[AclEntry] = OPEN_ACL,
+    ) -> Job:
+        """A periodic job that one process runs: ``async with client.job("/a", work, cron=...)``.
+
+        Args:
+            path: names the job; created if missing.
+            work: a function or a coroutine function, called with a ``Run`` for each occurrence.
+            every_ms: it is due at the multiples of this period since 1970.
+            cron: or at the times of this expression; needs the extra ``cron``.
+            zone: the time zone of ``cron`` and of ``run.due``.
+            missed: of the occurrences that could not start in time, run the latest, all or none.
+            note: tells other clients who runs it; by default host and pid.
+            acl: of the znodes that the job creates.
+        """
+        schedule = schedule_of(every_ms, cron, zone)
+        return Job(
+            self._engine, path, work, schedule, missed=missed, root=self._root, note=note, acl=acl
+        )
 
     def barrier(
         self,

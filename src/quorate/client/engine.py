@@ -296,6 +296,11 @@ class Engine:
             self.core.leave(participant, now_ms())
             self._turn()
 
+    def wake(self, participant: Participant) -> None:
+        """Let a participant see what its caller has changed."""
+        self.core.wake(participant, now_ms())
+        self._turn()
+
     async def outlast(self, contender: ContenderCore, work: asyncio.Future[Any]) -> None:
         """End a hold, and release it when this work is done; wait for that, within the lease."""
         self.core.tick(now_ms())

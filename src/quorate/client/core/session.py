@@ -143,6 +143,12 @@ class SessionCore:
         participant.leave()
         self.participants.wake(participant)
 
+    def wake(self, participant: Participant, now_ms: int) -> None:
+        """Let a participant see what its caller has changed."""
+        self.now_ms = now_ms
+        self.participants.check_lease()
+        self.participants.wake(participant)
+
     def unwatch(self, inbox: WatchInbox) -> None:
         """Unregister an inbox, and the service's watch if no other inbox needs it."""
         if self.watching.remove(inbox):

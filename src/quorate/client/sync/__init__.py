@@ -17,6 +17,7 @@ from quorate.client.sync.recipes.counter import Counter
 from quorate.client.sync.recipes.election import Election
 from quorate.client.sync.recipes.follow import Changes
 from quorate.client.sync.recipes.hold import Hold
+from quorate.client.sync.recipes.job import Job
 from quorate.client.sync.recipes.lock import IfFree, Lock
 from quorate.client.sync.recipes.members import Members, Membership
 from quorate.client.sync.transaction import Transaction
@@ -30,6 +31,7 @@ __all__ = [
     "Election",
     "Hold",
     "IfFree",
+    "Job",
     "Lock",
     "Members",
     "Membership",

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from types import TracebackType
 from typing import Any, Literal, Self, TypeVar, overload
+from zoneinfo import ZoneInfo
 
 from quorate.client.address import (
     encode_path,
@@ -21,12 +22,15 @@ from quorate.client.core.groups import PartyCore
 from quorate.client.core.watching import WatchInbox
 from quorate.client.errors import NoAuth, NodeExists, NoNode, NotEmpty
 from quorate.client.naming import keyed, noted
+from quorate.client.run import Run
+from quorate.client.schedule import schedule_of
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.barrier import Barrier
 from quorate.client.sync.recipes.counter import Counter
 from quorate.client.sync.recipes.election import Election
 from quorate.client.sync.recipes.follow import Changes, get_or_none, last_change
 from quorate.client.sync.recipes.hold import Hold
+from quorate.client.sync.recipes.job import Job
 from quorate.client.sync.recipes.lock import Lock
 from quorate.client.sync.recipes.members import Members
 from quorate.client.sync.recipes.objects import Handle, ObjectLink
@@ -490,6 +494,35 @@ class Client:
     ) -> Election:
         """Elect one leader: ``client.election("/a").run(work)``. See ``lock``."""
         return Election(self, self.lock(path, note=note, delay_ms=delay_ms, acl=acl))
+
+    def job(
+        self,
+        path: str,
+        work: Callable[[Run], Any],
+        *,
+        every_ms: float | None = None,
+        cron: str | None = None,
+        zone: str | ZoneInfo = "UTC",
+        missed: Literal["once", "all", "skip"] = "once",
+        note: bytes | str | None = None,
+        acl: Sequence[AclEntry] = OPEN_ACL,
+    ) -> Job:
+        """A periodic job that one process runs: ``with client.job("/a", work, cron=...)``.
+
+        Args:
+            path: names the job; created if missing.
+            work: a function or a coroutine function, called with a ``Run`` for each occurrence.
+            every_ms: it is due at the multiples of this period since 1970.
+            cron: or at the times of this expression; needs the extra ``cron``.
+            zone: the time zone of ``cron`` and of ``run.due``.
+            missed: of the occurrences that could not start in time, run the latest, all or none.
+            note: tells other clients who runs it; by default host and pid.
+            acl: of the znodes that the job creates.
+        """
+        schedule = schedule_of(every_ms, cron, zone)
+        return Job(
+            self._engine, path, work, schedule, missed=missed, root=self._root, note=note, acl=acl
+        )
 
     def barrier(
         self,

@@ -139,6 +139,9 @@ class Engine:
     def abandon(self, participant: Participant) -> None:
         self._post(self._engine.abandon, participant)
 
+    def wake(self, participant: Participant) -> None:
+        self._post(self._engine.wake, participant)
+
     def until(
         self, participant: Participant, is_reached: Callable[[], bool], due_ms: int | None
     ) -> bool:

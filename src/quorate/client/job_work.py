@@ -1,0 +1,151 @@
+"""Calls a job's work when ``core/job.py`` has claimed an occurrence, and logs. Both clients use it.
+
+Every run has a daemon thread, which calls the work. If that returns an awaitable, the thread waits
+while an event loop runs it. So a lambda, a partial or a decorator may hide a coroutine function.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import os
+import threading
+import traceback
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Coroutine
+from contextvars import ContextVar, copy_context
+from functools import partial
+from typing import Any, Final, TypeAlias
+
+from quorate.client.clock import now_ms
+from quorate.client.core.job import Claim, JobCore
+from quorate.client.core.participant import Stage
+from quorate.client.executor_calls import ExecutorCalls
+from quorate.client.log import work_logger
+from quorate.client.run import Run, RunHold, post
+from quorate.errors import UsageError
+
+Work: TypeAlias = Callable[[Run], object]
+Awaiting: TypeAlias = Coroutine[Any, Any, BaseException | None]
+
+_CURRENT: Final[ContextVar[Run | None]] = ContextVar("quorate_run", default=None)
+
+
+def check_work(work: object) -> None:
+    """Refuse at once what would fail, or do nothing, in every run."""
+    if not callable(work):
+        raise UsageError(f"work is a function that is called with each run, not {work!r}")
+    inner: Any = work
+    while isinstance(inner, partial):
+        inner = inner.func
+    for each in (inner, type(inner).__call__):
+        if inspect.isgeneratorfunction(each) or inspect.isasyncgenfunction(each):
+            raise UsageError(f"work must not `yield`, or its body never runs: {work!r}")
+    try:
+        inspect.signature(work, follow_wrapped=False).bind(None)
+    except TypeError as error:
+        raise UsageError(f"work is called with one argument, the run: {work!r}: {error}") from None
+    except ValueError:  # a built-in without a signature
+        return
+
+
+class Worker(ABC):
+    """The runs of one open job. ``observe`` is called on the client's event loop."""
+
+    def __init__(self, engine: Any, job: JobCore, work: Work) -> None:
+        self.engine, self.job = engine, job
+        self._work = work
+        self._context = copy_context()
+        self._pid = os.getpid()
+        self._claim: Claim | None = None
+        self._run: Run | None = None
+        self._thread: threading.Thread | None = None
+        job.observers.append(self._observe)
+
+    @property
+    def is_inherited(self) -> bool:
+        """Whether this is a forked child, and the job its parent's."""
+        return self._pid != os.getpid()
+
+    @property
+    def is_caller(self) -> bool:
+        """Whether the caller is the work itself, which cannot wait for its own end."""
+        return self._run is not None and _CURRENT.get() is self._run
+
+    @abstractmethod
+    def _complete(self, awaiting: Awaiting, loop: asyncio.AbstractEventLoop) -> Any:
+        """In the run's thread: have a coroutine run, and return its result."""
+
+    def _observe(self) -> None:
+        job = self.job
+        if self.is_inherited:
+            return
+        while job.remarks:
+            work_logger.warning("job %s: %s", job.parent, job.remarks.popleft())
+        if job.stage is Stage.OUT and job.core.failure is not None:
+            work_logger.error("job %s has ended with its client: %s", job.parent, job.core.failure)
+        if job.running is not None and job.running is not self._claim:
+            self._begin(job.running)
+        if self._claim and self._run and self._claim.term.stage is not Stage.HOLDING:
+            self._run.hold.end()
+
+    def _begin(self, claim: Claim) -> None:
+        due = self.job.schedule.local(claim.occurrence.due_ms)
+        self._claim, self._run = claim, Run(due, RunHold(self.engine, claim.term))
+        arguments = (self._perform, self._run, asyncio.get_running_loop())
+        thread = threading.Thread(
+            target=self._context.copy().run, args=arguments, name="quorate-job", daemon=True
+        )
+        try:
+            thread.start()
+            self._thread = thread
+        except RuntimeError as error:  # too many threads
+            self._end(self._run, error, asyncio.get_running_loop())
+
+    def _finish(self, error: str) -> None:
+        self.job.finish(error, now_ms())
+        self.engine.wake(self.job)
+
+    # ---- in the run's thread -------------------------------------------------------------------
+
+    def _perform(self, run: Run, loop: asyncio.AbstractEventLoop) -> None:
+        _CURRENT.set(run)
+        failure = None
+        try:
+            result = self._work(run)
+            if inspect.isawaitable(result):
+                failure = self._complete(_awaited(result, run.hold), loop)
+            elif inspect.isgenerator(result) or inspect.isasyncgen(result):
+                failure = UsageError("work has returned a generator, whose body never runs")
+        except BaseException as error:  # even SystemExit ends only this run
+            failure = error
+        if not self.is_inherited:
+            self._end(run, failure, loop)
+
+    def _end(self, run: Run, error: BaseException | None, loop: asyncio.AbstractEventLoop) -> None:
+        text = ""
+        try:
+            run.hold.end()
+            is_cancelled = bool(run.hold.lost) and isinstance(error, asyncio.CancelledError)
+            if error is not None and not is_cancelled:
+                where = (self.job.parent, run.due.isoformat())
+                text = "".join(traceback.format_exception_only(error))
+                work_logger.error("job %s: the run due at %s failed", *where, exc_info=error)
+        finally:
+            post(loop, partial(self._finish, text))
+
+
+async def _awaited(result: Awaitable[object], hold: RunHold) -> BaseException | None:
+    """Await the work, and the threads that it leaves running; return what it has raised."""
+    task, calls, failure = asyncio.current_task(), ExecutorCalls(), None
+    assert task is not None
+    hold.on_lost(lambda: calls.is_open and task.cancel("the hold was lost"))
+    try:
+        await result
+    except (KeyboardInterrupt, GeneratorExit):  # the program is ending
+        raise
+    except BaseException as error:
+        failure = error
+    if (running := calls.end()) is not None:
+        await running
+    return failure

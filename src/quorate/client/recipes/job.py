@@ -1,0 +1,113 @@
+"""A periodic job that one of several processes runs (docs/jobs.md). ``core/job.py`` decides."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from functools import partial
+from types import TracebackType
+from typing import Final, Self, get_args
+
+from quorate.client.clock import due, now_ms
+from quorate.client.core.agenda import Missed
+from quorate.client.core.job import JobCore
+from quorate.client.core.participant import Stage
+from quorate.client.engine import Engine
+from quorate.client.errors import ClientClosed, QuotaExceeded
+from quorate.client.job_work import Work, check_work
+from quorate.client.job_worker import JobWorker, to_the_end
+from quorate.client.naming import own_note
+from quorate.client.schedule import Schedule
+from quorate.client.values import AclEntry, State
+from quorate.errors import UsageError
+
+ANSWER_MS: Final = 2_000
+"""How long opening and closing wait for the service. The job goes on without its answer."""
+
+
+class Job:
+    """This process's part in a job. Made by ``Client.job``."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        path: str,
+        work: Work,
+        schedule: Schedule,
+        *,
+        missed: Missed,
+        root: str,
+        note: bytes | str | None,
+        acl: Sequence[AclEntry],
+    ) -> None:
+        check_work(work)
+        if missed not in get_args(Missed):
+            raise UsageError(f'missed is "once", "all" or "skip", not {missed!r}')
+        self.path = path
+        self._engine, self._work, self._note = engine, work, note
+        self._new_core = partial(JobCore, path, schedule, missed, _wall_ms, root=root, acl=acl)
+        self._new_core(note=own_note(note))  # validates the arguments
+        self._worker: JobWorker | None = None
+
+    async def open(self) -> Self:
+        """Take part from now on. ``async with`` does this, and closes at the end.
+
+        During an outage it returns without waiting, and the job begins when the service is back.
+
+        Raises:
+            NoAuth: the client lacks a right on the job's path.
+        """
+        if self._engine.core.is_closing:
+            raise ClientClosed("this client is closed")
+        former = self._worker
+        if former is not None and not former.is_inherited and not former.job.wants_out:
+            raise UsageError(f"the job {self.path} is open already")
+        job = self._new_core(note=own_note(self._note))
+        await self._engine.until(job, lambda: False, due(0))  # raises unless the client is usable
+        self._worker = JobWorker(self._engine, job, self._work)
+        try:
+            self._engine.detach(job)
+            await self._engine.until(job, partial(_is_decided, job), self._answer_due_ms())
+            error = job.error or job.refusal
+            if error is not None and not isinstance(error, QuotaExceeded):
+                raise error
+        except BaseException:
+            await self.close()
+            raise
+        return self
+
+    async def close(self) -> None:
+        """Start no further run, wait for a run in progress, and record its end."""
+        worker = self._worker
+        if worker is not None and not worker.is_inherited:
+            self._engine.abandon(worker.job)
+            if not worker.is_caller:
+                await to_the_end(partial(self._stop, worker))
+
+    async def _stop(self, worker: JobWorker) -> None:
+        job = worker.job
+        await self._engine.until(job, lambda: job.wants_out, None)
+        await worker.wait_idle()
+        await self._engine.until(job, lambda: job.stage is Stage.OUT, self._answer_due_ms())
+
+    def _answer_due_ms(self) -> int | None:
+        return due(ANSWER_MS if self._engine.core.state_at(now_ms()) is State.CONNECTED else 0)
+
+    async def __aenter__(self) -> Self:
+        return await self.open()
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        await self.close()
+
+
+def _is_decided(job: JobCore) -> bool:
+    return job.is_admitted or (job.error or job.refusal) is not None
+
+
+def _wall_ms() -> int:
+    return time.time_ns() // 1_000_000

@@ -1,0 +1,128 @@
+"""``Run``: what a job's work is called with. It is the same class in both clients."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from quorate.client.address import milliseconds
+from quorate.client.core.contender import ContenderCore
+from quorate.client.recipes.hold import Hold
+from quorate.errors import UsageError
+
+if TYPE_CHECKING:
+    from quorate.client.sync.recipes.hold import Hold as SyncHold
+
+    class _EitherHold(Hold, SyncHold):  # type: ignore[misc]
+        """Both clients accept it as ``under``."""
+
+else:
+    _EitherHold = Hold
+
+
+class RunHold(_EitherHold):
+    """The job's hold during one run. A task awaits its methods; in a thread they block."""
+
+    def __init__(self, engine: Any, contender: ContenderCore) -> None:
+        super().__init__(engine, contender)
+        self._over = threading.Event()
+        self._lost = ""
+        self._listeners: dict[Callable[[], None], None] = {}
+        self._mutex = threading.Lock()
+
+    @property
+    def sure_for_ms(self) -> int:
+        """How long the hold would last if the service stopped answering now."""
+        return 0 if self._over.is_set() else super().sure_for_ms
+
+    @property
+    def lost(self) -> str:
+        """Why the hold was lost; "" if it stands or the run has ended."""
+        return self._lost if self._over.is_set() else self.contender.lost
+
+    def on_lost(self, call: Callable[[], object]) -> None:
+        """Call ``call()`` if the hold is lost during the run: on a task's loop, or in a thread."""
+        given: object = call
+        if not callable(given) or inspect.iscoroutinefunction(given):
+            raise UsageError(f"on_lost takes a plain function without arguments, not {call!r}")
+        start = threading.Thread(target=call, name="quorate-on-lost", daemon=True).start
+        deliver = _on_this_loop(call) if _is_task() else start
+        self._listen(lambda: deliver() if self._lost else None)
+
+    def wait_over(self, *, timeout_ms: float | None = None) -> Any:
+        """Wait until the hold is lost or released; return False if it outlasts the timeout."""
+        seconds = None if timeout_ms is None else milliseconds("timeout_ms", timeout_ms, 0) / 1000
+        if _is_task():
+            return self._wait_in_task(seconds)
+        return not self.is_sure or self._over.wait(seconds) or not self.is_sure
+
+    def release(self) -> Any:
+        """End this hold. The next run still waits for the end of this one."""
+        self.end()
+        return asyncio.sleep(0) if _is_task() else None
+
+    def end(self) -> None:
+        """Note that the run or the job's hold is over. Thread-safe."""
+        with self._mutex:
+            self._lost = self.lost
+            self._over.set()
+            listeners, self._listeners = self._listeners, {}
+        for listener in list(listeners):
+            listener()
+
+    def _listen(self, listener: Callable[[], None]) -> None:
+        with self._mutex:
+            if not self._over.is_set():
+                self._listeners[listener] = None
+                return
+        listener()
+
+    async def _wait_in_task(self, seconds: float | None) -> bool:
+        over = asyncio.Event()
+        listener = _on_this_loop(over.set)
+        self._listen(listener)
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(seconds):
+                    if self.is_sure:
+                        await over.wait()
+        finally:
+            self._listeners.pop(listener, None)
+        return not self.is_sure
+
+
+@dataclass(frozen=True)
+class Run:
+    """One occurrence of a job.
+
+    Attributes:
+        due: when the schedule wanted it, in the job's time zone.
+        hold: no other run begins while it is sure; it ends with the run.
+    """
+
+    due: datetime
+    hold: RunHold
+
+
+def _is_task() -> bool:
+    try:
+        return asyncio.current_task() is not None
+    except RuntimeError:
+        return False
+
+
+def post(loop: asyncio.AbstractEventLoop, call: Callable[[], object]) -> None:
+    """Call this on an event loop, from any thread, unless the loop is closed."""
+    with suppress(RuntimeError):
+        loop.call_soon_threadsafe(call)
+
+
+def _on_this_loop(call: Callable[[], object]) -> Callable[[], None]:
+    return partial(post, asyncio.get_running_loop(), call)

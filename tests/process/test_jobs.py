@@ -1,0 +1,333 @@
+"""``client.job`` in both clients, on a real node. The simulator has the faults of its core."""
+
+import asyncio
+import contextvars
+import logging
+import queue
+import subprocess
+import sys
+import threading
+import time
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from itertools import count, pairwise
+
+import pytest
+
+import quorate
+from quorate.protocol import job_record
+from quorate.protocol.job_record import JobRecord
+from quorate.testing import QuorateServer
+from support.harness import PATIENCE, wait_until
+
+pytestmark = pytest.mark.process
+
+PATHS = (f"/jobs/{number}" for number in count())
+
+
+@pytest.fixture(scope="module")
+def server():
+    with QuorateServer() as server:
+        yield server
+
+
+@pytest.fixture
+def client(server):
+    with quorate.connect_sync(server.hosts) as client:
+        yield client
+
+
+@pytest.fixture
+def path():
+    return next(PATHS)
+
+
+def record_of(client, path):
+    return job_record.decode(client.get(f"{path}/__job__").data)
+
+
+def on_loop(server, program):
+    async def main():
+        async with asyncio.timeout(PATIENCE), quorate.connect(server.hosts) as client:
+            return await program(client)
+
+    return asyncio.run(main())
+
+
+class Gate:
+    """Work in a thread that goes on until the test lets it end."""
+
+    def __init__(self):
+        self.runs, self.may_end = queue.Queue(), threading.Event()
+
+    def __call__(self, run):
+        self.runs.put(run)
+        assert self.may_end.wait(PATIENCE)
+
+    def next(self):
+        return self.runs.get(timeout=PATIENCE)
+
+
+@pytest.mark.short
+def test_processes_share_the_occurrences_across_hand_overs(server, client, path):
+    """With ``missed="all"`` each occurrence runs once, in order, whoever leads."""
+    dues = []
+    with quorate.connect_sync(server.hosts) as other:
+        jobs = [
+            each.job(path, lambda run: dues.append(run.due), every_ms=20, missed="all")
+            for each in (client, other)
+        ]
+        for job in jobs:
+            job.open()
+        for turn in range(4):
+            wait_until(lambda seen=len(dues) + 2: len(dues) > seen, PATIENCE, "three more runs")  # noqa: B008
+            jobs[turn % 2].close()
+            jobs[turn % 2].open()
+        for job in jobs:
+            job.close()
+    assert {b - a for a, b in pairwise(dues)} == {timedelta(milliseconds=20)}
+    record = record_of(client, path)
+    assert (record.last.outcome, record.missed, record.error) == ("ok", 0, None)
+    assert client.children(path) == ["__job__"]
+
+
+def kinds_of_work(seen):
+    def function(run):
+        seen.put((run, run.hold.wait_over(timeout_ms=0), threading.current_thread().name))
+
+    async def coroutine(run, _extra=None):
+        seen.put((run, await run.hold.wait_over(timeout_ms=0), threading.current_thread().name))
+
+    class Callable:
+        async def __call__(self, run):
+            await coroutine(run)
+
+    return {
+        "function": function,
+        "coroutine": coroutine,
+        "partial": partial(coroutine, _extra=1),
+        "object": Callable(),
+        "lambda": lambda run: coroutine(run, 1),
+    }
+
+
+@pytest.mark.parametrize("kind", kinds_of_work(None))
+def test_both_clients_take_every_kind_of_work(server, client, path, kind):
+    """Coroutines run on the asyncio client's loop, all else in a thread; the hold fits either."""
+    seen = queue.Queue()
+    work = kinds_of_work(seen)[kind]
+    with client.job(path, work, every_ms=20, zone="Asia/Kolkata"):
+        run, is_over, thread = seen.get(timeout=PATIENCE)
+    assert (is_over, thread, run.hold.is_sure) == (False, "quorate-job", False)
+    assert run.due.utcoffset() == timedelta(hours=5, minutes=30)
+
+    async def program(client):
+        seen.queue.clear()
+        async with client.job(path, work, every_ms=20):
+            return await asyncio.to_thread(seen.get, timeout=PATIENCE)
+
+    _, is_over, thread = on_loop(server, program)
+    assert (is_over, thread) == (False, "quorate-job" if kind == "function" else "MainThread")
+
+
+def test_a_run_writes_under_its_hold_and_sees_the_context(server, client, path):
+    """``run.hold`` guards a transaction during the run, and refuses one afterwards."""
+    tenant = contextvars.ContextVar("tenant")
+
+    async def program(client):
+        runs = asyncio.Queue()
+
+        async def work(run):
+            async with client.transaction(under=run.hold) as change:
+                change.set(path, tenant.get())
+            runs.put_nowait(run)
+
+        tenant.set(b"ann")
+        async with client.job(path, work, cron="* * * * * *"):
+            first, _ = await runs.get(), await runs.get()
+            with pytest.raises(quorate.HoldLostBefore):
+                await work(first)
+
+    on_loop(server, program)
+    assert client.get(path).data == b"ann"
+
+
+@pytest.mark.parametrize("error", [KeyError(1), SystemExit(3), asyncio.CancelledError()], ids=repr)
+def test_an_exception_is_logged_and_the_next_occurrence_runs(server, client, path, caplog, error):
+    """Whatever the work raises ends only that run."""
+
+    async def program(client):
+        calls, again = count(), asyncio.Event()
+
+        async def work(_run):
+            if not next(calls):
+                raise error
+            again.set()
+
+        async with client.job(path, work, every_ms=20):
+            await again.wait()
+
+    on_loop(server, program)
+    (logged,) = [each for each in caplog.records if each.levelno == logging.ERROR]
+    assert (logged.name, logged.exc_info[1]) == ("quorate.work", error)
+    record = record_of(client, path)
+    assert (record.last.outcome, type(error).__name__ in record.error.text) == ("ok", True)
+
+
+def test_a_cancelled_block_waits_for_the_run(server, client, path):
+    """However often it is cancelled, the run is not, and its end is recorded."""
+
+    async def program(client):
+        began, may_end, ended = asyncio.Event(), asyncio.Event(), []
+
+        async def work(run):
+            began.set()
+            await may_end.wait()
+            ended.append(run.hold.is_sure)
+
+        async def serve():
+            async with client.job(path, work, every_ms=20):
+                await asyncio.Event().wait()
+
+        task = asyncio.create_task(serve())
+        await began.wait()
+        for _ in range(3):
+            task.cancel()
+            await client.sync("/")
+        assert not task.done()
+        may_end.set()
+        await asyncio.wait([task])
+        return task.cancelled(), ended
+
+    assert on_loop(server, program) == (True, [True])
+    assert record_of(client, path).last.outcome == "ok"
+
+
+def test_a_lost_hold_cancels_a_coroutine_but_waits_for_its_thread(server, client, path):
+    """The next run begins only when the thread that the cancelled one left behind has ended."""
+    gate = Gate()
+
+    async def program(client):
+        async with client.job(path, partial(asyncio.to_thread, gate), every_ms=20):
+            run = await asyncio.to_thread(gate.next)
+            await client.delete(run.hold.path)
+            await run.hold.wait_over()
+            await asyncio.sleep(0.2)
+            assert gate.runs.empty()
+            gate.may_end.set()
+            await asyncio.to_thread(gate.next)
+
+    on_loop(server, program)
+    assert "its znode was deleted" in record_of(client, path).error.text
+
+
+def test_closing_the_client_first_waits_for_the_run(server, client, path):
+    """The thread is told, no other run begins before its end, and the end is recorded."""
+    gate, later = Gate(), Gate()
+    later.may_end.set()
+    first = quorate.connect_sync(server.hosts, session_timeout_ms=40_000).open()
+    job = first.job(path, gate, every_ms=20).open()
+    run = gate.next()
+    with client.job(path, later, every_ms=20):
+        closer = threading.Thread(target=first.close)
+        closer.start()
+        assert run.hold.wait_over(timeout_ms=PATIENCE * 1000)
+        time.sleep(0.2)
+        assert later.runs.empty()
+        gate.may_end.set()
+        closer.join()
+        job.close()
+        assert later.next().due > run.due
+    assert "the client was closed" in record_of(client, path).error.text
+    with pytest.raises(quorate.ClientClosed):
+        job.open()
+
+
+def test_the_work_can_close_its_own_job(client, path):
+    """That does not wait for itself."""
+    runs = []
+    job = client.job(path, lambda run: runs.append(run) or job.close(), every_ms=20)
+    with job:
+        wait_until(lambda: runs and client.children(path) == ["__job__"], PATIENCE, "the job's end")
+    assert len(runs) == 1
+
+
+def test_opening_does_not_wait_for_an_outage_to_end(server, client, path):
+    """The job begins when the node is back."""
+    gate = Gate()
+    gate.may_end.set()
+    with server.stop():
+        wait_until(lambda: client.state is quorate.State.SUSPENDED, PATIENCE, "the outage")
+        client.job(path, gate, every_ms=20).open().close()
+        job = client.job(path, gate, every_ms=20).open()
+    gate.next()
+    job.close()
+
+
+@pytest.mark.parametrize("below", ["", "/__job__"])
+def test_a_missing_right_is_raised_at_the_start(client, path, below, monkeypatch):
+    """A process that may not write the path or the record learns that before it leads."""
+    monkeypatch.setattr("quorate.client.sync.recipes.job.ANSWER_MS", PATIENCE * 1000)
+    client.ensure(f"{path}/__job__")
+    with client.lock(path):
+        client.set_acl(path + below, quorate.READ_ACL if below else NO_CREATE)
+        with pytest.raises(quorate.NoAuth):
+            client.job(path, print, every_ms=20).open()
+
+
+NO_CREATE = [
+    quorate.AclEntry(quorate.Permission.READ | quorate.Permission.DELETE, "world", "anyone")
+]
+
+
+def test_the_job_outlives_its_znodes(client, path, caplog):
+    """It goes on after its whole path was deleted, and says that the record was."""
+    gate = Gate()
+    with client.job(path, gate, every_ms=20):
+        first = gate.next()
+        client.delete(path, recursive=True)
+        gate.may_end.set()
+        assert gate.next().due > first.due
+    assert "its record was deleted" in caplog.text
+
+
+def test_a_clock_that_is_a_year_ahead_is_overruled(client, path, caplog, monkeypatch):
+    """The job goes by the cluster's date, and leaves a record that was dated by such a clock."""
+    ahead_ms = int(time.time() + 365 * 86_400) * 1000
+    monkeypatch.setattr("quorate.client.sync.recipes.job._wall_ms", lambda: ahead_ms)
+    client.update(f"{path}/__job__", lambda _: job_record.encode(JobRecord("every 20ms", ahead_ms)))
+    gate = Gate()
+    gate.may_end.set()
+    with client.job(path, gate, every_ms=20):
+        assert abs(gate.next().due - datetime.now(UTC)) < timedelta(days=1)
+    assert "going by the cluster's" in caplog.text
+    assert "a clock was or is wrong" in caplog.text
+
+
+FORKS_AND_EXITS = """
+import os, sys, threading, quorate
+
+began = threading.Event()
+client = quorate.connect_sync(sys.argv[1]).open()
+job = client.job(sys.argv[2], lambda run: began.set() or threading.Event().wait(), every_ms=20)
+job.open()
+began.wait()
+if not os.fork():
+    job.close()
+    sys.exit()
+assert os.wait()[1] == 0
+assert len(client.children(sys.argv[2])) == 2
+"""
+
+
+def test_a_run_ends_with_its_process_and_is_not_repeated(server, client, path, caplog):
+    """A forked child leaves the job alone, exit does not wait, and the successor records that."""
+    words = [sys.executable, "-W", "ignore", "-c", FORKS_AND_EXITS, server.hosts, path]
+    subprocess.run(words, check=True, timeout=PATIENCE)
+    dead = record_of(client, path).last
+    gate = Gate()
+    gate.may_end.set()
+    with client.job(path, gate, every_ms=20, missed="all"):
+        assert round(gate.next().due.timestamp() * 1000) == dead.due_ms + 20
+    assert f"was interrupted: '{dead.by}' died" in caplog.text
+    assert dead.by in record_of(client, path).error.text
