@@ -16,7 +16,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 SOURCE = ROOT / "src" / "quorate" / "client"
 RECIPES = sorted(f"recipes/{path.name}" for path in (SOURCE / "recipes").glob("*.py"))
-NAMES = ("client.py", "connecting.py", "transaction.py", "watch.py", *RECIPES)
+NAMES = ("client.py", "transaction.py", "watch.py", *RECIPES)
 HEAD = "# Written by tools/sync_twin.py from client/{name}: change that one.\n"
 
 RULES = (

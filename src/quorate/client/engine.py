@@ -53,8 +53,8 @@ LOOK_MS: Final = 100
 """How often a holder reads the clock. The event loop's timers stand still during a suspend."""
 
 FORKED: Final = (
-    "this client was opened before a fork and belongs to the parent process; "
-    "open another one in the child (gunicorn: in post_fork; Celery: in worker_process_init)"
+    "this client, hold or iterator was opened before a fork and belongs to the parent process; "
+    "make another one in the child (a client of connect_sync(lazy=True) does that by itself)"
 )
 
 
@@ -105,12 +105,27 @@ class Engine:
         """
         if self._loop is not None:
             raise UsageError("this client was opened before; make another one")
-        self._loop = asyncio.get_running_loop()
-        self._pid = os.getpid()
-        _ENGINES.add(self)
-        self.core = SessionCore(self.settings, random.SystemRandom(), now_ms())
+        self.begin()
+        try:
+            await self.connected()
+        except BaseException:
+            await self.stop()
+            raise
+
+    def begin(self) -> None:
+        """Start to connect, unless that was done. Requests wait for the session."""
+        if self._loop is None:
+            self._loop = asyncio.get_running_loop()
+            self._pid = os.getpid()
+            _ENGINES.add(self)
+            core = SessionCore(self.settings, random.SystemRandom(), now_ms())
+            core.call_tokens = self.core.call_tokens  # a first call may have drawn one
+            self.core = core
+            self._tick()
+
+    async def connected(self) -> None:
+        """Wait for a connection; raises as ``start`` does."""
         states = self.listen()
-        self._tick()
         timeout_ms = self.settings.request_timeout_ms
         try:
             async with asyncio.timeout(timeout_ms / 1000):
@@ -118,12 +133,8 @@ class Engine:
                     if await self.next(states) is None:
                         break
         except TimeoutError:
-            await self.stop()
             reason = f"no node granted a session within {timeout_ms} ms; {self.core.last_failure}"
             raise Unreachable(reason) from None
-        except BaseException:
-            await self.stop()
-            raise
         finally:
             self._listeners.remove(states)
         if self.core.failure is not None:

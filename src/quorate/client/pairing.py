@@ -40,7 +40,7 @@ class _Block(Generic[T]):
     """
 
     def __init__(self, value: T, caller: object) -> None:
-        self.value, self.caller = value, caller
+        self.value, self.caller, self.pid = value, caller, os.getpid()
         self.keys: list[object] = [caller] if asyncio.isfuture(caller) else []
         self.function: FrameType | None = None
         for each in _stack():
@@ -63,9 +63,9 @@ class Pairing(Generic[T]):
         self._unmatched = 0
 
     def is_inside(self, caller: object) -> bool:
-        """Whether the caller runs within one of the blocks."""
+        """Whether the caller runs within one of the blocks. A forked child does not."""
         block = self._find(caller)
-        return block is not None and block.caller == caller
+        return block is not None and block.caller == caller and block.pid == os.getpid()
 
     def enter(self, value: T, caller: object) -> None:
         """Record a block."""

@@ -7,7 +7,7 @@
 
 Same names, same arguments, same errors as ``quorate.client``; values and errors are the same
 classes. Any number of threads may share a client. tools/sync_twin.py generates this package
-from the asyncio client, except for ``engine.py``, ``loop_thread.py`` and ``caller.py``.
+from the asyncio client; the files that it writes say so in their first line.
 """
 
 from quorate.client.sync.client import Client

@@ -1,20 +1,22 @@
-# Written by tools/sync_twin.py from client/connecting.py: change that one.
-"""``connect``: makes a client from its arguments."""
+"""``connect_sync``: makes a blocking client from its arguments."""
 
 from __future__ import annotations
 
 import ssl
 from collections.abc import Iterable
+from typing import cast
 
 from quorate.client.settings import read_settings
 from quorate.client.sync.client import Client
 from quorate.client.sync.engine import Engine
+from quorate.client.sync.lazy import LazyEngine
 from quorate.client.values import Sasl
 
 
 def connect(
     hosts: str | Iterable[str] | None = None,
     *,
+    lazy: bool = False,
     session_timeout_ms: float | None = None,
     request_timeout_ms: float | None = None,
     auth: tuple[str, str] | Sasl | None = None,
@@ -22,27 +24,13 @@ def connect(
     exactly_once: bool | None = None,
     hangup_timeout_ms: float | None = None,
 ) -> Client:
-    """Create a client. It connects when opened: ``with quorate.connect_sync(...) as client``.
+    """Create a blocking client. It connects when opened: ``with quorate.connect_sync() as client``.
 
-    Without ``hosts`` it reads the variables that the commands read: ``QUORATE_SERVERS``,
-    ``QUORATE_AUTH``, ``QUORATE_TLS_CA``, ``QUORATE_TLS_CERT`` and ``QUORATE_TLS_KEY``. An argument
-    wins over a variable and over a URL.
+    With ``lazy=True`` it can stand at module level. It has no thread or socket until its first
+    use, opens a session of its own in each forked child, and closes when the interpreter exits.
 
-    Args:
-        hosts: ``"host:port,host:port"``, optionally followed by a chroot ``/path``; a list of
-            ``"host:port"``; or a URL, ``"quorate://user:password@host:port,host:port/path"``.
-            Names are resolved at every attempt.
-        session_timeout_ms: how long the session and its ephemeral znodes survive without a
-            heartbeat; by default 10,000. The service may grant another value.
-        request_timeout_ms: how long a request may take, including reconnects and retries; by
-            default 30,000.
-        auth: user and password for the ``digest`` ACL scheme, or ``Sasl(user, password)``.
-        tls: an SSL context, or True to trust the system's certificate authorities.
-        exactly_once: whether the service supports exactly-once writes (quorate does, ZooKeeper does
-            not). By default the first write detects it.
-        hangup_timeout_ms: end the session this long after its process has died; 0: only after
-            ``session_timeout_ms``. By default 0 until the client first uses a lock, semaphore,
-            election, barrier or group, and 500 from then on. ZooKeeper does not support it.
+    ``quorate.connect`` describes the other arguments, and the variables that it reads if there are
+    no ``hosts``.
 
     Raises:
         UsageError: an argument or a variable is invalid.
@@ -56,4 +44,5 @@ def connect(
         exactly_once=exactly_once,
         hangup_timeout_ms=hangup_timeout_ms,
     )
-    return Client(Engine(settings, context), root)
+    engine = cast("Engine", LazyEngine(settings, context)) if lazy else Engine(settings, context)
+    return Client(engine, root)

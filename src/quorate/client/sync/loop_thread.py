@@ -9,6 +9,7 @@ from __future__ import annotations
 import _thread
 import asyncio
 import os
+import selectors
 import threading
 from functools import cache
 from types import BuiltinFunctionType
@@ -55,7 +56,7 @@ class LoopThread:
     """A running event loop."""
 
     def __init__(self, *, is_shared: bool) -> None:
-        self.loop = asyncio.new_event_loop()
+        self.loop = _greenlet_loop() if is_shared else asyncio.new_event_loop()
         self._is_shared = is_shared
         self._thread = threading.Thread(target=self._run, name="quorate-client", daemon=True)
         self._thread.start()
@@ -90,6 +91,24 @@ def loop_thread() -> LoopThread:
         if not threads:
             threads.append(LoopThread(is_shared=True))
     return threads[0]
+
+
+def _greenlet_loop() -> asyncio.AbstractEventLoop:
+    """A loop that stands still in a forked child, as that of a real thread does.
+
+    A greenlet survives a fork. It would resume the parent's session, and take its wake-ups.
+    """
+    selector, pid = selectors.DefaultSelector(), os.getpid()
+    select = selector.select
+
+    def select_in_parent(timeout: float | None = None) -> object:
+        events = select(timeout)
+        if os.getpid() != pid:
+            threading.Event().wait()
+        return events
+
+    vars(selector)["select"] = select_in_parent
+    return asyncio.SelectorEventLoop(selector)
 
 
 @cache

@@ -38,7 +38,8 @@ class Hold:
     @property
     def sure_for_ms(self) -> int:
         """How long the hold would last if the service stopped answering now."""
-        return 0 if self.engine.is_forked else self.contender.sure_for_ms(now_ms())
+        is_inherited = self.engine.is_forked or self.contender.core is not self.engine.core
+        return 0 if is_inherited else self.contender.sure_for_ms(now_ms())
 
     @property
     def lost(self) -> str:

@@ -1,0 +1,151 @@
+"""The engine of ``connect_sync(lazy=True)``: one session per process, begun at its first use.
+
+No call waits for the opening. It queues its request as during any outage, so the first call has
+the timeouts and errors of every later one, and no opening can fail for good.
+
+Nothing here takes a lock, which a fork, a signal handler or gevent's patches could leave locked.
+Of several threads that want to create something, ``dict.setdefault`` chooses one.
+
+Invariant: a participant or an inbox stays with the engine of the process that first used it. In a
+child that engine is forked, so it sends nothing and refuses to wait.
+"""
+
+from __future__ import annotations
+
+import atexit
+import os
+import ssl
+import weakref
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+from quorate.client.clock import now_ms
+from quorate.client.core.effects import SessionSettings
+from quorate.client.core.participant import Participant
+from quorate.client.core.watching import Inbox
+from quorate.client.sync.engine import Engine
+from quorate.client.sync.loop_thread import LoopThread, loop_thread
+from quorate.client.values import State
+
+_FORKS: Final[list[None]] = []
+"""One item for each fork between the first process and this one."""
+
+_BEGUN: Final[set[_ProcessEngine]] = set()
+
+
+def this_process() -> tuple[int, int]:
+    """Identifies the process. A pid may be reused, and uWSGI forks without Python's hooks."""
+    return os.getpid(), len(_FORKS)
+
+
+class LazyEngine:
+    """Stands for an ``Engine``, and passes each call to the engine of the right process."""
+
+    def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> None:
+        self._new_engine = partial(_ProcessEngine, settings, tls)
+        # Those of ancestors stay: finalizing their event loops would disturb the ancestors.
+        self._engines: dict[tuple[int, int], _ProcessEngine] = {}
+        self._owners: weakref.WeakKeyDictionary[Inbox[Any], _ProcessEngine]
+        self._owners = weakref.WeakKeyDictionary()
+        self._is_closed = False
+
+    def __getattr__(self, name: str) -> Any:
+        if callable(getattr(Engine, name, None)):
+            return partial(self._pass_on, name)
+        if name.startswith("_"):  # copy and pickle ask before ``__init__`` has run
+            raise AttributeError(name)
+        return getattr(self._own(), name)
+
+    def stop(self) -> None:
+        """Close this process's session. Later children begin none."""
+        self._is_closed = True
+        self._own().stop()
+
+    def listen(self) -> Inbox[State]:
+        """Subscribe to the states of this process's session."""
+        inbox: Inbox[State] = self._pass_on("listen")
+        self._owners[inbox] = self._own()
+        return inbox
+
+    def forget(self, inbox: Inbox[Any]) -> None:
+        """Unsubscribe an inbox, if it was ever used."""
+        if inbox in self._owners:
+            self._owners[inbox].forget(inbox)
+
+    def _pass_on(self, name: str, *arguments: Any, **named: Any) -> Any:
+        engine = self._engine_of(arguments[0] if arguments else None)
+        engine.begin()
+        return getattr(engine, name)(*arguments, **named)
+
+    def _engine_of(self, subject: object) -> _ProcessEngine:
+        if isinstance(subject, Inbox):
+            return self._owners.setdefault(subject, self._own())
+        if isinstance(subject, Participant):
+            for engine in list(self._engines.values()):
+                if engine.core is getattr(subject, "core", None):
+                    return engine
+        return self._own()
+
+    def _own(self) -> _ProcessEngine:
+        process = this_process()
+        if process not in self._engines:
+            engine = self._new_engine()
+            if self._is_closed:
+                engine.stop()
+            self._engines.setdefault(process, engine)
+        return self._engines[process]
+
+
+class _ProcessEngine(Engine):
+    """The session of one process."""
+
+    def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None) -> None:
+        super().__init__(settings, tls)
+        self._process = this_process()
+        self._chosen: dict[str, LoopThread | None] = {}  # None: it was closed before any use
+
+    @property
+    def is_forked(self) -> bool:
+        return self._process != this_process()
+
+    def begin(self) -> None:
+        """Start the thread and connect, without waiting; harmless if that was done."""
+        if self._thread is None and not self._is_over and not self.is_forked:
+            made = loop_thread()
+            if self._choose(made) is not made:
+                made.release()
+
+    def start(self) -> None:
+        """Wait for the session. After ``Unreachable`` the client goes on trying."""
+        self._run(self._engine.connected)
+
+    def stop(self) -> None:
+        if not self.is_forked:
+            self._choose(None)
+            super().stop()
+            if self._is_over:
+                _BEGUN.discard(self)
+
+    def _choose(self, offered: LoopThread | None) -> LoopThread | None:
+        """Every caller completes the choice, because the one that made it may be interrupted."""
+        thread = self._chosen.setdefault("thread", offered)
+        if thread is None:
+            self.core.close(now_ms())
+            self._is_over = True
+        elif self._thread is None:
+            _BEGUN.add(self)
+            with suppress(RuntimeError):  # another thread has closed the client meanwhile
+                thread.loop.call_soon_threadsafe(self._engine.begin)
+            self._thread = thread
+        return thread
+
+
+@atexit.register  # at import, so that it runs after the handlers that can use a client
+def _close_all() -> None:
+    for engine in _BEGUN.copy():
+        engine.stop()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=partial(_FORKS.append, None))
