@@ -1,98 +1,60 @@
 """The parent process of a command that runs under a lock; it stops the command in time.
 
     wrapper (has the session)  ->  watchdog  ->  command  ->  its descendants
+                                             ->  bystander
 
 The wrapper keeps sending the time until which the lock is certain. The watchdog enforces the last
 one it received, so the command also stops if the wrapper is frozen or killed. The command stays in
 the wrapper's process group and keeps the terminal. The watchdog moves to a session of its own,
 where Ctrl-Z and signals to that group do not reach it.
 
-This file runs as a script and imports only the standard library, to start quickly.
+It imports only the standard library and its neighbours, to start quickly.
 
 Invariant: the watchdog reports only after all descendants of the command have ended. It is their
-subreaper, so neither ``setsid`` nor a double fork hides one.
+subreaper, so neither ``setsid`` nor a double fork hides one. The one exception must be asked for:
+what a command leaves behind when it exits by itself.
 """
 
 from __future__ import annotations
 
-import ctypes
 import os
 import select
 import signal
-import struct
+import socket
 import sys
-import time
-from collections.abc import Collection
-from contextlib import suppress
+from collections.abc import Callable
 
-MESSAGE = struct.Struct("cq")
-DEADLINE, SIGNAL = b"d", b"s"
-"""From the wrapper: when to send SIGKILL; a signal for the command. End of file: stop now."""
-EXITED, STOPPED = b"e", b"x"
-"""To the wrapper, with a return code: the command ended by itself; the watchdog stopped it."""
+from quorate.cli.locking import bystander, messages, processes
+from quorate.cli.locking.inheritance import Inheritance, refusal
+from quorate.cli.locking.processes import descendants, now_ms, send_signal
 
 URGENT_GRACE_MS = 200
 """From SIGTERM to SIGKILL without notice; less than the hang-up timeout of a killed wrapper."""
-KEYBOARD_SIGNALS = frozenset({signal.SIGINT, signal.SIGQUIT})
+SETTLE_MS = 200
+"""For what ends by itself just after the command, such as a ``tee`` that reads its output."""
+ENDING_SIGNALS = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGQUIT, signal.SIGHUP})
 _SLEEP_MS_MAX = 100  # timeouts do not count the time in which the machine is suspended
 _KILL_AGAIN_MS = 10
-_PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36
 
 
-def now_ms() -> int:
-    """A clock that all processes share and that runs on while the machine is suspended."""
-    return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1_000_000
+def command_line(channel: int, deadline_ms: int, grace_ms: int, *, leaves: bool) -> list[str]:
+    """Starts a watchdog. Append the descriptor with the ``Inheritance``, and the command."""
+    program = f"import sys; sys.path.append(sys.argv.pop(1)); import {__name__} as w; w.main()"
+    root = __file__.rsplit("/", __name__.count(".") + 1)[0]
+    numbers = map(str, (channel, deadline_ms, grace_ms, int(leaves)))
+    return [sys.executable, "-I", "-S", "-c", program, root, *numbers]
 
 
-def adopt_orphans() -> None:
-    """Become the parent of every descendant whose own parent ends."""
-    _prctl(_PR_SET_CHILD_SUBREAPER, 1)
-
-
-def descendants(spared: Collection[int] = ()) -> list[int]:
-    """This process's descendants, parents first, without ``spared`` and their descendants."""
-    children: dict[int, list[int]] = {}
-    for name in os.listdir("/proc"):  # noqa: PTH208 - pathlib is slow to import
-        if name.isdecimal() and int(name) not in spared:
-            with suppress(OSError, IndexError), open(f"/proc/{name}/stat", "rb") as stat:  # noqa: PTH123
-                parent = int(stat.read().rpartition(b")")[2].split()[1])
-                children.setdefault(parent, []).append(int(name))
-    found = children.pop(os.getpid(), [])
-    for pid in found:
-        found.extend(children.pop(pid, ()))
-    return found
-
-
-def send_signal(pids: Collection[int], number: int) -> None:
-    """Signal those of the processes that still exist and that this user may signal."""
-    for pid in pids:
-        with suppress(ProcessLookupError, PermissionError):
-            os.kill(pid, number)
-
-
-def _prctl(option: int, value: int) -> None:
-    if ctypes.CDLL(None, use_errno=True).prctl(option, *map(ctypes.c_ulong, (value, 0, 0, 0))):
-        raise OSError(ctypes.get_errno(), f"prctl({option}) failed")
-
-
-def _start(command: list[str]) -> int:
-    """Fork the command. If it cannot be run, it exits with the code that a shell would give."""
+def _fork(work: Callable[[], int]) -> int:
+    """Start a child that exits with the result of ``work``, or dies with this process."""
     parent = os.getpid()
     if pid := os.fork():
         return pid
     code = 126
     try:
-        _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+        processes.die_with_parent()
         if os.getppid() == parent:
-            for number in (signal.SIGPIPE, signal.SIGXFSZ):  # which Python ignores
-                signal.signal(number, signal.SIG_DFL)
-            if signal.getsignal(signal.SIGINT) is not signal.SIG_IGN:
-                signal.signal(signal.SIGINT, signal.SIG_DFL)
-            signal.pthread_sigmask(signal.SIG_SETMASK, ())
-            os.execvp(command[0], command)  # noqa: S606 - the user's command
-    except OSError as error:
-        code = 127 if isinstance(error, FileNotFoundError) else 126
-        os.write(2, os.fsencode(f"quorate: cannot run {command[0]}: {error.strerror}\n"))
+            code = work()
     finally:
         os._exit(code)
 
@@ -100,49 +62,80 @@ def _start(command: list[str]) -> int:
 class _Watchdog:
     """Watches one command until it and its descendants have ended."""
 
-    def __init__(self, channel: int, deadline_ms: int, grace_ms: int) -> None:
+    def __init__(self, channel: int, deadline_ms: int, grace_ms: int, *, leaves: bool) -> None:
         self._channel = channel
         self._deadline_ms = deadline_ms
         self._grace_ms = grace_ms
+        self._leaves = leaves
         self._term_ms = deadline_ms - grace_ms
         self._is_stopping = False
-        self._pid = 0  # of the command, while it exists
-        self._outcome = EXITED
-        self._code = 0
+        self._pid = self._bystander_pid = 0  # while they exist
+        self._bystander, self._bystander_end = socket.socketpair(type=socket.SOCK_SEQPACKET)
+        self._group = os.getpgrp()
+        self._group_had_term = False
+        self._outcome = messages.EXITED
+        self._code = self._ended_ms = self._left_behind = 0
         self._poll = select.poll()
 
-    def run(self, command: list[str]) -> tuple[bytes, int]:
+    def run(self, command: list[bytes], inheritance: Inheritance) -> tuple[bytes, int, int]:
         if now_ms() >= self._term_ms:
-            return STOPPED, 0
+            return messages.STOPPED, 0, 0
+        signal.pthread_sigmask(signal.SIG_SETMASK, signal.valid_signals())
         woken, wake = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
         signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
-        signal.pthread_sigmask(signal.SIG_SETMASK, signal.valid_signals() - {signal.SIGCHLD})
-        adopt_orphans()
-        typed_early = signal.sigpending() & KEYBOARD_SIGNALS
-        self._pid = _start(command)
-        os.setsid()
-        for number in typed_early:
-            send_signal([self._pid], number)
-        self._poll.register(woken, select.POLLIN)
-        self._poll.register(self._channel, select.POLLIN)
+        processes.adopt_orphans()
+        self._start(command, inheritance)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGCHLD])
+        for each in (woken, self._channel, self._bystander):
+            self._poll.register(each, select.POLLIN)
         while self._reap():
             for ready, _ in self._poll.poll(min(self._enforce(), _SLEEP_MS_MAX)):
                 if ready == woken:
                     os.read(woken, 4096)
                 else:
-                    self._receive()
-        return self._outcome, self._code
+                    self._receive(ready)
+        return self._outcome, self._code, self._left_behind
+
+    def _start(self, command: list[bytes], inheritance: Inheritance) -> None:
+        """The command waits until the bystander exists, and this process has left the group."""
+        gate, opener = os.pipe()
+
+        def execute() -> int:
+            os.close(opener)
+            os.read(gate, 1)
+            words, code = refusal(os.fsdecode(command[0]), inheritance.execute(command))
+            os.write(2, os.fsencode(f"quorate: {words}\n"))
+            return code
+
+        def observe() -> int:
+            for each in (opener, self._channel, self._bystander.detach()):
+                os.close(each)
+            return bystander.serve(self._bystander_end.fileno(), command)
+
+        self._pid = _fork(execute)
+        self._bystander_pid = _fork(observe)
+        os.setsid()
+        os.close(opener)
+        self._bystander_end.close()
+        self._bystander.setblocking(False)
 
     def _reap(self) -> bool:
-        """Collect the children that have ended; return whether any remain."""
+        """Collect the children that have ended; return whether any remain to be watched."""
         try:
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-                if ended[0] == self._pid:
-                    self._pid, self._code = 0, os.waitstatus_to_exitcode(ended[1])
+                code = os.waitstatus_to_exitcode(ended[1])
+                if ended[0] == self._bystander_pid:
+                    self._bystander_pid, self._group_had_term = 0, code == 1
+                elif ended[0] == self._pid:
+                    self._pid, self._code, self._ended_ms = 0, code, now_ms()
+                    self._bystander.shutdown(socket.SHUT_WR)
+                    self._wake_bystander()
         except ChildProcessError:
             return False
-        return True
+        # The children of a shell that a signal has ended are its work, not its daemons.
+        may_leave = self._leaves and self._code >= 0 and not self._is_stopping
+        return bool(self._pid or self._bystander_pid or not may_leave)
 
     def _enforce(self) -> int:
         """Send the signals that are due; return the milliseconds until the next one."""
@@ -151,7 +144,9 @@ class _Watchdog:
             # shortens the grace; it must not stop the command at once.
             self._term_ms = max(self._term_ms, self._deadline_ms - self._grace_ms)
             calm_ms = min(self._term_ms, self._deadline_ms - URGENT_GRACE_MS // 2) - now_ms()
-            if self._pid and calm_ms > 0:
+            if not (self._pid or self._bystander_pid):
+                calm_ms = min(calm_ms, self._ended_ms + SETTLE_MS - now_ms())
+            if calm_ms > 0:
                 return calm_ms
             self._stop(self._grace_ms)
         if (left_ms := self._deadline_ms - now_ms()) > 0:
@@ -161,31 +156,56 @@ class _Watchdog:
 
     def _stop(self, grace_ms: int) -> None:
         self._deadline_ms = min(self._deadline_ms, now_ms() + grace_ms)
-        if not self._is_stopping:
-            self._is_stopping = True
-            self._outcome = STOPPED if self._pid else EXITED
-            send_signal(descendants(), signal.SIGTERM)
-
-    def _receive(self) -> None:
-        message = os.read(self._channel, MESSAGE.size)
-        if not message:
-            self._poll.unregister(self._channel)
-            self._stop(min(self._grace_ms, URGENT_GRACE_MS))
+        if self._is_stopping:
             return
-        kind, value = MESSAGE.unpack(message)
-        if kind == DEADLINE:
+        self._is_stopping = True
+        pids = descendants([self._bystander_pid])
+        if self._pid:
+            self._outcome = messages.STOPPED
+        else:
+            self._left_behind = sum(processes.state(pid) != b"Z" for pid in pids)
+        if self._group_had_term:  # many programs skip their clean-up at a second one
+            pids = [pid for pid in pids if processes.group(pid) != self._group]
+        send_signal(pids, signal.SIGTERM)
+
+    def _receive(self, channel: int) -> None:
+        message = messages.receive(channel)
+        if message is None:
+            self._poll.unregister(channel)
+            if channel == self._channel:
+                self._stop(min(self._grace_ms, URGENT_GRACE_MS))
+            return
+        kind, value, sender, _ = message
+        if kind == messages.DEADLINE:
             self._deadline_ms = min(self._deadline_ms, value) if self._is_stopping else value
+        elif kind == messages.SIGNAL and messages.send(self._bystander.fileno(), *message):
+            self._wake_bystander()
         elif self._pid:
-            send_signal([self._pid], value)
+            self._pass_on(value, sender, was_shared=kind == messages.SHARED)
+
+    def _wake_bystander(self) -> None:
+        """SIGSTOP for the group stops it too."""
+        if self._bystander_pid:
+            send_signal([self._bystander_pid], signal.SIGCONT)
+
+    def _pass_on(self, number: int, sender: int, *, was_shared: bool) -> None:
+        # A command that has left the group gets only what is sent to all processes, as we do.
+        was_for_all = processes.take_signal(number, sender)
+        if not (was_shared and (was_for_all or processes.group(self._pid) == self._group)):
+            send_signal([self._pid], number)
+        if number in ENDING_SIGNALS and not self._is_stopping and now_ms() < self._term_ms:
+            stopped = [pid for pid in descendants() if processes.state(pid) == b"T"]
+            send_signal(stopped, signal.SIGCONT)  # or the signal stays pending, and the lock held
 
 
-def _main() -> None:
-    channel, deadline_ms, grace_ms = map(int, sys.argv[1:4])
+def main() -> None:
+    """Watch the command that ``command_line`` names, and report its end."""
+    channel, deadline_ms, grace_ms, leaves, pipe = map(int, sys.argv[1:6])
     os.set_inheritable(channel, False)
-    report = _Watchdog(channel, deadline_ms, grace_ms).run(sys.argv[4:])
-    with suppress(ConnectionError):  # the wrapper was killed
-        os.write(channel, MESSAGE.pack(*report))
-
-
-if __name__ == "__main__":
-    _main()
+    with open(pipe, "rb") as file:  # noqa: PTH123 - a descriptor
+        inheritance = Inheritance.decode(file.read())
+    if inheritance is not None:
+        while os.open(os.devnull, os.O_RDWR) < 2:
+            pass
+        watchdog = _Watchdog(channel, deadline_ms, grace_ms, leaves=bool(leaves))
+        messages.send(channel, *watchdog.run(list(map(os.fsencode, sys.argv[6:])), inheritance))

@@ -1,19 +1,21 @@
-"""``quorate lock`` and ``quorate lead`` with real commands, signals and terminals."""
+"""``quorate lock`` and ``quorate lead`` wait, hold, and stop the command in time."""
 
 import os
-import select
 import signal
 import socket
 import subprocess
-import sys
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 
 import pytest
 
 import quorate
-from quorate.cli.locking import watchdog
-from support.harness import PATIENCE, environment, is_alive, quorate_command, wait_until
-from support.local_cluster import logged_server
+from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.locking import messages, processes, watchdog
+from quorate.cli.locking.inheritance import Inheritance
+from support.certificates import stranger
+from support.harness import PATIENCE, Cluster, is_alive, wait_until
+from support.lock_commands import HOLD, finish, line, sessions
+from support.ports import HOST, free_ports
 
 pytestmark = pytest.mark.process
 
@@ -24,56 +26,6 @@ trap 'echo term' TERM
 echo $PPID $$ $daemon
 while kill -0 $daemon; do sleep 1 & wait; done
 """
-HOLD = "echo held; read line"
-
-
-@pytest.fixture(scope="module")
-def server(tmp_path_factory):
-    with logged_server(tmp_path_factory.mktemp("server")) as server:
-        yield server
-
-
-@pytest.fixture
-def client(server):
-    with quorate.connect_sync(server.hosts) as client:
-        yield client
-
-
-@pytest.fixture
-def start(server, client):
-    """Starts ``quorate WORDS -- sh -c SCRIPT`` in a session of its own."""
-
-    def start(words, script=None, before=(), **options):
-        command = quorate_command(*words.split(), *(("--", "sh", "-c", script) if script else ()))
-        pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
-        environ = environment() | {"QUORATE_SERVERS": server.hosts, "PYTHONWARNINGS": "error"}
-        options = {"start_new_session": True, "bufsize": 0, "env": environ} | pipes | options
-        process = stack.enter_context(subprocess.Popen([*before, *command], **options))
-        stack.callback(process.kill)
-        return process
-
-    with ExitStack() as stack:
-        yield start
-    for session in sessions(client):
-        server.expire(session)
-    wait_until(lambda: not sessions(client), PATIENCE, "the next test finds the lock free")
-
-
-def sessions(client):
-    with suppress(quorate.NoNode):
-        stats = [client.exists(f"/a/{name}") for name in client.children("/a")]
-        return [stat.ephemeral_owner for stat in stats if stat is not None]
-    return []
-
-
-def line(process):
-    assert select.select([process.stdout], [], [], PATIENCE)[0], "no output"
-    return process.stdout.readline().decode().strip()
-
-
-def finish(process, text=b""):
-    out, err = process.communicate(text, timeout=PATIENCE)
-    return process.returncode, out.decode(), err.decode()
 
 
 @pytest.mark.short
@@ -87,20 +39,12 @@ def test_commands_take_turns_with_rising_fences(start, tmp_path):
     assert len(fences) == 6
 
 
-def test_the_command_runs_as_it_would_alone(start, client):
-    """Descriptors, exit codes, SIGPIPE and the effect of nohup are passed through."""
-    script = "cat; yes | head -1; kill -HUP $$; echo seven >&7; exit 42"
-    process = start("lock /a", script, before=("nohup", "sh", "-c", 'exec "$@" 7>&1', "sh"))
-    assert finish(process, b"in\n") == (42, "in\ny\nseven\n", "")
-    assert sessions(client) == []
-    assert finish(start("lead /a", "kill -KILL $$"))[0] == 137
-
-
 def test_giving_up(start, client):
     """A waiter that gives up or is terminated runs nothing and leaves the queue."""
-    with client.lock("/a", shared=True):
+    with client.lock("/a", shared=True, note=b"web\x1b[2J"):
         code, out, err = finish(start("lock --wait 100ms /a", "echo ran"))
         assert (code, out, "was not run" in err) == (1, "", True)
+        assert r"web\x1b[2J" in err
         assert finish(start("lock -n -E 0 /a", "echo ran")) == (0, "", "")
         assert finish(start("lock -n --shared /a", "echo ran")) == (0, "ran\n", "")
         waiter = start("lead /a", "echo ran")
@@ -123,8 +67,8 @@ def test_permits(start, client):
     [("cut", 124), ("freeze", 124), ("kill", -9), ("kill group", -9), ("kill watchdog", 125)],
 )
 def test_all_processes_are_dead_before_the_next_holder(start, server, client, fault, code):
-    """That holds for a command that ignores SIGTERM, and for its daemon."""
-    process = start("lock --session-timeout 8s --grace 1600ms /a", STUBBORN)
+    """That holds for a command that ignores SIGTERM, and for its daemon, despite ``-o``."""
+    process = start("lock -o --session-timeout 8s --grace 1600ms /a", STUBBORN)
     parent, *pids = map(int, line(process).split())
     assert all(map(is_alive, pids))
     with ExitStack() as faults:
@@ -151,12 +95,73 @@ def test_processes_left_behind_end_before_the_release(start, client):
     pid = int(line(process))
     with client.lock("/a", timeout_ms=30_000):
         assert not is_alive(pid)
-    assert finish(process)[0] == 3
+    said = "quorate: stopped 1 process that the command left behind; --leave-running spares them\n"
+    assert finish(process) == (3, "", said)
+
+
+def test_a_daemon_can_be_left_running(start, client):
+    """It does not keep the lock. The children of a shell that was killed are no daemons."""
+    script = "setsid sleep 60 >/dev/null 2>&1 & echo $!;"
+    code, out, err = finish(start("lock --leave-running /a", script))
+    assert is_alive(int(out))
+    os.kill(int(out), signal.SIGKILL)
+    assert (code, err, sessions(client)) == (0, "", [])
+    code, out, err = finish(start("lock --leave-running /a", script + "kill -KILL $$"))
+    assert (code, is_alive(int(out)), "left behind" in err) == (137, False, True)
+
+
+def test_any_text_names_a_lock(start, client):
+    """It is the lock that the Python client has under that key."""
+    process = start("lock /keys --key", ["a/b c", "-c", HOLD])
+    assert line(process) == "held"
+    (holder,) = client.lock("/keys", key="a/b c").contenders()
+    assert holder.note == f"{socket.gethostname()}:{process.pid}".encode()
+    assert finish(process, b"\n") == (0, "", "")
+
+
+def test_an_outage_is_no_conflict(start, server, client):
+    """``-E 0`` does not hide a service that stops answering during ``--wait``."""
+    with client.lock("/a"):
+        (own,) = sessions(client)
+        process = start("lock --wait 6s -E 0 /a", "echo ran")
+        other = wait_until(lambda: set(sessions(client)) - {own}, PATIENCE, "it waits")
+        with server.cut(*other):
+            assert finish(process)[:2] == (125, "")
+
+
+def test_the_start_without_a_service(start, server, tmp_path):
+    """``lead`` and a long ``--wait`` outlast it; a cron job and a wrong certificate fail."""
+    authority, (port,) = DevAuthority(tmp_path / "certs"), free_ports(1)
+    own, other = authority.node(1), stranger(tmp_path / "other")
+    foreign = f"--tls-cert {other.node(1).cert} --tls-key {other.pair('node-1').key}"
+    with Cluster(tmp_path, size=1) as cluster:
+        cluster.nodes[1].options = [
+            *("--tls-ca", str(authority.own.cert), "--tls-cert", str(own.cert)),
+            *("--tls-key", str(own.key), "--client-tls-listen", f"{HOST}:{port}"),
+        ]
+        cluster.start()
+        secured = f"lead /a --servers {HOST}:{port} --tls-ca"
+        with server.stop():
+            lead, waiter = start("lead /a", "echo ran"), start("lock -v -w 5m /a", "echo ran")
+            failing = [
+                start(words, "echo ran")
+                for words in (
+                    "lock /a",
+                    "lock --once-per 1h /a",
+                    f"{secured} {other.own.cert}",
+                    f"{secured} {authority.own.cert} {foreign}",
+                )
+            ]
+            assert [finish(process)[:2] for process in failing] == [(125, "")] * 4
+            assert "still trying" in line(lead, "stderr")
+            assert "still trying" in line(waiter, "stderr")
+    assert finish(lead) == (0, "ran\n", "")
+    assert finish(waiter)[:2] == (0, "ran\n")
 
 
 def test_the_lock_is_held_during_a_slow_shutdown(start, server, client):
     """After SIGTERM the command may take longer than a session, and survives a reconnection."""
-    script = "trap 'echo term; read line; exit 5' TERM; echo held; sleep 60 & wait"
+    script = "trap 'echo term; read line; exit 5' TERM; echo held; while :; do sleep 1; done"
     process = start("lock --session-timeout 6s /a", script)
     assert line(process) == "held"
     process.terminate()
@@ -187,44 +192,29 @@ def test_lead_runs_the_command_again_in_each_term(start, server, client):
     assert sessions(client) == []
 
 
-def test_a_terminal(start, client):
-    """The command reads from it, gets Ctrl-C exactly once, and ends when it hangs up."""
-    program = """if True:
-        import signal
-        signal.pthread_sigmask(signal.SIG_BLOCK, [2])
-        print(open("/dev/tty").readline().strip())
-        print(signal.sigwaitinfo([2]).si_pid, signal.sigtimedwait([2], 0.5))
-        signal.pause()
-    """
-    keyboard, terminal = os.openpty()
-    with os.fdopen(keyboard, "wb", buffering=0) as keys, os.fdopen(terminal, "rb") as stdin:
-        script = f"exec '{sys.executable}' -uc '{program}'"
-        before = "setsid", "--ctty", "env", "--default-signal"  # the tests may run under nohup
-        process = start("lock /a", script, before, stdin=stdin, start_new_session=False)
-        keys.write(b"typed\n")
-        assert line(process) == "typed"
-        keys.write(b"\x03")
-        assert line(process) == "0 None"
-    assert process.wait(30) == -signal.SIGHUP
-    assert sessions(client) == []
-
-
 def test_a_deadline_that_moves_closer_only_shortens_the_grace():
     """After a reset connection, the client gets time to reconnect."""
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     with ours, theirs:
-        now_ms = watchdog.now_ms()
-        ours.send(watchdog.MESSAGE.pack(watchdog.DEADLINE, now_ms + 20_000))
-        numbers = map(str, (theirs.fileno(), now_ms + 90_000, 30_000))
-        command = [sys.executable, "-I", watchdog.__file__, *numbers, "sleep", "0.2"]
-        subprocess.run(command, pass_fds=[theirs.fileno()], check=True)
-        assert watchdog.MESSAGE.unpack(ours.recv(100)) == (watchdog.EXITED, 0)
+        now_ms = processes.now_ms()
+        messages.send(ours.fileno(), messages.DEADLINE, now_ms + 20_000)
+        words = watchdog.command_line(theirs.fileno(), now_ms + 90_000, 30_000, leaves=False)
+        given = Inheritance.own().encode()
+        command = [*words, "0", "sleep", "0.2"]
+        subprocess.run(command, input=given, pass_fds=[theirs.fileno()], check=True)
+        assert messages.receive(ours.fileno()) == (messages.EXITED, 0, 0, 0)
 
 
 @pytest.mark.parametrize(
     ("words", "code", "message"),
     [
         ("lock /a echo -n", 2, "PATH -- COMMAND"),
+        ("lock /a sh -c true", 2, "PATH -- COMMAND"),
+        ("lock /a", 2, "PATH -- COMMAND"),
+        ("lock /a -c true -- true", 2, "either -c or"),
+        ("lock --once-per 0s /a -- true", 2, "from 1s to 366d"),
+        ("lock --once-per 1h -s /a -- true", 2, "cannot be combined"),
+        ("lock --once-per 1d /a -- missing", 127, "not found"),
         ("lock a -- true", 2, "'a'"),
         ("lock -w 5 /a -- true", 2, "--wait: "),
         ("lock --fence-env A=1 /a -- true", 2, "not a variable name"),

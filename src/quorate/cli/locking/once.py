@@ -1,0 +1,127 @@
+"""``--once-per``: gets the lock unless a run has it, and reads and writes the job's record.
+
+``periods.py`` decides.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection
+from typing import Final
+
+from quorate.cli.locking import periods, processes
+from quorate.client import Client, Contender, Hold, Lock, LockBusy, TimedOut
+from quorate.client.address import join
+from quorate.client.recipes.follow import get_or_none
+from quorate.errors import QuorateError
+from quorate.protocol import job_record
+from quorate.protocol.job_record import JobRecord
+
+_START_UP_MS_MAX: Final = 60_000
+_ROUND_MS: Final = 250
+
+
+class Skipped(Exception):
+    """This start does not run the command. ``is_overrun``: an earlier run is in its way."""
+
+    def __init__(self, reason: str, *, is_overrun: bool = False) -> None:
+        super().__init__(reason)
+        self.is_overrun = is_overrun
+
+
+class OncePer:
+    """One start of the command. Create it before connecting."""
+
+    def __init__(self, period_ms: int, note: bytes) -> None:
+        self._period_ms = period_ms
+        self._by = note.decode(errors="replace")
+        # Python's start takes a varying time. An older process was a shell before its ``exec``.
+        start_up_ms_max = min(_START_UP_MS_MAX, period_ms // 2)
+        self._asked_ms = max(processes.started_ms(), processes.now_ms() - start_up_ms_max)
+        self._date_offset_ms = 0  # from this machine's clock to the service's date
+        self._path = ""
+        self._record: JobRecord | None = None
+        self._version: int | None = None
+
+    async def claim(self, client: Client, lock: Lock, patience_ms: int, *, waits: bool) -> Hold:
+        """Get the lock, and record the start of a run.
+
+        A holder may only be deciding, or die before it claims, so a taken lock proves nothing.
+        With ``waits``, the run of an earlier period is waited for too.
+
+        Raises:
+            Skipped: the period has had its run, or a run is going on.
+            TimedOut: something else held the lock for ``patience_ms``, or no node answered.
+        """
+        self._path = join(lock.path, job_record.NAME)
+        due_ms, round_ms = processes.now_ms() + patience_ms, 0
+        while True:
+            entered_ms = processes.now_ms()
+            try:
+                hold = await lock.acquire(timeout_ms=round_ms)
+            except TimedOut as error:
+                is_last = processes.now_ms() >= due_ms
+                if isinstance(error, LockBusy):
+                    await self._skip_if_running(client, error.holders, waits and not is_last)
+                if is_last:
+                    raise
+                round_ms = _ROUND_MS
+                continue
+            try:
+                await self._claim(client, hold, entered_ms)
+            except BaseException:
+                await hold.release()
+                raise
+            return hold
+
+    async def finish(self, client: Client, code: int | None) -> None:
+        """Record the outcome, also after a lost hold; the version protects a later run's record."""
+        assert self._record is not None
+        record = periods.finish(self._record, code, processes.now_ms() + self._date_offset_ms)
+        await client.set(self._path, job_record.encode(record), version=self._version)
+
+    async def _skip_if_running(
+        self, client: Client, holders: Collection[Contender], waits: bool
+    ) -> None:
+        await self._read(client)
+        last = self._record.last if self._record else None
+        if last and last.outcome == job_record.RUNNING and last.fence in (h.fence for h in holders):
+            # Only a holder learns the service's date. A wrong clock here cannot cause a run.
+            now_ms = time.time_ns() // 1_000_000
+            if self._decide(now_ms - processes.now_ms(), 0) is None:
+                raise Skipped(f"{last.by} runs the command in this period")
+            if not waits:
+                raise Skipped(f"{last.by} is still at an earlier period's run", is_overrun=True)
+
+    async def _claim(self, client: Client, hold: Hold, entered_ms: int) -> None:
+        self._date_offset_ms = (await client.get(hold.path)).stat.ctime - entered_ms
+        await self._read(client)
+        record = self._decide(self._date_offset_ms, hold.fence)
+        if record is None:
+            assert self._record is not None
+            assert self._record.last is not None
+            raise Skipped(f"{self._record.last.by} has run the command in this period")
+        async with client.transaction(under=hold) as change:
+            if self._version is None:
+                change.create(self._path, job_record.encode(record))
+            else:
+                change.set(self._path, job_record.encode(record), version=self._version)
+        self._record, self._version = record, 0 if self._version is None else self._version + 1
+
+    def _decide(self, offset_ms: int, fence: int) -> JobRecord | None:
+        now_ms = processes.now_ms() + offset_ms
+        last = self._record.last if self._record else None
+        shift_ms = _utc_offset_ms(now_ms) - _utc_offset_ms(last.started_ms if last else now_ms)
+        start = periods.Start(self._asked_ms + offset_ms, now_ms, self._by, fence, shift_ms)
+        return periods.claim(self._record, self._period_ms, start)
+
+    async def _read(self, client: Client) -> None:
+        self._record = self._version = None
+        if znode := await get_or_none(client, self._path, None):
+            self._record, self._version = job_record.decode(znode.data), znode.version
+            if self._record is None:
+                raise QuorateError(f"{self._path} is not the record of a job; delete it")
+
+
+def _utc_offset_ms(date_ms: int) -> int:
+    return time.localtime(date_ms // 1000).tm_gmtoff * 1000
