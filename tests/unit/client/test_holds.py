@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import copy
 import pickle
 
@@ -209,6 +210,10 @@ def test_a_timeout_passes_through_a_process_pool():
     [
         (lambda client: client.lock("l"), "begin with a slash"),
         (lambda client: client.lock("/l", note=17), "bytes"),
+        (lambda client: client.lock("/l", key=17), "a key is a str"),
+        (lambda client: client.lock("/l")(asyncio.sleep), "async def"),
+        (lambda client: client.lock("/l").if_free()(lambda: (yield)), "yield"),
+        (lambda _: quorate.connect("a").lock("/l")(print), "connect_sync"),
         (lambda client: client.lock("/l", delay_ms=-1), "delay_ms"),
         (lambda client: client.lock("/l").acquire(), "not open"),
         (lambda client: client.semaphore("/s", permits=0), "permits"),

@@ -1,0 +1,331 @@
+"""Locks in ordinary programs: shutdown, threads, decorators, keys, and what a timeout means."""
+
+import asyncio
+import logging
+import os
+import pickle
+import socket
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+
+import pytest
+
+import quorate
+from quorate.client import clock
+from quorate.testing import QuorateServer
+from support.harness import PATIENCE, wait_until
+
+pytestmark = [pytest.mark.process, pytest.mark.short]
+
+
+@pytest.fixture(scope="module")
+def server():
+    with QuorateServer() as server:
+        yield server
+
+
+@pytest.fixture
+def other(server):
+    with quorate.connect_sync(server.hosts) as client:
+        yield client
+
+
+@pytest.fixture
+def path(request):
+    return "/" + quorate.escape(request.node.name)
+
+
+def stays_held(client, path):
+    """Whether a contender waits in vain for a while."""
+    try:
+        client.lock(path).acquire(timeout_ms=150).release()
+    except quorate.TimedOut:
+        return True
+    return False
+
+
+def becomes_free(client, path):
+    """Whether a contender gets the lock well before a lease of 40 s has passed."""
+    client.lock(path).acquire(timeout_ms=20_000).release()
+    return True
+
+
+def patient(connect, server):
+    return connect(server.hosts, session_timeout_ms=40_000)
+
+
+def run(main):
+    return asyncio.run(asyncio.wait_for(main, PATIENCE))
+
+
+# ---- shutdown ----------------------------------------------------------------------------------
+
+
+def test_closing_waits_for_a_leader_in_another_thread(server, other, path):
+    """The work is told at once and its calls are refused, but its term is not handed over."""
+    leads = threading.Event()
+
+    def work(term):
+        leads.set()
+        assert term.wait_over(timeout_ms=PATIENCE * 1000)
+        assert client.state is quorate.State.CLOSED
+        with pytest.raises(quorate.ClientClosed):
+            client.get("/")
+        seen.append(stays_held(other, path))
+
+    seen = []
+    with ThreadPoolExecutor() as pool:
+        with patient(quorate.connect_sync, server) as client:
+            election = pool.submit(client.election(path).run, work)
+            assert leads.wait(PATIENCE)
+        assert seen == [True]
+        assert isinstance(election.exception(), quorate.ClientClosed)
+    assert becomes_free(other, path)
+
+
+def test_closing_ends_the_waits_of_the_work_and_frees_other_queues(server, other, path):
+    """Otherwise work that follows a znode would hold up every shutdown for a lease."""
+    follows = threading.Event()
+
+    def work():
+        with client.lock(path):
+            for _ in client.follow(f"{path}-setting"):
+                follows.set()
+            wait_until(lambda: len(busy.contenders()) == 1, PATIENCE, "the queue")
+
+    busy = other.lock(f"{path}-busy")
+    with busy, ThreadPoolExecutor() as pool:
+        with patient(quorate.connect_sync, server) as client:
+            holder, waiter = pool.submit(work), pool.submit(client.lock(busy.path).acquire)
+            assert follows.wait(PATIENCE)
+            wait_until(lambda: len(busy.contenders()) == 2, PATIENCE, "the queue")
+        assert isinstance(waiter.exception(), quorate.ClientClosed)
+        assert isinstance(holder.exception(), quorate.HoldLostMeanwhile)
+
+
+def test_closing_gives_up_on_work_that_never_ends(server, other, path):
+    """After one lease, so that a program can always exit."""
+    holds, may_end = threading.Event(), threading.Event()
+
+    def work():
+        with client.lock(path):
+            holds.set()
+            may_end.wait(PATIENCE)
+
+    with ThreadPoolExecutor() as pool:
+        with quorate.connect_sync(server.hosts, session_timeout_ms=1_500) as client:
+            block = pool.submit(work)
+            assert holds.wait(PATIENCE)
+        assert becomes_free(other, path)
+        assert not block.done()
+        may_end.set()
+
+
+def test_a_block_that_closes_its_client_keeps_the_lock_to_its_end(server, other, path):
+    """As when a signal handler closes the client. It must not wait for itself."""
+    threads = threading.active_count()
+    client = patient(quorate.connect_sync, server).open()
+    with pytest.raises(quorate.HoldLostMeanwhile, match="closed"), client.lock(path) as hold:
+        client.close()
+        assert not hold.is_sure
+        assert stays_held(other, path)
+    assert threading.active_count() <= threads
+    assert becomes_free(other, path)
+
+
+@pytest.mark.parametrize("how", ["cancel", "cancel twice", "close", "own pool", "timeout"])
+def test_a_thread_that_outlives_its_wait_keeps_the_lock(server, other, path, how):
+    """Cancelling ``to_thread`` does not stop the thread."""
+    began, cancelled, seen = threading.Event(), threading.Event(), []
+
+    def step(hold):
+        began.set()
+        wait_until(lambda: not hold.is_sure, PATIENCE, "the end of the hold")
+        assert cancelled.wait(PATIENCE)
+        seen.append(stays_held(other, path))
+
+    async def work(client, pool):
+        async with client.lock(path) as hold:
+            call = asyncio.get_running_loop().run_in_executor(pool, step, hold)
+            if how == "timeout":
+                await asyncio.to_thread(began.wait, PATIENCE)
+                call.cancel()
+            else:
+                await call
+
+    async def main(pool):
+        async with patient(quorate.connect, server) as client:
+            task = asyncio.create_task(work(client, pool if how == "own pool" else None))
+            await asyncio.to_thread(began.wait, PATIENCE)
+            for _ in range({"cancel twice": 2, "close": 0, "timeout": 0}.get(how, 1)):
+                task.cancel()
+                await asyncio.sleep(0.01)
+            cancelled.set()
+            if how not in ("close", "cancel twice"):
+                await asyncio.wait([task])
+                assert seen == [True]
+        assert seen == [True]
+        await asyncio.gather(task, return_exceptions=True)
+
+    with ThreadPoolExecutor() as pool:
+        run(main(pool))
+    assert becomes_free(other, path)
+
+
+def test_a_thread_that_never_ends_costs_its_block_the_hold(server, path):
+    """The block learns that others may run beside its thread."""
+    may_end = threading.Event()
+
+    async def main():
+        async with quorate.connect(server.hosts, session_timeout_ms=1_500) as client:
+            with pytest.raises(quorate.HoldLostMeanwhile):
+                async with client.lock(path):
+                    with suppress(TimeoutError):
+                        await asyncio.wait_for(asyncio.to_thread(may_end.wait, PATIENCE), 0.2)
+            may_end.set()
+
+    run(main())
+
+
+def test_a_block_does_not_wait_for_threads_of_others(server, other, path):
+    """Neither for a background task that it started, nor for a cancelled call outside it."""
+    may_end = threading.Event()
+
+    async def main():
+        async with patient(quorate.connect, server) as client:
+            outside = asyncio.create_task(asyncio.to_thread(may_end.wait, PATIENCE))
+            async with client.lock(path):
+                background = asyncio.create_task(asyncio.to_thread(may_end.wait, PATIENCE))
+                await client.sync()
+                outside.cancel()
+            assert not background.done()
+            assert becomes_free(other, path)
+            may_end.set()
+            assert await background
+
+    run(main())
+
+
+def test_a_hold_ends_when_the_machine_wakes(server, path, monkeypatch):
+    """The loop's own timers would fire seconds later. Nothing comes from the node to help."""
+
+    async def main():
+        async with patient(quorate.connect, server) as client:
+            hold, real = await client.lock(path).acquire(), clock._now_ns
+            await client.sync()
+            lost = asyncio.Event()
+            hold.on_lost(lost.set)
+            monkeypatch.setattr(clock, "_now_ns", lambda: real() + 3_600 * 10**9)
+            await asyncio.wait_for(lost.wait(), 5)  # the next renewal is due after 9 s
+
+    run(main())
+
+
+# ---- whose hold --------------------------------------------------------------------------------
+
+
+def test_the_halves_of_a_dependency_may_run_in_any_threads(other, path):
+    """Each request releases its own permit, and two may begin in one thread."""
+    permits = other.semaphore(path, permits=3)
+
+    @contextmanager
+    def dependency():
+        with permits as hold:
+            yield hold
+
+    with ThreadPoolExecutor(1) as one, ThreadPoolExecutor(1) as two:
+        requests = [dependency() for _ in range(3)]
+        holds = [
+            thread.submit(request.__enter__).result()
+            for thread, request in zip((one, two, one), requests, strict=True)
+        ]
+        for ended, thread in enumerate((two, one, two), 1):
+            thread.submit(requests[ended - 1].__exit__, None, None, None).result()
+            assert [hold.is_sure for hold in holds] == [False] * ended + [True] * (3 - ended)
+
+
+# ---- decorators, skipping, keys ----------------------------------------------------------------
+
+
+def test_a_lock_decorates_a_function(other, path):
+    """The function keeps its name, arguments and result, and runs under the lock."""
+    lock = other.lock(path)
+
+    @lock
+    def bill(amount, *, again=False):
+        return bill(amount) if again else (amount, [each.note for each in lock.contenders()])
+
+    assert bill.__name__ == "bill"
+    assert bill(5) == (5, [f"{socket.gethostname()}:{os.getpid()}".encode()])
+    with pytest.raises(quorate.UsageError, match="not reentrant"):
+        bill(5, again=True)
+    assert lock.contenders() == []
+
+
+def test_work_is_skipped_while_the_lock_is_held(server, other, path):
+    """As a block and as a decorator, also in the asyncio client."""
+
+    async def main():
+        async with quorate.connect(server.hosts) as client:
+            lock = client.lock(path)
+
+            @lock.if_free()
+            async def report():
+                return len(await lock.contenders())
+
+            with other.lock(path).if_free() as hold:
+                assert hold.is_sure
+                assert await report() is None
+                async with lock.if_free() as none:
+                    assert none is None
+                assert hold.is_sure
+            assert await report() == 1
+            assert await lock.contenders() == []
+
+    run(main())
+
+
+def test_any_text_names_a_lock(other, path):
+    """All are held at once, so no two share a znode, and none blocks the lock on their parent."""
+    keys = ["", ".", "..", "a/b", "a%2Fb", "/", "\0\n", "ü😀", "\udc80", "x" * 9_999, "x" * 9_998]
+    keys += ["a__lock__0000000000", "_c_a-lock-0000000000"]
+    holds = [other.lock(path, key=key).try_acquire() for key in keys]
+    assert all(holds)
+    assert other.lock(path).try_acquire()
+    assert not any(other.lock(f"{path}/{quorate.escape(key)}").try_acquire() for key in keys)
+
+
+# ---- errors ------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("timeout_ms", [0, 300])
+def test_a_busy_lock_names_its_holders(other, path, timeout_ms):
+    """All holders of a semaphore, and not the caller itself."""
+    holds = [other.semaphore(path, 2, note=note).acquire() for note in ("web-3", b"web-4")]
+    with pytest.raises(quorate.LockBusy, match="held by 'web-3', 'web-4'") as caught:
+        other.semaphore(path, 2).acquire(timeout_ms=timeout_ms)
+    assert not isinstance(caught.value, quorate.Unreachable)
+    holders = pickle.loads(pickle.dumps(caught.value)).holders
+    assert [each.fence for each in holders] == [hold.fence for hold in holds]
+
+
+@pytest.mark.parametrize("fault", ["cut", "stop"])
+def test_an_outage_is_not_a_busy_lock(quorate_server, fault):
+    """Whether the node refuses connections or only falls silent; and it is no reason to skip."""
+    with quorate.connect_sync(quorate_server.hosts) as client, getattr(quorate_server, fault)():
+        lock = client.lock("/l", timeout_ms=200)
+        with pytest.raises(quorate.TimedOutUnreachable):
+            lock.acquire()
+        with pytest.raises(quorate.Unreachable), lock.if_free():
+            pass
+
+
+def test_an_election_whose_work_raises_is_logged(other, path, caplog):
+    """With its traceback, on a logger that Python prints without any configuration."""
+    with pytest.raises(ZeroDivisionError):
+        other.election(path).run(lambda _term: 1 / 0)
+    (record,) = [each for each in caplog.records if each.levelno >= logging.ERROR]
+    assert (record.name, record.exc_info[0]) == ("quorate.work", ZeroDivisionError)
+    assert path in record.getMessage()
+    assert not logging.getLogger("quorate.work").handlers + logging.getLogger("quorate").handlers
