@@ -58,6 +58,7 @@ from quorate.client.recipes.job import Job
 from quorate.client.recipes.lock import IfFree, Lock
 from quorate.client.recipes.members import Members, Membership
 from quorate.client.recipes.objects import Handle
+from quorate.client.recipes.setting import Setting
 from quorate.client.run import Run
 from quorate.client.transaction import Result, Transaction
 from quorate.client.values import (
@@ -130,6 +131,7 @@ __all__ = [
     "Sasl",
     "Session",
     "SessionExpired",
+    "Setting",
     "Stat",
     "State",
     "States",

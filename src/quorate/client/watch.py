@@ -52,6 +52,14 @@ class Watch:
         await self._open(due(timeout_ms))
         self._inbox.items.clear()
 
+    @property
+    def last_unread(self) -> Event | None:
+        """The newest event that ``next`` has not returned yet, if any."""
+        try:
+            return self._inbox.items[-1]
+        except IndexError:
+            return None
+
     async def _open(self, due_ms: int | None) -> None:
         if not self._is_open:
             self._is_open = True

@@ -20,6 +20,7 @@ from quorate.client.sync.recipes.hold import Hold
 from quorate.client.sync.recipes.job import Job
 from quorate.client.sync.recipes.lock import IfFree, Lock
 from quorate.client.sync.recipes.members import Members, Membership
+from quorate.client.sync.recipes.setting import Setting
 from quorate.client.sync.transaction import Transaction
 from quorate.client.sync.watch import States, Watch
 
@@ -35,6 +36,7 @@ __all__ = [
     "Lock",
     "Members",
     "Membership",
+    "Setting",
     "States",
     "Transaction",
     "Watch",

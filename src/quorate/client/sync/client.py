@@ -20,6 +20,7 @@ from quorate.client.core import requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.groups import PartyCore
 from quorate.client.core.watching import WatchInbox
+from quorate.client.decoding import Decoding
 from quorate.client.errors import NoAuth, NodeExists, NoNode, NotEmpty
 from quorate.client.naming import keyed, noted
 from quorate.client.run import Run
@@ -34,6 +35,7 @@ from quorate.client.sync.recipes.job import Job
 from quorate.client.sync.recipes.lock import Lock
 from quorate.client.sync.recipes.members import Members
 from quorate.client.sync.recipes.objects import Handle, ObjectLink
+from quorate.client.sync.recipes.setting import Setting
 from quorate.client.sync.recipes.update import update
 from quorate.client.sync.transaction import Transaction
 from quorate.client.sync.watch import States, Watch
@@ -540,12 +542,40 @@ class Client:
         """A group of live processes: ``with client.members("/web").join(b"host:80")``."""
         return Members(self, self._engine, path, self._root, acl)
 
-    def follow(self, path: str) -> Changes[Znode | None]:
+    @overload
+    def follow(self, path: str) -> Changes[Znode | None]: ...
+    @overload
+    def follow(self, path: str, kind: type[T], *, default: None = None) -> Setting[T | None]: ...
+    @overload
+    def follow(self, path: str, kind: type[T], *, default: T) -> Setting[T]: ...
+    @overload
+    def follow(
+        self, path: str, *, decode: Callable[[bytes], T], default: None = None
+    ) -> Setting[T | None]: ...
+    @overload
+    def follow(self, path: str, *, decode: Callable[[bytes], T], default: T) -> Setting[T]: ...
+    def follow(
+        self,
+        path: str,
+        kind: type[Any] | None = None,
+        *,
+        decode: Callable[[bytes], Any] | None = None,
+        default: Any = None,
+    ) -> Changes[Any]:
         """A znode now and after every change; None while it does not exist.
 
-        A slow reader skips values, but never gets an old value after a newer one.
+        A slow reader skips values, but never gets an old value after a newer one. With ``kind``
+        or ``decode`` it yields decoded values; a bad one is logged, and the last good one stays.
+
+        Args:
+            path: of the znode.
+            kind: decode JSON as this type: a dataclass, ``int``, ``dict[str, int]`` and so on.
+            decode: or call this with the data; it raises if the value is bad.
+            default: the value while the znode is missing, and until the first good value.
         """
-        return Changes(self.watch(path), partial(get_or_none, self, path), key=last_change)
+        if kind is None and decode is None and default is None:
+            return Changes(self.watch(path), partial(get_or_none, self, path), key=last_change)
+        return Setting(self, self._engine, Decoding(path, kind, decode, default))
 
     def update(
         self,

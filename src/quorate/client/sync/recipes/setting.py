@@ -1,0 +1,103 @@
+# Written by tools/sync_twin.py from client/recipes/setting.py: change that one.
+"""A followed znode whose data is decoded: an iterator, and a copy for callers that do not iterate.
+
+The copy needs no task or thread. It has a watch that nobody consumes, and is current for as long as
+no event has come since it was read. Callers replace it whole and take no lock; one that installs an
+outdated copy does no harm, because the next caller sees the newer event.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
+
+from quorate.client.clock import due, left
+from quorate.client.core.session import SessionCore
+from quorate.client.decoding import Decoding, Reading
+from quorate.client.errors import ClientClosed, TimedOut, Unreachable
+from quorate.client.sync.engine import Engine
+from quorate.client.sync.recipes.follow import Changes, get_or_none
+from quorate.client.sync.watch import Watch
+from quorate.client.values import Event, State
+
+if TYPE_CHECKING:
+    from quorate.client.sync.client import Client
+
+T = TypeVar("T")
+
+REFRESH_TIMEOUT_MS: Final = 1_000
+"""How long a caller waits for a newer value if there is an older one."""
+
+
+class _Copy(NamedTuple, Generic[T]):
+    """What was read after this event of this watch, in the process that has this core."""
+
+    reading: Reading[T]
+    core: SessionCore
+    watch: Watch
+    event: Event | None
+
+
+class _Reader(Generic[T]):
+    """Reads for the iterator. It does not refer to it, so a dropped one ends its watch at once."""
+
+    def __init__(self, client: Client, decoding: Decoding[T]) -> None:
+        self._client, self._decoding, self._last = client, decoding, decoding.missing
+
+    def read(self, timeout_ms: float | None) -> T:
+        znode = get_or_none(self._client, self._decoding.path, timeout_ms)
+        self._last = self._decoding.after(self._last, znode)
+        return self._last.value
+
+    def key(self, _value: T) -> object:
+        return self._last.data
+
+
+class Setting(Changes[T]):
+    """Made by ``Client.follow`` with a type or ``decode``. It yields each good value."""
+
+    def __init__(self, client: Client, engine: Engine, decoding: Decoding[T]) -> None:
+        reader = _Reader(client, decoding)
+        super().__init__(client.watch(decoding.path), reader.read, reader.key)
+        self.path = decoding.path
+        self._client, self._engine, self._decoding = client, engine, decoding
+        self._copy: _Copy[T] | None = None
+        self._is_closed = False
+
+    def get(self, *, timeout_ms: float | None = None) -> T:
+        """The current value, for as many threads as you like. It is read only after a change.
+
+        During an outage it is the last one known.
+
+        Raises:
+            Unreachable: no value is known yet, and no node answers.
+            TimedOut: the same, within ``timeout_ms``.
+            ClientClosed: the setting or its client is closed.
+        """
+        copy, state = self._copy, self._client.state
+        if self._is_closed:
+            raise ClientClosed(f"the setting {self.path} is closed")
+        due_ms = due(REFRESH_TIMEOUT_MS if copy and timeout_ms is None else timeout_ms)
+        watch = None
+        if copy and copy.core is self._engine.core and state is not State.CLOSED:
+            watch = copy.watch
+            if watch.last_unread is copy.event or state is not State.CONNECTED:
+                return copy.reading.value
+        try:
+            if watch is None:
+                watch = self._client.watch(self.path)
+                watch.skip(timeout_ms=left(due_ms))
+            event = watch.last_unread
+            znode = get_or_none(self._client, self.path, left(due_ms))
+        except (Unreachable, TimedOut):
+            if copy is None:
+                raise
+            return copy.reading.value
+        copy = self._copy  # another caller may have decoded, or logged, this version meanwhile
+        reading = self._decoding.after(copy.reading if copy else self._decoding.missing, znode)
+        self._copy = _Copy(reading, self._engine.core, watch, event)
+        return reading.value
+
+    def close(self) -> None:
+        """Stop following."""
+        self._is_closed, self._copy = True, None
+        super().close()
