@@ -68,14 +68,14 @@ class Engine:
     Attributes:
         is_forked: this is a forked child, and the session is its parent's.
         has_own_thread: the event loop does not survive a fork.
-        stop_awaits: a hold whose own work has closed the client; its end must call ``stop``.
+        closer: a hold whose own work has closed the client; its end must call ``stop``.
     """
 
     def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
         self.settings = settings
         self.core = SessionCore(settings, random.SystemRandom(), 0)
         self.is_forked = self.has_own_thread = False
-        self.stop_awaits: ContenderCore | None = None
+        self.closer: ContenderCore | None = None
         self._pid = 0
         self._log = SessionLog()
         self._lingering: _Link | None = None
@@ -153,7 +153,7 @@ class Engine:
         caller = caller or asyncio.current_task()
         for each in self.core.participants:
             if isinstance(each, ContenderCore) and each.is_at_work and each.worker == caller:
-                self.stop_awaits = each
+                self.closer = each
                 return False
         states = self.listen()
         while await self.next(states) is not None:

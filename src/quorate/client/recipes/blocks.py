@@ -55,5 +55,5 @@ async def _release(block: _Block) -> None:
         engine.abandon(hold.contender)
     else:
         await hold.release()
-    if engine.stop_awaits is hold.contender:
+    if engine.closer is hold.contender:
         await engine.stop()

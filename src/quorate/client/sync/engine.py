@@ -64,8 +64,8 @@ class Engine:
         return self._engine.is_forked
 
     @property
-    def stop_awaits(self) -> ContenderCore | None:
-        return self._engine.stop_awaits
+    def closer(self) -> ContenderCore | None:
+        return self._engine.closer
 
     def start(self) -> None:
         if self._thread is not None:

@@ -56,5 +56,5 @@ def _release(block: _Block) -> None:
         engine.abandon(hold.contender)
     else:
         hold.release()
-    if engine.stop_awaits is hold.contender:
+    if engine.closer is hold.contender:
         engine.stop()

@@ -42,7 +42,7 @@ class Election:
         When a term is lost, a task's work is cancelled; a thread's work must notice and return.
         The next candidacy begins after the work has ended. If the work returns or raises during
         its term, the leader resigns and ``run`` returns or raises the same. An exception
-        is also logged, since ``run`` is often a task that nobody awaits.
+        is also logged, since ``run`` often runs in the background.
         """
         given: object = work
         if not callable(given):
