@@ -26,6 +26,7 @@ from quorate.client.clock import now_ms
 from quorate.client.core.calls import ParkedCall
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import SessionSettings
+from quorate.client.core.groups import PartyCore
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.participant import Participant, Stage
 from quorate.client.core.requests import Request, add_watch
@@ -40,7 +41,7 @@ from quorate.client.errors import (
 )
 from quorate.client.log import SessionLog
 from quorate.client.values import State
-from quorate.errors import QuorateError, UsageError
+from quorate.errors import OutcomeUnknown, QuorateError, UsageError
 from quorate.objects.wire import RESULT
 from quorate.protocol.extensions import SocketAddress
 
@@ -296,6 +297,36 @@ class Engine:
         if not call.answer:
             reason = "no node confirmed its withdrawal after timeout_ms; it may still happen"
             raise call.error or TimedOutMeanwhile(f"call {call.parent}: {reason}")
+
+    async def meet(self, party: PartyCore, due_ms: int | None) -> None:
+        """Wait until a party has passed; withdraw it at ``due_ms`` or when cancelled.
+
+        A party that was counted first passes, and the cancellation strikes at the next await.
+        """
+        self._callers_loop()
+        self.detach(party)
+        if not party.wait:
+            due_ms = now_ms() + CLOSE_TIMEOUT_MS
+        try:
+            await self.until(party, lambda: party.stage is not Stage.WAITING, due_ms)
+            if error := await self.conclude(party):
+                raise error
+            with suppress(QuorateError):  # it has passed, even if it cannot delete its znode
+                await self.leave(party)
+        except asyncio.CancelledError as cancellation:
+            if error := await self.conclude(party):
+                if isinstance(error, OutcomeUnknown):
+                    cancellation.add_note(f"barrier {party.parent}: the others may pass")
+                raise
+            self._running_loop().call_soon(_cancel_again, asyncio.current_task())
+
+    async def conclude(self, party: PartyCore) -> QuorateError | None:
+        """Withdraw a party, and wait briefly to learn if it was too late; None: it has passed."""
+        self.abandon(party)
+        await self.until(party, party.is_decided, now_ms() + CLOSE_TIMEOUT_MS)
+        error = party.conclude()
+        self._turn()  # a closing client waits for this party no longer
+        return error
 
     async def _withdraw(self, call: ParkedCall) -> None:
         self.abandon(call)

@@ -216,6 +216,17 @@ _MISTAKES: Final[dict[int, tuple[type[UsageError], str]]] = {
 _LATER: Final = (ErrorCode.THROTTLED_OP, ErrorCode.RESULTS_FULL)
 
 
+def as_unknown(error: QuorateError, reason: str) -> OutcomeUnknown:
+    """The error of an operation that failed after a step which may have taken effect."""
+    if isinstance(error, TimedOut):
+        return TimedOutMeanwhile(f"{error}; {reason}")
+    if isinstance(error, SessionExpired):
+        return ExpiredMeanwhile(f"{error}; {reason}")
+    if isinstance(error, (Unreachable, ClientClosed, ConnectionLost)):
+        return ConnectionLost(f"{error}; {reason}")
+    return OutcomeUnknown(f"{error}; {reason}")
+
+
 def error_of(code: int, name: str, path: str, part: int | None = None) -> QuorateError:
     """The exception for an error code in a reply.
 

@@ -94,6 +94,7 @@ class Participant(ABC):
         self._label, self._root, self._note, self._acl = label, root, note, acl
         self._prefix = ""  # of the name of a znode that may exist
         self._name = ""  # the whole name, once known
+        self._creation: Request[Any] | None = None  # of that znode
         self._owner: int | None = None  # the session that has the znode
         self._created_date_ms = 0
         self._watches: dict[str, _Alarm] = {}
@@ -112,6 +113,7 @@ class Participant(ABC):
     def leave(self) -> None:
         """Release, or stop waiting."""
         self.wants_out = True
+        self._recall()
         if self.stage is not Stage.OUT:
             self._set_stage(Stage.LEAVING)
 
@@ -137,6 +139,7 @@ class Participant(ABC):
 
     def end(self, error: QuorateError) -> None:
         """Stop at once because the client is closed, which deletes the znode."""
+        self._recall()
         if not self.was_granted:
             self.error = self.error or copy(error)  # each caller adds its own traceback
         self._set_stage(Stage.OUT)
@@ -176,14 +179,21 @@ class Participant(ABC):
 
     # ---- its znode -----------------------------------------------------------------------------
 
+    def _recall(self) -> None:
+        """Take back a create that was not sent, so that no znode appears after an outage."""
+        if self._creation is not None and not self._creation.sendings:
+            self.core.traffic.time_out(self._creation)
+            self._prefix = ""
+
     def _create(self) -> Steps[None]:
-        while not self._name:
+        while not self._name and self.stage is not Stage.LEAVING:
             self._prefix = f"{self.core.rng.randrange(1 << 128):032x}{self._label}"
             wire_path, _ = self._at(self._prefix)
             part = requests.create_part(
                 wire_path, self._note, self._acl, ephemeral=True, sequential=True
             )
-            (answer,) = yield [requests.create(part, wire_path, join(self.parent, "*"))]
+            self._creation = requests.create(part, wire_path, join(self.parent, "*"))
+            (answer,) = yield [self._creation]
             if isinstance(answer, QuorateError):
                 if not isinstance(answer, OutcomeUnknown):
                     self._prefix = ""
@@ -234,10 +244,12 @@ class Participant(ABC):
 
     def _search(self) -> Steps[None]:
         """Delete what an unanswered create may have made, in whichever session."""
+        for name in (yield from self._find()):
+            yield from self._delete(name)
+
+    def _find(self) -> Steps[list[str]]:
         yield from ask(requests.sync(*self._at()))  # this node may lag behind the create
-        for name in (yield from self._list()):
-            if name.startswith(self._prefix):
-                yield from self._delete(name)
+        return [name for name in (yield from self._list()) if name.startswith(self._prefix)]
 
     # ---- requests ------------------------------------------------------------------------------
 

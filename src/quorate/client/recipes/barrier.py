@@ -14,7 +14,7 @@ class Barrier:
     """Made by ``Client.barrier``. ``async with barrier`` waits before the block."""
 
     def __init__(
-        self, engine: Engine, party: Callable[[], PartyCore], timeout_ms: float | None
+        self, engine: Engine, party: Callable[..., PartyCore], timeout_ms: float | None
     ) -> None:
         self.path: str = party().parent  # also validates the arguments
         self._engine = engine
@@ -22,15 +22,18 @@ class Barrier:
         self._timeout_ms = timeout_ms
 
     async def wait(self, *, timeout_ms: float | None = None) -> None:
-        """Wait until all parties do. A party that dies or gives up no longer counts.
+        """Wait until all parties do. Those that are counted all pass, even one that is giving up.
+
+        Args:
+            timeout_ms: withdraw after this long; with 0, unless the others are waiting already.
 
         Raises:
-            TimedOut: too few came within ``timeout_ms``.
-            ExpiredMeanwhile: its session or znode is gone; the others may have passed.
+            TimedOutBefore: too few came, and this party has withdrawn.
+            OutcomeUnknown: the others may pass. It is a ``TimedOutMeanwhile`` if no node confirmed
+                the withdrawal within 2 s, an ``ExpiredMeanwhile`` if the session or znode is gone.
         """
-        party = self._party()
-        await self._engine.enter(party, due(self._timeout_ms if timeout_ms is None else timeout_ms))
-        await self._engine.leave(party)
+        timeout_ms = self._timeout_ms if timeout_ms is None else timeout_ms
+        await self._engine.meet(self._party(wait=timeout_ms != 0), due(timeout_ms))
 
     async def __aenter__(self) -> None:
         await self.wait()

@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING, Self
 from quorate.client.clock import due
 from quorate.client.core.groups import MemberCore
 from quorate.client.engine import Engine
+from quorate.client.errors import as_unknown
 from quorate.client.naming import noted
 from quorate.client.recipes.follow import Changes, read_queue
 from quorate.client.values import AclEntry
-from quorate.errors import UsageError
+from quorate.errors import DidNotHappen, UsageError
 from quorate.protocol.recipe_layout import MEMBER
 
 if TYPE_CHECKING:
@@ -63,8 +64,13 @@ class Membership:
         if self._member is not None and not self._member.wants_out:
             raise UsageError("this member has joined already; call join() for another one")
         due_ms = due(self._timeout_ms)
-        self._member = self._new_member()
-        await self._engine.enter(self._member, due_ms)
+        member = self._member = self._new_member()
+        try:
+            await self._engine.enter(member, due_ms)
+        except DidNotHappen as error:
+            if member.may_have_joined:
+                raise as_unknown(error, "others may see the member until it has left") from error
+            raise
         return self
 
     async def close(self) -> None:

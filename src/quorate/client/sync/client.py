@@ -21,7 +21,7 @@ from quorate.client.core.contender import ContenderCore
 from quorate.client.core.groups import PartyCore
 from quorate.client.core.watching import WatchInbox
 from quorate.client.decoding import Decoding
-from quorate.client.errors import NoAuth, NodeExists, NoNode, NotEmpty
+from quorate.client.errors import NoAuth, NodeExists, NoNode, NotEmpty, as_unknown
 from quorate.client.naming import keyed, noted
 from quorate.client.run import Run
 from quorate.client.schedule import schedule_of
@@ -49,7 +49,7 @@ from quorate.client.values import (
     State,
     Znode,
 )
-from quorate.errors import QuorateError
+from quorate.errors import DidNotHappen, QuorateError
 from quorate.objects import Shared
 
 T = TypeVar("T")
@@ -291,7 +291,7 @@ class Client:
             container: delete it some time after its last child is deleted.
             ttl_ms: delete it after this long without children or changes.
             acl: its access control list; by default open to all.
-            make_parents: create missing ancestors first.
+            make_parents: create missing ancestors first; they remain if the call then fails.
             timeout_ms: raise ``TimedOut`` after this long.
 
         Returns:
@@ -324,7 +324,10 @@ class Client:
     def ensure(
         self, path: str, *, acl: Sequence[AclEntry] = OPEN_ACL, timeout_ms: float | None = None
     ) -> None:
-        """Create a znode and its missing ancestors, unless it exists."""
+        """Create a znode and its missing ancestors, unless it exists.
+
+        Ancestors that it has created remain if the call fails.
+        """
         due_ms = due(timeout_ms)
         if path == "/" and not self._root:
             return
@@ -397,32 +400,39 @@ class Client:
             NoNode: there is no such znode.
             BadVersion: it has another version.
             NotEmpty: it has children.
+            OutcomeUnknown: also if a recursive delete fails halfway; ``__cause__`` says why.
         """
         due_ms = due(timeout_ms)
         wire_path = encode_path(path, self._root)
-        while True:
-            try:
-                self._call(requests.delete(wire_path, path, version), left(due_ms))
-            except NoNode:
-                if not missing_ok:
-                    raise
-            except NotEmpty:
-                if not recursive:
-                    raise
-                self._delete_below(path, due_ms)
-                continue
-            return
+        has_begun = False
+        try:
+            while True:
+                try:
+                    return self._call(requests.delete(wire_path, path, version), left(due_ms))
+                except NotEmpty:
+                    if not recursive:
+                        raise
+                answers = self._delete_below(path, due_ms)
+                has_begun |= not all(isinstance(each, DidNotHappen) for each in answers)
+                for answer in answers:
+                    if answer is not None and not isinstance(answer, (NoNode, NotEmpty)):
+                        raise answer
+        except NoNode:
+            if not (missing_ok or has_begun):
+                raise
+        except DidNotHappen as error:
+            if has_begun:
+                raise as_unknown(error, f"a part of {path} may have been deleted") from error
+            raise
 
-    def _delete_below(self, path: str, due_ms: int | None) -> None:
-        """Delete a znode's descendants, deepest first."""
+    def _delete_below(self, path: str, due_ms: int | None) -> list[QuorateError | None]:
+        """Delete a znode's descendants, deepest first; return the outcome for each."""
         try:
             below = self.descendants(path, timeout_ms=left(due_ms))
         except NoNode:
-            return
+            return []
         asked = [requests.delete(encode_path(p, self._root), p, None) for p in reversed(below)]
-        for answer in self._call_all(asked, due_ms):
-            if isinstance(answer, QuorateError) and not isinstance(answer, (NoNode, NotEmpty)):
-                raise answer
+        return self._call_all(asked, due_ms)
 
     def transaction(
         self, *, under: Hold | None = None, timeout_ms: float | None = None

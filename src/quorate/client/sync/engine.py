@@ -25,6 +25,7 @@ from typing import Any, TypeVar
 from quorate.client.core.calls import ParkedCall
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import SessionSettings
+from quorate.client.core.groups import PartyCore
 from quorate.client.core.participant import Participant
 from quorate.client.core.requests import Request
 from quorate.client.core.session import SessionCore
@@ -135,6 +136,20 @@ class Engine:
             self._run(partial(self._engine.finish, call, due_ms))
         except ClientClosed:
             raise OutcomeUnknown(f"call {call.parent}: the client was closed meanwhile") from None
+
+    def meet(self, party: PartyCore, due_ms: int | None) -> None:
+        try:
+            self._run(partial(self._engine.meet, party, due_ms))
+        except QuorateError:
+            raise
+        except BaseException as interruption:  # Ctrl-C cannot be put off as a cancellation can
+            with suppress(QuorateError):
+                error = self._run(partial(self._engine.conclude, party))
+                if error is None:
+                    interruption.add_note(f"barrier {party.parent}: this party has passed")
+                elif isinstance(error, OutcomeUnknown):
+                    interruption.add_note(f"barrier {party.parent}: the others may pass")
+            raise
 
     def abandon(self, participant: Participant) -> None:
         self._post(self._engine.abandon, participant)
