@@ -259,6 +259,8 @@ class ContenderCore(Participant):
             yield self.work_due_ms
         if self.is_at_work and not self.lost:
             self.lost = "its work did not end within a lease"
+        elif self.was_granted and self.worker is not None and not self.lost:
+            self.lost = "the session has expired"  # not a release, so the lock's delay applies
         if self.lost:
             # The session may live on. Leave the holder the lease's margin to stop in.
             due_ms = self._ended_ms + self.core.session.timeout_ms // MARGIN_PARTS
