@@ -25,6 +25,11 @@ NO_TURN = "waiters get their turn"
 LEASE = "sessions outlast their leases"
 NO_ZNODE = "sure holders have their znode"
 WITHHELD = "lost locks are withheld"
+WORK = "holders wait for earlier work"
+CLOSING = "closing ends within a lease"
+ALL_OR_NONE = "parties pass all or none"
+NO_ANSWER = "parties get their answer"
+WHOLE_GROUPS = "barriers open for whole groups"
 
 QUEUE = "1 0s lock /l hold=9s; 2 0.6s lock /l hold=9s"
 PERMITS = "1 0s lock /l permits=2 hold=9s; 2 0.6s lock /l permits=2 hold=9s; 3 1s lock /l permits=2"
@@ -37,6 +42,8 @@ LATECOMER = (
     "duration 18s; 1 0s lock /l hold=9s delay=16s; 2 1s lock /l{option}; 1 2s kill for=20s; "
     "at 3s jump-clock 1 1h; 3 17s lock /l{option}"
 )
+STOPPING = "duration 8s; 1 0s lock /l hold=9s stop={stop}; 2 0.6s lock /l; 1 4s {verb} /l"
+COUNTED_UNAWARES = "1 0s meet /b wait=1.1s; 1 1s deafen for={fault}; 2 1.05s meet /b"
 
 CASES = {
     "takes-over-without-listing": (TWO_HOLDERS, f"{QUEUE}; 3 1s lock /l; 2 2s release /l"),
@@ -66,6 +73,22 @@ CASES = {
     "releases-only-once": (
         LEFT_BEHIND,
         f"1 0s settings request=0.2s; {QUEUE}; 1 1s reset for=0.3s; 1 1s release /l",
+    ),
+    "closes-while-its-work-runs": (WORK, STOPPING.format(stop="1s", verb="close")),
+    "hands-over-while-its-work-runs": (WORK, STOPPING.format(stop="1s", verb="cancel")),
+    "waits-for-its-work-for-ever": (LEFT_BEHIND, STOPPING.format(stop="1h", verb="cancel")),
+    "overlooks-the-end-of-its-work": (LEFT_BEHIND, STOPPING.format(stop="0.1s", verb="cancel")),
+    "closes-only-after-a-whole-lease": (CLOSING, STOPPING.format(stop="0.1s", verb="close")),
+    "closes-only-when-it-is-connected": (
+        CLOSING,
+        "1 0s lock /l hold=9s stop=1h; 1 1s cut for=5s; 1 1s close",
+    ),
+    "takes-an-expiry-during-its-work-for-a-release": (
+        WITHHELD,
+        (
+            "1 0s lock /l hold=9s stop=3s delay=2s; 2 0.6s lock /l; 1 1s cancel /l; "
+            "1 1s reset for=0.7s"
+        ),
     ),
     "fences-with-sequence-numbers": (
         "fences only rise",
@@ -126,6 +149,35 @@ CASES = {
         ),
     ),
     "closes-a-session-that-came-back": (NO_ZNODE, f"{QUEUE}; 1 1s reset; 1 1.3s pause for=1s"),
+    "counts-a-party-twice": (WHOLE_GROUPS, "1 1s lag by=20ms for=1s; 1 1s meet /b; 1 1s meet /b"),
+    "opens-for-one-group-only": (
+        NO_ANSWER,
+        "1 1.2s meet /b; 2 1.2s meet /b; 1 1.3s meet /b; 2 1.3s meet /b",
+    ),
+    "withdraws-after-it-was-counted": (ALL_OR_NONE, COUNTED_UNAWARES.format(fault="0.3s")),
+    "trusts-an-unconfirmed-withdrawal": (ALL_OR_NONE, COUNTED_UNAWARES.format(fault="4s")),
+    "takes-an-expiry-for-a-withdrawal": (
+        ALL_OR_NONE,
+        "1 0s meet /b wait=1.1s; 1 1s reset for=1s; 2 1.05s meet /b",
+    ),
+    "closes-without-withdrawing": (
+        "only faults leave a party in doubt",
+        "1 0s meet /b; 1 4s close",
+    ),
+    "arrives-again-after-an-unanswered-create": (
+        NO_ANSWER,
+        (
+            "2 0s meet /b parties=3; 1 0s settings unnumbered; 1 1s deafen for=0.1s; "
+            "1 1s meet /b parties=3; 3 1s meet /b parties=3; 1 1.05s reset"
+        ),
+    ),
+    "arrives-after-giving-up": (
+        ALL_OR_NONE,
+        (
+            "2 0s meet /b; 1 0s settings; 1 1s reset for=0.3s; 1 1.1s meet /b wait=0.1s; "
+            "1 1.25s meet /b"
+        ),
+    ),
 }
 
 
@@ -234,6 +286,43 @@ def test_a_slow_waiter_lets_others_pass():
     assert passed(scenario(script)).figures["grants"] == 3
 
 
+@pytest.mark.parametrize("verb", ["close", "cancel"])
+def test_work_that_never_stops_keeps_the_lock_for_one_lease(verb):
+    """The next contender holds long before the faults, and with them that work, end."""
+    figures = passed(scenario(STOPPING.format(stop="1h", verb=verb))).figures
+    assert (figures["grants"], figures["work_overdue"]) == (2, 1)
+
+
+LOST_REPLY = "1 0s settings {how}; 1 0s meet /b wait=1.1s; 1 1s deafen for=0.3s; 1 1.2s reset"
+
+
+@pytest.mark.parametrize(
+    ("script", "outcomes"),
+    [
+        (COUNTED_UNAWARES.format(fault="0.3s"), {"passed": 1, "passed_leaving": 1}),
+        (COUNTED_UNAWARES.format(fault="4s"), {"passed": 1, "in_doubt": 1}),
+        (
+            "1 0s meet /b; 1 1s deafen for=0.3s; 2 1.05s meet /b; 1 1.1s close",
+            {"passed": 1, "passed_leaving": 1},
+        ),
+        (LOST_REPLY.format(how=""), {"withdrawn": 1}),
+        (LOST_REPLY.format(how="unnumbered"), {"withdrawn": 1}),
+        (
+            LOST_REPLY.format(how="unnumbered") + "; 2 1.05s meet /b",
+            {"passed": 1, "passed_leaving": 1},
+        ),
+        ("1 0s settings; 1 1s reset for=4s; 1 1.1s meet /b wait=0.1s", {"withdrawn": 1}),
+        ("1 0s meet /b; 1 1s release /b; 2 2s meet /b wait=0s", {"withdrawn": 2}),
+        ("1 0s meet /b; 2 1s meet /b wait=0s", {"passed": 2}),
+    ],
+)
+def test_a_party_that_gives_up_is_told_all_that_can_be_known(script, outcomes):
+    """Neither a lost reply nor an outage before its arrival leaves it in doubt."""
+    figures = passed(scenario(script)).figures
+    told = {name[8:]: count for name, count in figures.items() if name.startswith("parties_")}
+    assert told == outcomes
+
+
 def test_a_queue_that_never_drains_is_reported():
     """A waiter that still waits at the end of the run is a violation."""
     verdict = attempt(scenario("calm 1s; 1 0s lock /l hold=9s delay=1h; 1 1s kill"))
@@ -272,6 +361,7 @@ def test_the_scenario_on_the_page_does_what_it_says():
         ("lock /l hold=soon", "not a duration"),
         ("lock /l permits=0", "at least 1"),
         ("lock /l permits=2 shared", "cannot be combined"),
+        ("meet /b parties=0", "at least 1"),
         ("pause for=-1s", "at least 0s"),
     ],
 )

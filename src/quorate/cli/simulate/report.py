@@ -54,6 +54,13 @@ WORKLOAD_COUNTERS = {
     "fenced": "writes to a store that checks fences",
     "fence_refused": "late writes refused by that store",
     "guard_refused": "late transactions refused by their guard",
+    "closings_waited": "closings that waited for work under a hold",
+    "cancels_waited": "cancelled holds that waited for their work",
+    "work_overdue": "holds whose work did not stop within a lease",
+    "parties_passed": "parties that passed a barrier",
+    "parties_passed_leaving": "parties that gave up, but had been counted and passed",
+    "parties_withdrawn": "parties that gave up and were not counted",
+    "parties_in_doubt": "parties told that the outcome is unknown",
     "strict_seconds": "virtual seconds without an allowance for faults of the cluster",
 }
 

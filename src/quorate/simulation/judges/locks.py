@@ -9,6 +9,7 @@ such a holder from exclusion, but not from the fence or the guard.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -33,6 +34,8 @@ class Attempt:
         is_granted: the program has seen the grant.
         is_released: the program gave it up before it was lost.
         is_over: the program gave it up, or has seen it fail.
+        session_id: the session in which it was granted.
+        stopping_since_us: its hold ended then, and its work still runs; otherwise None.
     """
 
     note: bytes
@@ -41,6 +44,8 @@ class Attempt:
     is_granted: bool = False
     is_released: bool = False
     is_over: bool = False
+    session_id: int = 0
+    stopping_since_us: int | None = None
 
     def is_sure(self, now_ms: int) -> bool:
         """Whether it would act as the holder now; a paused process may resume at any time."""
@@ -133,11 +138,18 @@ class LockJudge:
             queue.append(self._seen[path])
         return sorted(queue)
 
-    def on_grant(self, attempt: Attempt, *, are_dates_right: bool) -> None:
+    def on_grant(
+        self,
+        attempt: Attempt,
+        is_disturbed: Callable[[ClientProcess], bool],
+        *,
+        are_dates_right: bool,
+    ) -> None:
         """Check a hold that has just begun."""
         if not self.is_exempt(attempt):
             earlier = [other for other in self._granted if attempt.conflicts_with(other)]
             self.no_two_sure_holders(attempt, earlier)
+            self.holders_wait_for_earlier_work(attempt, earlier, is_disturbed)
             self.sure_holders_have_their_znode(attempt)
             self.fences_only_rise(attempt, earlier)
             self.lost_locks_are_withheld(attempt, earlier, are_dates_right=are_dates_right)
@@ -169,6 +181,32 @@ class LockJudge:
         if len(sure) < attempt.contender.permits:
             return None
         return f"{attempt} holds beside {', '.join(map(str, sure))}"
+
+    @safety("documentation: locks")
+    def holders_wait_for_earlier_work(
+        self,
+        attempt: Attempt,
+        earlier: list[Attempt],
+        is_disturbed: Callable[[ClientProcess], bool],
+    ) -> str | None:
+        """Work whose hold was closed or cancelled has a lease to stop in before another one begins.
+
+        After a fault this holds only while that client is sure that its session lives.
+        """
+        now_ms = self._world.now_ms
+
+        def is_at_work(other: Attempt) -> bool:
+            process, core = other.process, other.process.core
+            if other.stopping_since_us is None or process.died_us is not None:
+                return other.is_sure(now_ms)
+            is_leased = core.session.id == other.session_id and now_ms < core.lease.until_ms
+            is_due = now_ms >= other.stopping_since_us // 1_000 + core.lease.span_ms
+            return not is_due and (is_leased or not is_disturbed(process))
+
+        working = [other for other in earlier if is_at_work(other) and not self.is_exempt(other)]
+        if len(working) < attempt.contender.permits:
+            return None
+        return f"{attempt} holds beside the work of {', '.join(map(str, working))}"
 
     @safety("documentation: locks")
     def sure_holders_have_their_znode(self, attempt: Attempt) -> str | None:

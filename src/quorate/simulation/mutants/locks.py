@@ -1,4 +1,4 @@
-"""Mutants of locks and elections: the queue, the client's lease, and hang-up timeouts.
+"""Mutants of the recipes: the queue, closing, the client's lease, hang-up timeouts and barriers.
 
 Most need only the faults of clients, which the workload injects by itself.
 
@@ -13,8 +13,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
-from quorate.client.core import lease, participant, requests
+from quorate.client.core import groups, lease, participant, requests
 from quorate.client.core.contender import ContenderCore
+from quorate.client.core.groups import PartyCore
 from quorate.client.core.lease import Lease
 from quorate.client.core.participant import Participant, Stage, Steps
 from quorate.client.core.participants import Participants
@@ -23,7 +24,7 @@ from quorate.client.core.traffic import Traffic
 from quorate.client.errors import SessionExpired
 from quorate.client.values import EventKind
 from quorate.errors import QuorateError
-from quorate.protocol.recipe_layout import EXCLUSIVE, SHARED, Place, marker_of, queue
+from quorate.protocol.recipe_layout import EXCLUSIVE, PARTY, SHARED, Place, marker_of, queue
 from quorate.protocol.zookeeper import REPLY_HEADER, Xid
 from quorate.service import service
 from quorate.service.batch import Expire
@@ -41,6 +42,7 @@ SCRIPTED = Group("locks, by script", workload="locks")
 
 _LOCKS = "documentation: locks"
 _SESSIONS = "documentation: sessions"
+_FOR_EVER_MS = 3_600_000
 
 
 def _no_steps(*_arguments: object) -> Steps[None]:
@@ -209,6 +211,80 @@ def releases_only_once(patches: Patches) -> None:
     original = patches.put(Participant, "_delete", delete)
 
 
+# ---- work that takes time to stop ----------------------------------------------------------------
+
+
+@GROUP.mutant(_LOCKS)
+def closes_while_its_work_runs(patches: Patches) -> None:
+    """A closing client keeps its session until the work under its holds has ended."""
+    parties_only = property(
+        lambda self: any(isinstance(each, PartyCore) and each.is_at_work for each in self)
+    )
+    patches.put(Participants, "are_at_work", parties_only)
+
+
+@GROUP.mutant(_LOCKS)
+def hands_over_while_its_work_runs(patches: Patches) -> None:
+    """A hold that is cancelled keeps its znode until its work has ended."""
+
+    def delete_own(self: ContenderCore) -> Steps[None]:
+        is_cancelled = self.is_at_work and not self.lost
+        yield from Participant._delete_own(self) if is_cancelled else original(self)
+
+    original = patches.put(ContenderCore, "_delete_own", delete_own)
+
+
+@GROUP.mutant(_LOCKS)
+def waits_for_its_work_for_ever(patches: Patches) -> None:
+    """A hold that has ended keeps its znode for at most one lease."""
+
+    def retire(self: ContenderCore) -> None:
+        original(self)
+        self.work_due_ms += _FOR_EVER_MS
+
+    original = patches.put(ContenderCore, "retire", retire)
+
+
+@GROUP.mutant(_LOCKS)
+def overlooks_the_end_of_its_work(patches: Patches) -> None:
+    """A hold that has ended deletes its znode as soon as its work ends."""
+    patches.put(ContenderCore, "leave", Participant.leave)
+
+
+@GROUP.mutant(_LOCKS)
+def closes_only_after_a_whole_lease(patches: Patches) -> None:
+    """A closing client ends its session as soon as no work is left."""
+    original = patches.put(
+        Participants,
+        "are_at_work",
+        property(lambda self: self._core.is_closing or original.fget(self)),
+    )
+
+
+@SCRIPTED.mutant(_LOCKS)
+def closes_only_when_it_is_connected(patches: Patches) -> None:
+    """A client closes after a lease, even if it cannot reach a node to delete its znodes."""
+
+    def close(self: SessionCore, now_ms: int) -> None:
+        original(self, now_ms)
+        if self._work_due_ms is not None:
+            self._work_due_ms += _FOR_EVER_MS
+
+    original = patches.put(SessionCore, "close", close)
+
+
+@SCRIPTED.mutant(_LOCKS)
+def takes_an_expiry_during_its_work_for_a_release(patches: Patches) -> None:
+    """A cancelled hold whose znode goes before its work has ended leaves its delay marker."""
+
+    def delete_own(self: ContenderCore) -> Steps[None]:
+        yield from original(self)
+        if self.delay_ms and self._name and self._owner != self.core.session.id:
+            yield from self._delete(marker_of(self._name, self.delay_ms))
+
+    original = patches.put(ContenderCore, "_delete_own", delete_own)
+
+
 # ---- late writes ---------------------------------------------------------------------------------
 
 
@@ -218,7 +294,7 @@ def fences_with_sequence_numbers(patches: Patches) -> None:
 
     def create(self: Participant) -> Steps[None]:
         yield from original(self)
-        self.fence = int(self.path[-10:])
+        self.fence = int(self.path[-10:] or 0)
 
     original = patches.put(Participant, "_create", create)
 
@@ -429,3 +505,80 @@ def closes_a_session_that_came_back(patches: Patches) -> None:
 
     patches.put(ClientService, "_close_abandoned_sessions", close_abandoned)
     original = patches.put(Tree, "apply_frames", apply)
+
+
+# ---- barriers ------------------------------------------------------------------------------------
+
+
+@GROUP.mutant(_LOCKS)
+def counts_a_party_twice(patches: Patches) -> None:
+    """The transaction that opens a barrier fails if one of its parties was counted meanwhile."""
+
+    def set_data(wire_path: bytes, path: str, data: bytes, version: int | None) -> Any:
+        return original(wire_path, path, data, None if PARTY in path else version)
+
+    original = patches.put(requests, "set_data", set_data)
+
+
+@GROUP.mutant(_LOCKS)
+def opens_for_one_group_only(patches: Patches) -> None:
+    """A party that completes a group opens the barrier, even if it has been used before."""
+
+    def open_if_complete(self: PartyCore) -> Steps[bool]:
+        is_first = int(self.path[-10:]) < self._parties
+        return is_first and bool((yield from original(self)))
+
+    original = patches.put(PartyCore, "_open_if_complete", open_if_complete)
+
+
+@GROUP.mutant(_LOCKS)
+def withdraws_after_it_was_counted(patches: Patches) -> None:
+    """A party withdraws with a delete that fails if it was counted."""
+    original: Any = patches.put(
+        requests, "delete", lambda wire_path, path, _version: original(wire_path, path, None)
+    )
+
+
+@GROUP.mutant(_LOCKS)
+def trusts_an_unconfirmed_withdrawal(patches: Patches) -> None:
+    """A party whose withdrawal no node has confirmed is told that the outcome is unknown."""
+    patches.put(groups, "as_unknown", lambda error, _reason: error)
+
+
+@GROUP.mutant(_LOCKS)
+def takes_an_expiry_for_a_withdrawal(patches: Patches) -> None:
+    """A party whose session has expired may have been counted, and does not start over."""
+
+    def delete_uncounted(self: PartyCore) -> Steps[bool]:
+        yield from original(self)
+        return True
+
+    original = patches.put(PartyCore, "_delete_uncounted", delete_uncounted)
+
+
+@GROUP.mutant(_LOCKS)
+def closes_without_withdrawing(patches: Patches) -> None:
+    """A closing client withdraws its parties before it ends its session."""
+    patches.put(PartyCore, "is_at_work", False)
+
+
+@SCRIPTED.mutant(_LOCKS)
+def arrives_again_after_an_unanswered_create(patches: Patches) -> None:
+    """A znode whose create has an unknown outcome may have been counted, too."""
+
+    def delete_own(self: PartyCore) -> Steps[None]:
+        yield from original(self) if self._name else self._search()
+
+    original = patches.put(PartyCore, "_delete_own", delete_own)
+
+
+@SCRIPTED.mutant(_LOCKS)
+def arrives_after_giving_up(patches: Patches) -> None:
+    """A party that gives up before its create was sent never sends it."""
+
+    def recall(self: Participant) -> None:
+        with Patches() as meanwhile:
+            meanwhile.put(Traffic, "time_out", lambda *_: None)
+            original(self)
+
+    original = patches.put(Participant, "_recall", recall)

@@ -1,8 +1,8 @@
 """Generates the ``locks`` workload's steps: contention, and the faults of clients.
 
-Every run has an election and a lock; some have a semaphore too. Each run draws its own profile
-(swarm testing). Most faults hit a holder or a request in flight, because a fault that hits an idle
-client shows little. The rate of steps does not grow with the number of clients.
+Every run has an election and a lock; some have a semaphore or a barrier too. Each run draws its own
+profile (swarm testing). Most faults hit a holder or a request in flight, because a fault that hits
+an idle client shows little. The rate of steps does not grow with the number of clients.
 
 Invariant: the same rng and scenario give the same steps.
 """
@@ -19,6 +19,7 @@ from quorate.simulation.world import Rng
 LOCK: Final = "/lock"
 ELECTION: Final = "/election"
 SEMAPHORE: Final = "/semaphore"
+BARRIER: Final = "/barrier"
 
 
 def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
@@ -50,6 +51,14 @@ class _Plan:
         chosen = rng.some(kinds, rng.between(1, len(kinds)))
         for at_us in self._times(rng.pick((700 * MS, 1_500 * MS, 3 * SECOND))):
             rng.pick(chosen)(at_us, self._client())
+        if rng.chance(0.5):
+            size, fault_share = rng.between(2, 3), rng.pick((0.0, 0.5))
+            for at_us in self._times(rng.pick((400 * MS, SECOND))):
+                self._meeting(at_us, size, fault_share)
+        if rng.chance(0.6):
+            self._steps = [self._slow_to_stop(step) for step in self._steps]
+            for at_us in self._times(rng.pick((SECOND, 3 * SECOND))):
+                self._shutdown(at_us, self._client())
         return sorted(self._steps, key=lambda step: step.at_us)
 
     def _add(self, at_us: int, client: int, text: str) -> None:
@@ -99,6 +108,36 @@ class _Plan:
             text += self._maybe(self._shared_share, "shared") + self._delay()
         text += self._maybe(0.1, "try") or self._maybe(0.3, f"wait={self._span(5, 300, 2_000)}")
         return text + self._maybe(self._guarded_share, "guarded")
+
+    def _slow_to_stop(self, step: Step) -> Step:
+        if step.words[0] not in ("lock", "lead") or self._rng.chance(0.2):
+            return step
+        return Step(step.at_us, step.client, (*step.words, f"stop={self._span(50, 1_000, 6_000)}"))
+
+    def _shutdown(self, at_us: int, client: int) -> None:
+        """Cancel a holder's work or close its client, while another client waits."""
+        rng, path = self._rng, self._path()
+        text = self._lead() if path == ELECTION else self._lock(path)
+        self._add(at_us, client, f"{text} stop={self._span(1_000)}")
+        self._add(at_us + rng.draw(50 * MS), client, f"{rng.pick(('cancel', 'close'))} {path}")
+
+    def _meeting(self, at_us: int, size: int, fault_share: float) -> None:
+        """Let the last party arrive just as the first one gives up, perhaps under a fault."""
+        rng, first, meet = self._rng, self._client(), f"meet {BARRIER} parties={size}"
+        wait_ms = rng.draw(rng.pick((1, 20, 300, 300)))
+        self._add(at_us, first, f"{meet} wait={wait_ms}ms")
+        for _ in range(size - rng.pick((2, 2, 2, 1))):
+            self._add(at_us, self._client(), f"{meet} wait={self._span(300, 3_000)}")
+        last_us = max(at_us + wait_ms * MS - rng.draw(rng.pick((2, 10, 40)) * MS), at_us)
+        self._add(last_us, self._client(), f"{meet} wait={self._span(1, 300)}")
+        if rng.chance(fault_share):
+            verb, fault_us = (
+                rng.pick(("deafen", "stall", "cut", "close")),
+                rng.pick((at_us, last_us)),
+            )
+            self._add(fault_us, first, f"{verb} for={self._span(300, 3_000)}")
+            if rng.chance(0.5):
+                self._add(at_us + wait_ms * MS + rng.draw(20 * MS), first, "reset")
 
     # ---- faults --------------------------------------------------------------------------------
 

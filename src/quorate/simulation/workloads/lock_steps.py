@@ -13,19 +13,21 @@ from quorate.simulation.units import parse_duration_us, parse_whole
 
 FAULTS: Final = ("kill", "crash", "close", "pause", "cut", "stall", "deafen", "pin", "lag", "reset")
 
-_CONTENDING: Final = ("hold=", "delay=", "guarded")
+_CONTENDING: Final = ("hold=", "stop=", "delay=", "guarded")
 _OPTIONS: Final[dict[str, tuple[str, ...]]] = {
     "settings": ("timeout=", "hangup=", "request=", "proxy", "unnumbered"),
     "lock": (*_CONTENDING, "wait=", "permits=", "shared", "try"),
     "lead": _CONTENDING,
+    "meet": ("parties=", "wait="),
     "release": (),
+    "cancel": (),
     "delete": ("place=",),
     "litter": (),
     **dict.fromkeys(FAULTS, ("for=",)),
     "lag": ("for=", "by="),
 }
-_COUNTS: Final = ("permits", "place")
-_AT_LEAST: Final = {"permits": "1", "place": "1", "timeout": "1ms", "request": "1ms"}
+_COUNTS: Final = ("permits", "parties", "place")
+_AT_LEAST: Final = {**dict.fromkeys(_COUNTS, "1"), "timeout": "1ms", "request": "1ms"}
 _PATH: Final = re.compile(r"/(?!zookeeper$)[A-Za-z0-9_-]+")
 
 

@@ -2,7 +2,8 @@
 
 Servers and the client's core are the production code. A holder checks that it is sure, works for a
 while, and then writes without checking again, so that some writes come late. They go to an external
-store that checks fences, and with ``guarded`` also into the tree, under the hold.
+store that checks fences, and with ``guarded`` also into the tree, under the hold. With ``stop`` the
+work is a block that the client knows of, and it goes on for a while after its hold has ended.
 
 ``lock_steps.py`` defines the syntax of steps. No step blocks its client's next one.
 
@@ -22,7 +23,7 @@ from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.participant import Stage as ContenderStage
 from quorate.client.errors import NoNode
-from quorate.client.values import OPEN_ACL
+from quorate.client.values import OPEN_ACL, State
 from quorate.consensus.entry import Recovered
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.service.settings import ServiceSettings
@@ -30,12 +31,14 @@ from quorate.simulation.client_process import ClientProcess
 from quorate.simulation.draft import MS, SECOND
 from quorate.simulation.ensemble import build_server
 from quorate.simulation.host import Host, MakeEngine
+from quorate.simulation.judges.barriers import BarrierJudge, Party
 from quorate.simulation.judges.lock_progress import SAMPLE_US, LockProgressJudge
 from quorate.simulation.judges.locks import Attempt, LockJudge
 from quorate.simulation.network import LinkQuality
 from quorate.simulation.properties import liveness
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.sockets import CLIENT_PORT, Route, Sockets
+from quorate.simulation.workloads.lock_parties import Parties
 from quorate.simulation.workloads.lock_plan import draw_steps
 from quorate.simulation.workloads.lock_steps import FAULTS, LockStep, parse_step
 from quorate.simulation.workloads.node_settings import engine_settings, replica_settings
@@ -47,11 +50,11 @@ WORK_US: Final = 600 * MS
 """Longest time between a holder's check and its write."""
 
 EXIT_US: Final = 100 * MS
-"""Time from closing the client to the end of its process."""
+"""Longest time from the end of a client to the end of its process."""
 
 
 class LocksWorkload:
-    """Programs that use locks and elections."""
+    """Programs that use locks, elections and barriers."""
 
     def plan(self, rng: Rng, scenario: Scenario) -> list[Step]:
         """Draw what the clients do."""
@@ -70,11 +73,15 @@ class LocksWorkload:
         self._scenario, self._world, self._cluster, self._checkers = stage
         self._sockets = Sockets(stage.world, stage.cluster.hosts)
         self._locks = LockJudge(stage.world)
-        self._progress = LockProgressJudge(stage.cluster, self._locks)
+        self._barriers = BarrierJudge()
+        self._progress = LockProgressJudge(stage.cluster, self._locks, self._barriers)
         self._options: dict[int, dict[str, int]] = {}  # of each client's next process
         self._processes: dict[int, ClientProcess] = {}
         self._active: dict[Attempt, LockStep] = {}
         self._counts: Counter[str] = Counter()
+        self._parties = Parties(
+            stage.world, self._barriers, self._progress, self._counts, self._tell
+        )
 
     def _tell(self, who: str, what: str) -> None:
         for observer in self._world.observers:
@@ -85,7 +92,7 @@ class LocksWorkload:
     ) -> CoordinationServer:
         """Build a node's server, which soon deletes the path of an unused lock."""
         settings = self._scenario.settings
-        return build_server(
+        server = build_server(
             host,
             store,
             recovered,
@@ -102,10 +109,13 @@ class LocksWorkload:
             ),
             checkers=self._checkers,
         )
+        self._barriers.listen_to(server.service.tree)
+        return server
 
     def on_turn(self, host: Host, turn: Any) -> None:
         """Show the judge a node's tree, then send the node's replies."""
         self._locks.on_tree(host.core.service.tree)
+        self._barriers.on_turn()
         self._sockets.on_turn(turn)
 
     def on_down(self, host: Host) -> None:
@@ -123,6 +133,8 @@ class LocksWorkload:
         if parsed.verb in FAULTS:
             self._strike(self._holder_of(parsed.path) or step.client, parsed)
         else:
+            if parsed.verb == "cancel":
+                process = self._processes[self._holder_of(parsed.path) or step.client]
             process.after(0, partial(self._perform, process, parsed))
         done()
 
@@ -132,7 +144,7 @@ class LocksWorkload:
         if self._cluster.network.quality == LinkQuality():
             self._cluster.network.quality = LinkQuality(ordered=True)
         self._locks.sessions_outlast_their_leases()
-        self._progress.sample(self._active)
+        self._progress.sample(self._active, self._parties.active)
         self._world.after(SAMPLE_US, self._sample)
 
     def _limited(self, duration_us: int) -> int:
@@ -178,11 +190,12 @@ class LocksWorkload:
         if verb in ("kill", "crash"):
             self._end(client, until_us, hangs_up=verb == "kill")
             return
-        lag_us = step.options.get("by", 0)
-        process.disturbed_until_us = max(process.disturbed_until_us, until_us + lag_us)
         if verb == "close":
             process.after(0, partial(self._close, client, until_us))
-        elif verb == "pause":
+            return
+        lag_us = step.options.get("by", 0)
+        process.disturbed_until_us = max(process.disturbed_until_us, until_us + lag_us)
+        if verb == "pause":
             process.pause(until_us)
         elif verb == "lag":
             route.lag_us, route.lag_until_us = lag_us, until_us
@@ -196,14 +209,26 @@ class LocksWorkload:
 
     def _close(self, client: int, restart_us: int) -> None:
         process = self._processes[client]
-        process.core.close(self._world.now_ms)
-        process.after(EXIT_US, partial(self._end, client, restart_us, hangs_up=True))
+
+        def exit_if_closed() -> None:
+            if process.core.state is State.CLOSED:
+                self._end(client, restart_us, hangs_up=True)
+            else:
+                process.after(EXIT_US, exit_if_closed)
+
+        if not process.core.is_closing:
+            self._counts["closings_waited"] += any(
+                each.process is process and each.contender.is_at_work for each in self._active
+            )
+            process.core.close(self._world.now_ms)
+            process.after(EXIT_US, exit_if_closed)
 
     def _end(self, client: int, restart_us: int, *, hangs_up: bool) -> None:
         """End a process; its successor repeats the calls that were in progress."""
         process = self._processes[client]
         process.die(hangs_up=hangs_up)
         self._locks.processes.remove(process)
+        self._parties.forget(process)
         own = [attempt for attempt in self._active if attempt.process is process]
         calls = tuple(self._active.pop(attempt) for attempt in own)
 
@@ -217,9 +242,22 @@ class LocksWorkload:
     def _perform(self, process: ClientProcess, step: LockStep) -> None:
         if step.verb in ("lock", "lead"):
             self._contend(process, step)
+        elif step.verb == "meet":
+            wait_us = self._limited(step.options.get("wait", self._scenario.duration_us))
+            self._parties.wait(process, step.path, step.options.get("parties", 2), wait_us)
         elif step.verb == "release":
+            self._parties.cancel(process, step.path)
             for attempt in self._attempts_of(process, step.path):
                 self._leave(attempt)
+        elif step.verb == "cancel":
+            process.core.tick(self._world.now_ms)
+            for attempt in self._attempts_of(process, step.path):
+                if attempt.contender.worker is None:
+                    self._leave(attempt)
+                else:
+                    self._counts["cancels_waited"] += 1
+                    self._tell(process.name, f"cancels its work under {step.path}")
+                    attempt.contender.retire()
         elif step.verb == "delete":
             queue = [each for each in self._locks.queues.get(step.path, ()) if not each.is_marker]
             for child in queue[step.options.get("place", 1) - 1 :][:1]:
@@ -267,21 +305,30 @@ class LocksWorkload:
         process, contender = attempt.process, attempt.contender
         self._locks.faults_fail_no_waiter(attempt)
         if contender.was_granted and not attempt.is_granted:
-            attempt.is_granted = True
+            attempt.is_granted, attempt.session_id = True, process.core.session.id
+            contender.worker = attempt if "stop" in step.options else None
             self._counts["grants"] += 1
             self._tell(process.name, f"holds {step.path} with fence {contender.fence}")
-            self._locks.on_grant(attempt, are_dates_right=not self._scenario.actions)
+            self._locks.on_grant(
+                attempt, self._progress.is_disturbed, are_dates_right=not self._scenario.actions
+            )
             hold_us = self._limited(step.options.get("hold", SECOND))
             process.after(0, partial(self._work, attempt, step))
-            process.after(hold_us, partial(self._leave, attempt))
+            process.after(hold_us, partial(self._finish, attempt))
+        has_ended = contender.stage in (ContenderStage.LEAVING, ContenderStage.OUT)
+        stop_us = self._limited(step.options.get("stop", 0))
+        if has_ended and not attempt.is_over and contender.worker is not None:
+            attempt.stopping_since_us = self._world.now_us
+            self._counts["work_overdue"] += stop_us > process.core.lease.span_ms * MS
+            process.after(stop_us, partial(self._leave, attempt))
         if contender.lost and not attempt.is_over:
             self._counts["lost"] += 1
             self._tell(process.name, f"has lost {step.path}: {contender.lost}")
             self._progress.only_faults_end_a_hold(attempt)
             if step.verb == "lead":  # like a cancelled task; a lock's thread runs on
-                process.after(0, partial(self._leave, attempt))
-                process.after(0, partial(self._contend, process, step))
-        attempt.is_over = contender.stage in (ContenderStage.LEAVING, ContenderStage.OUT)
+                process.after(0, partial(self._finish, attempt))
+                process.after(stop_us, partial(self._contend, process, step))
+        attempt.is_over = has_ended
         if contender.stage is ContenderStage.OUT:
             self._active.pop(attempt, None)
 
@@ -290,8 +337,14 @@ class LocksWorkload:
             self._counts["cancelled"] += 1
             self._leave(attempt)
 
+    def _finish(self, attempt: Attempt) -> None:
+        if attempt.stopping_since_us is None:
+            self._leave(attempt)
+
     def _leave(self, attempt: Attempt) -> None:
-        if attempt.is_sure(self._world.now_ms):
+        is_retired = attempt.stopping_since_us is not None and not attempt.contender.lost
+        attempt.stopping_since_us = None
+        if is_retired or attempt.is_sure(self._world.now_ms):
             attempt.is_released = True
             self._tell(attempt.process.name, f"releases {attempt.contender.parent}")
         attempt.process.core.leave(attempt.contender, self._world.now_ms)
@@ -322,11 +375,12 @@ class LocksWorkload:
 
     def _znodes(self) -> list[str]:
         queues = self._locks.queues.values()
-        return [child.path for queue in queues for child in queue if not child.is_marker]
+        paths = [child.path for queue in queues for child in queue if not child.is_marker]
+        return [*paths, *(path.decode() for path in self._barriers.znodes)]
 
     def is_settled(self) -> bool:
         """Whether all attempts have ended, their znodes are gone and the replicas are equal."""
-        if self._active or self._znodes():
+        if self._active or self._parties.active or self._znodes():
             return False
         return len({host.core.service.digest() for host in self._cluster.members()}) == 1
 
@@ -347,7 +401,8 @@ class LocksWorkload:
             f"node {host.node_id}: zxid {host.core.service.tree.zxid}, {host.replica.leadership}"
             for host in self._cluster.members()
         ]
-        attempts = [f"{each}; {each.process.core.last_failure}" for each in self._active]
+        active: list[Attempt | Party] = [*self._active, *self._parties.active]
+        attempts = [f"{each}; {each.process.core.last_failure}" for each in active]
         return "\n".join([*nodes, *attempts, *self._znodes()])
 
     def counters(self) -> dict[str, int]:
