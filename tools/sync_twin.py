@@ -35,7 +35,6 @@ RULES = (
         r"\bquorate\.client\.(caller|client|engine|job_worker|recipes|transaction|watch)\b",
         r"quorate.client.sync.\1",
     ),
-    (r"\bquorate\.connect\b", "quorate.connect_sync"),
     (r"\bas many tasks\b", "as many threads"),
 )
 """What makes blocking code of asyncio code: patterns and what takes their place."""

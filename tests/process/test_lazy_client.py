@@ -21,7 +21,9 @@ needs_gevent = pytest.mark.skipif(find_spec("gevent") is None, reason="gevent is
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory):
-    with logged_server(tmp_path_factory.mktemp("server")) as node:
+    with logged_server(
+        tmp_path_factory.mktemp("server"), objects="quorate.objects.shipped:Counter"
+    ) as node:
         yield node
 
 
@@ -132,6 +134,32 @@ def test_a_child_that_was_forked_in_a_block_waits_for_that_lock(server):
         work.join()
     """
     assert run(server, program) == ["parent", "child"]
+
+
+def test_jobs_and_handles_from_before_the_fork_work_in_the_child(server):
+    """Closing them there leaves the parent's part in the job alone."""
+    program = """
+        from quorate.objects import shipped
+        client = quorate.connect_sync(HOSTS, lazy=True)
+        counter, runners = client.object("/object", shipped.Counter), set()
+        job = client.job("/job", lambda run: runners.add(os.getpid()), every_ms=50, missed="all")
+        def wait_for_a_run():
+            while os.getpid() not in runners:
+                time.sleep(0.01)
+        print(counter.add(), flush=True)
+        with job:
+            wait_for_a_run()
+            if not (child := os.fork()):
+                job.close()
+                print(len(client.lock("/job").contenders()), counter.add(), flush=True)
+                with job:
+                    wait_for_a_run()
+                client.close()
+                os._exit(0)
+            counter.wait_for(2)
+        print(os.waitpid(child, 0)[1])
+    """
+    assert run(server, program) == ["1", "1", "2", "0"]
 
 
 def test_a_fork_may_come_while_another_thread_opens(server):

@@ -24,7 +24,10 @@ def check_servers(context: click.Context, option: click.Parameter, text: str) ->
         UsageError: they are invalid.
     """
     source = _source(context, option)
-    if read_hosts(text, source).auth and option.envvar and source != option.envvar:
+    hosts = read_hosts(text, source)
+    if timeout_ms := hosts.options.get("session_timeout_ms"):  # for --session-timeout
+        context.default_map = {"session_timeout_ms": f"{timeout_ms}ms"}
+    if hosts.auth and option.envvar and source != option.envvar:
         context.meta[_URL_HAS_USER] = True  # click reads the command line before the variables
     return text
 
@@ -56,6 +59,7 @@ servers_option = click.option(
     default=DEFAULT_SERVERS,
     show_default=True,
     callback=check_servers,
+    is_eager=True,
     envvar=SERVERS_VARIABLE,
     metavar="HOST:PORT,...[/PATH]",
     help=f"Client addresses, with an optional chroot; or a URL ({SERVERS_VARIABLE}).",

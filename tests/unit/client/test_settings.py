@@ -15,6 +15,7 @@ import quorate
 from quorate import Sasl, UsageError
 from quorate.cli.client_options import auth_option, servers_option
 from quorate.cli.dev_authority import DevAuthority
+from quorate.cli.locking.commands import lock
 from quorate.client.hosts import read_hosts
 from quorate.client.settings import DEFAULT_SERVERS, read_settings
 
@@ -163,3 +164,11 @@ def test_commands_take_a_url_and_name_a_wrong_variable():
     assert run(QUORATE_SERVERS=url).output == "variable:v\n"
     assert str(run(QUORATE_SERVERS="a:port").exception).startswith("QUORATE_SERVERS: ")
     assert str(run(QUORATE_AUTH="ann").exception) == "QUORATE_AUTH must be USER:PASSWORD"
+
+
+def test_a_url_sets_the_default_session_timeout_of_a_command(monkeypatch):
+    """The command's own option wins."""
+    monkeypatch.setenv("QUORATE_SERVERS", "quorate://a?session_timeout_ms=4000")
+    for words, timeout_ms in (([], 4_000), (["--session-timeout", "7s"], 7_000)):
+        parsed = lock.make_context("lock", [*words, "/a", "--", "true"])
+        assert parsed.params["session_timeout_ms"] == timeout_ms
