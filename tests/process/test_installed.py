@@ -215,7 +215,7 @@ def test_interpreted_engines_drive_compiled_nodes(quorate: Installation, engine:
         assert read(cluster.nodes[2], "/engine") == engine.encode()
 
 
-@runs("serve")
+@runs("serve", "jobs")
 def test_a_node_answers_its_monitoring(quorate: Installation) -> None:
     """Interpreted code reads the compiled server for every admin page and ZooKeeper command."""
     with quorate.cluster(1, "--four-letter-words", "*") as cluster:
@@ -227,6 +227,10 @@ def test_a_node_answers_its_monitoring(quorate: Installation) -> None:
                 answer = wait_until(lambda n=name: node.page(f"/commands/{n}"), PATIENCE, name)
                 assert answer[0] < 500, (name, answer)
             assert "/held" in quorate.page(node, "/locks")
+            with client.job("/daily", print, every_ms=86_400_000):
+                wait_until(lambda: client.exists("/daily/__job__"), PATIENCE, "the job's record")
+                assert "every 1d" in quorate.page(node, "/jobs")
+                assert "every 1d" in quorate("jobs", "--servers", node.server)
             assert "znode_count" in quorate.page(node, "/metrics/zookeeper")
             assert "/held" in node.word("dump")
         assert "Traceback" not in node.log

@@ -33,6 +33,26 @@ def shows(browser, element, words):
     wait_until(is_shown, SECONDS_MAX, f"#{element} shows {words!r}")
 
 
+def test_jobs_show_their_state_and_errors_as_text(browser, tmp_path):
+    """A run that has failed stands out; when its process is gone, that is said."""
+
+    def work(_run):
+        raise ValueError(MARKUP)
+
+    with Cluster(tmp_path, 1) as cluster:
+        cluster.start(SECONDS_MAX)
+        node = cluster.nodes[1]
+        browser.open(f"http://{HOST}:{node.admin_port}/")
+        shows(browser, "jobs-note", "There is no job.")
+        with quorate.connect_sync(node.server, session_timeout_ms=60_000) as client:
+            with client.job("/jobs/mail", work, every_ms=500, note=b"web-1"):
+                for words in ("✕ failed", "every 500ms", "on web-1", "1 process", MARKUP):
+                    shows(browser, "jobs", words)
+            shows(browser, "jobs", "0 processes")
+        assert browser.errors == []
+        browser.leave()
+
+
 def test_kill_nodes_and_watch(browser, tmp_path):
     """The page shows locks and stages, follows a failover, and outlives the node that served it."""
     with Cluster(tmp_path, options=STABLE_LEADER) as cluster:
@@ -53,7 +73,7 @@ def test_kill_nodes_and_watch(browser, tmp_path):
             wait_until(has_stage, SECONDS_MAX, "a slowest stage")
             assert browser.errors == []
         paths = {urlsplit(url).path for url in browser.requests if url.startswith("http")}
-        assert paths == {"/", "/status", "/cluster", "/locks"}
+        assert paths == {"/", "/status", "/cluster", "/locks", "/jobs"}
         assert first.post("/") == first.post("/locks") == 405
 
         leader.kill()

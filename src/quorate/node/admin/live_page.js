@@ -1,5 +1,5 @@
-// Polls /status, /cluster and /locks, and draws them. It sends only GET requests, and inserts all
-// text as text nodes.
+// Polls /status, /cluster, /locks and /jobs, and draws them. It sends only GET requests, and inserts
+// all text as text nodes.
 "use strict";
 
 const POLL_MS = 1000;
@@ -35,6 +35,8 @@ function make(tag, properties, ...children) {
   element.append(...children);
   return element;
 }
+
+const trouble = (words) => make("span", { className: "trouble" }, `✕ ${words}`);
 
 // Unchanged content stays, and with it the reader's selection.
 function fill(id, ...children) {
@@ -103,7 +105,6 @@ function membersOf(own, leader) {
 }
 
 function showNodes(members) {
-  const trouble = (words) => make("span", { className: "trouble" }, `✕ ${words}`);
   fillTable("nodes", ["node", "role", "state", "last entry", "lag", "peer address"],
     members.map(({ id, peer, status, isUp, role, address }) => [
       id,
@@ -157,7 +158,7 @@ function showStages(statuses) {
   const growth = (stage, field) => statuses.reduce((sum, status) => (
     sum + status.write_stages[stage][field] - samples.get(status.node_id)[0].write_stages[stage][field]), 0);
   const means = (growth("apply", "count") ? Object.keys(STAGES) : []).map((stage) => (
-    { stage, ms: (1000 * growth(stage, "seconds")) / Math.max(1, growth(stage, "count")) }));
+    { stage, ms: (1000 * Math.max(0, growth(stage, "seconds"))) / Math.max(1, growth(stage, "count")) }));
   const slowest = [...means].sort((a, b) => b.ms - a.ms)[0];
   const nodes = statuses.map((status) => `node ${status.node_id}`).join(" and ");
   fill("slowest", slowest ? `Slowest stage of writes: ${slowest.stage}` : "Stages of writes");
@@ -168,6 +169,28 @@ function showStages(statuses) {
     make("div", { className: "meter", style: `width: ${(100 * ms) / slowest.ms}%` }),
   ]));
   fill("stages-note", `${slowest ? "Recent" : "No recent"} writes by clients of ${nodes}.`);
+}
+
+function showJobs(found, now) {
+  const small = (...words) => make("small", {}, ...words);
+  const text = (words) => make("bdi", {}, words);
+  const when = (ms) => make("span", { title: new Date(ms).toString() },
+    Math.abs(ms - now) < 2000 ? "now" : ms > now ? `in ${duration(ms - now)}` : `${duration(now - ms)} ago`);
+  const state = ({ state, healthy, reason }) => (healthy === false ? trouble(state) : reason ? state : `✓ ${state}`);
+  const lastRun = ({ last, state }) => [when(last.started_ms), `: ${state === "died" ? "unknown" : last.outcome}`,
+    small(last.ended_ms === null ? "" : `took ${duration(last.ended_ms - last.started_ms)} `, "on ", text(last.by))];
+  fillTable("jobs", ["job", "state", "last run", "next run", "last error"], (found?.jobs ?? []).map((job) => [
+    [make("b", {}, job.path), small(job.schedule ?? "")],
+    [state(job), small(job.reason || count(job.processes, "process", "processes"))],
+    job.last ? lastRun(job) : job.schedule === null ? "" : "none yet",
+    [job.next_due_ms === null ? "" : when(job.next_due_ms), small(job.missed ? `${count(job.missed, "occurrence")} missed so far` : "")],
+    job.error ? [text(job.error.text), small(when(job.error.date_ms))] : "",
+  ]));
+  let note = "";
+  if (!found) note = "The node did not answer /jobs.";
+  else if (found.truncated) note = "There are too many znodes to be sure of every job. Try: quorate jobs PATH";
+  else if (!found.jobs.length) note = "There is no job. Try: quorate lock --once-per 1h /demo -- date";
+  fill("jobs-note", note);
 }
 
 function showLocks(found) {
@@ -223,7 +246,7 @@ async function refresh() {
   }
   newest = own;
   const follows = own.leader && own.leader !== own.node_id;
-  const [answer, locks] = await Promise.all([follows ? get("cluster") : own, get("locks")]);
+  const [answer, locks, jobs] = await Promise.all([follows ? get("cluster") : own, get("locks"), get("jobs")]);
   const leader = Number.isInteger(answer?.failures_tolerated) ? answer : null;
   // A leader of an earlier release reports no stages.
   const statuses = leader?.write_stages && leader.node_id !== own.node_id ? [own, leader] : [own];
@@ -234,6 +257,7 @@ async function refresh() {
   showNodes(members);
   showLanes(own, members);
   showStages(statuses);
+  showJobs(jobs, own.date_ms);
   showLocks(locks);
 }
 

@@ -7,6 +7,7 @@ cannot run. It is built on first use, to keep start-up fast.
 from __future__ import annotations
 
 import json
+import time
 from base64 import b64encode
 from collections.abc import Callable
 from functools import cache, partial
@@ -14,6 +15,7 @@ from hashlib import sha256
 from pathlib import Path
 from string import Template
 
+from quorate.node.admin.jobs import JobList
 from quorate.node.admin.locks import list_locks
 from quorate.node.admin.measures import Measures
 from quorate.node.admin.server import AdminPages
@@ -21,13 +23,18 @@ from quorate.tree.tree import Tree
 
 
 def add_live_pages(pages: AdminPages, tree: Tree, *, shows_notes: bool) -> None:
-    """Add ``/`` and ``/locks``."""
+    """Add ``/``, ``/locks`` and ``/jobs``."""
+    job_list = JobList(tree, shows_records=shows_notes)
+
+    def jobs() -> str:
+        return json.dumps(job_list.answer(time.time_ns() // 1_000_000)) + "\n"
 
     def locks() -> str:
         return json.dumps(list_locks(tree, shows_notes=shows_notes)) + "\n"
 
     pages.more["/"] = partial(_get, "text/html; charset=utf-8", _page)
     pages.more["/locks"] = partial(_get, "application/json", locks)
+    pages.more["/jobs"] = partial(_get, "application/json", jobs)
 
 
 def write_stages(measures: Measures) -> dict[str, dict[str, float]]:

@@ -25,11 +25,8 @@ _NOTE_BYTES_MAX = 80
 
 def list_locks(tree: Tree, *, shows_notes: bool) -> dict[str, Any]:
     """The locks by path. With ``shows_notes``, notes that every client may read are included."""
-    ephemerals = chain.from_iterable(session.ephemerals for session in tree.sessions.values())
-    parents = {
-        path.rpartition(b"/")[0] for path in islice(ephemerals, EPHEMERALS_MAX) if b"lock__" in path
-    }
-    is_truncated = any(ephemerals) or len(parents) > LOCKS_MAX
+    parents, has_more = contended_paths(tree)
+    is_truncated = has_more or len(parents) > LOCKS_MAX
     locks, budget = [], CHILDREN_MAX
     for parent in sorted(parents)[:LOCKS_MAX]:
         children = tree.znodes[parent or b"/"].children or ()
@@ -41,6 +38,24 @@ def list_locks(tree: Tree, *, shows_notes: bool) -> dict[str, Any]:
         if places := queue(names, EXCLUSIVE, SHARED):
             locks.append(_lock(tree, parent.decode(errors="replace"), places, names, shows_notes))
     return {"locks": locks, "truncated": is_truncated}
+
+
+def contended_paths(tree: Tree) -> tuple[set[bytes], bool]:
+    """Paths that seem to have contenders, the root's being empty; and whether there may be more."""
+    ephemerals = chain.from_iterable(session.ephemerals for session in tree.sessions.values())
+    parents = {
+        path.rpartition(b"/")[0] for path in islice(ephemerals, EPHEMERALS_MAX) if b"lock__" in path
+    }
+    return parents, any(ephemerals)
+
+
+def is_public(znode: Znode) -> bool:
+    """Whether a client without a login may read it."""
+    # Not ``permits``: it updates a cache, which a recorded node's replay would not.
+    return any(
+        entry.scheme == "world" and entry.permissions & Permission.READ
+        for entry in znode.acl.entries
+    )
 
 
 def _lock(
@@ -73,17 +88,12 @@ def _lock(
 
 def _contender(tree: Tree, place: Place, znode: Znode, shows_notes: bool) -> dict[str, Any]:
     session = tree.sessions[znode.ephemeral_owner]
-    # Not ``permits``: it updates a cache, which a recorded node's replay would not.
-    is_public = shows_notes and any(
-        entry.scheme == "world" and entry.permissions & Permission.READ
-        for entry in znode.acl.entries
-    )
     note = (znode.data or b"")[:_NOTE_BYTES_MAX].decode(errors="replace")
     return {
         "session": f"{session.session_id:#x}",
         "node": session.owner.node,
         "address": dict(session.identities).get("ip", ""),
-        "note": note if is_public else None,
+        "note": note if shows_notes and is_public(znode) else None,
         "shared": place.label == SHARED,
         "fence": znode.czxid,
         "queued_ms": znode.ctime,

@@ -1,0 +1,76 @@
+"""What a job's record and its contenders say about its health. Pure.
+
+``quorate jobs`` and the live page both show ``describe``. A record alone cannot tell: a process
+that dies leaves ``running`` behind, and a job that no process runs changes nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Any, Final
+
+from quorate.protocol import job_record
+from quorate.protocol.job_record import FAILED, INTERRUPTED, OK, RUNNING, JobRecord
+
+DIED: Final = "died"
+OVERDUE: Final = "overdue"
+INVALID: Final = "invalid"
+UNATTENDED: Final = "unattended"
+HIDDEN: Final = "hidden"
+
+LATE_MAX_MS: Final = 60_000
+"""How late an occurrence may be; this covers a failover, and clocks that differ."""
+
+_TROUBLE: Final = (DIED, OVERDUE, INVALID, FAILED, INTERRUPTED)
+
+
+def describe(path: str, data: bytes | None, fences: Collection[int], now_ms: int) -> dict[str, Any]:
+    """One job, as JSON values. ``healthy`` is None if that cannot be told.
+
+    Args:
+        path: of the job.
+        data: of its record; None if that may not be read.
+        fences: of its live contenders.
+        now_ms: the date.
+    """
+    record = None if data is None else job_record.decode(data)
+    if record is not None:
+        state, reason = _judge(record, fences, now_ms)
+    elif data is None:
+        state, reason = HIDDEN, "reading its record needs a login"
+    else:
+        state, reason = INVALID, f"the data of its child {job_record.NAME} is not a job's record"
+    return {
+        "path": path,
+        "state": state,
+        "healthy": None if state == HIDDEN else state not in _TROUBLE,
+        "reason": reason,
+        "processes": len(fences),
+        "schedule": record and record.schedule,
+        "last": record and record.last and record.last._asdict(),
+        "next_due_ms": record and record.next_due_ms,
+        "error": record and record.error and record.error._asdict(),
+        "missed": record and record.missed,
+    }
+
+
+def _judge(record: JobRecord, fences: Collection[int], now_ms: int) -> tuple[str, str]:
+    outcome = record.last.outcome if record.last else OK
+    if record.last and outcome == RUNNING and record.last.fence not in fences:
+        return DIED, "the process of its last run died, or lost its hold, before the run ended"
+    if _is_overdue(record, now_ms):
+        cause = "no process has started it" if fences else "no process is there to run it"
+        cause = "the last run is still going" if outcome == RUNNING else cause
+        return OVERDUE, f"its next run is late: {cause}"
+    if outcome == OK and not fences:
+        return UNATTENDED, "no process is there to run it, as is normal with --once-per"
+    return outcome, ""
+
+
+def _is_overdue(record: JobRecord, now_ms: int) -> bool:
+    if record.next_due_ms is None:
+        return False
+    usual_ms = 0
+    if last := record.last:  # cron may start ``--once-per`` up to half a period late, every time
+        usual_ms = min(last.started_ms - last.due_ms, (record.next_due_ms - last.due_ms) // 2)
+    return now_ms > record.next_due_ms + max(usual_ms, 0) + LATE_MAX_MS

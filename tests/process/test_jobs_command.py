@@ -1,0 +1,113 @@
+"""``quorate jobs`` on a real node."""
+
+from __future__ import annotations
+
+import json
+import threading
+
+import pytest
+from click.testing import CliRunner
+
+import quorate
+from quorate.cli.main import cli
+from quorate.protocol.job_record import Failure, JobRecord, Occurrence, encode
+from support.harness import PATIENCE, run_quorate
+from support.local_cluster import logged_server
+
+pytestmark = pytest.mark.process
+
+NEW = encode(JobRecord("every 1h"))
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    with logged_server(tmp_path_factory.mktemp("server")) as node:
+        yield node
+
+
+@pytest.fixture
+def hosts(server, request):
+    return f"{server.hosts}/{request.node.name}"
+
+
+@pytest.fixture
+def client(hosts):
+    with quorate.connect_sync(hosts, session_timeout_ms=40_000) as opened:
+        opened.ensure("/")
+        yield opened
+
+
+def jobs(hosts, *words):
+    """The exit code, each job's state, and the whole answer."""
+    result = CliRunner().invoke(cli, ["jobs", "--servers", hosts, "--json", *words])
+    found = json.loads(result.stdout)
+    return result.exit_code, {job["path"]: job["state"] for job in found["jobs"]}, found
+
+
+@pytest.mark.short
+def test_a_run_is_healthy_only_while_its_process_holds_the_job(hosts, client):
+    """The same record, with another process waiting, is a death."""
+    started, may_end = threading.Event(), threading.Event()
+
+    def work(_run):
+        started.set()
+        may_end.wait(PATIENCE)
+
+    assert jobs(hosts)[:2] == (1, {})
+    with client.job("/jobs/mail", work, every_ms=50, note=b"web-1"):
+        assert started.wait(PATIENCE)
+        code, states, found = jobs(hosts, "/jobs/")
+        running = client.get("/jobs/mail/__job__").data
+        may_end.set()
+    assert (code, states) == (0, {"/jobs/mail": "running"})
+    (job,) = found["jobs"]
+    assert (job["schedule"], job["last"]["by"], job["processes"]) == ("every 50ms", "web-1", 1)
+    client.set("/jobs/mail/__job__", running)
+    with client.lock("/jobs/mail"):
+        assert jobs(hosts, "/jobs/mail")[:2] == (1, {"/jobs/mail": "died"})
+
+
+def test_a_job_of_cron_is_healthy_between_its_runs(hosts):
+    """Unless --strict asks for a process; a failed run is not."""
+    for path, program in (("/good", "true"), ("/bad", "false")):
+        run_quorate("lock", "--servers", hosts, "--once-per", "1h", path, "--", program)
+    assert jobs(hosts, "/good")[:2] == (0, {"/good": "unattended"})
+    assert jobs(hosts, "/good", "--strict")[0] == 4
+    assert jobs(hosts)[:2] == (1, {"/bad": "failed", "/good": "unattended"})
+
+
+def test_an_incomplete_search_is_not_a_success(hosts, client):
+    """A large or private directory is reported, and hides nothing beside it."""
+    only_ann = [quorate.AclEntry.digest("ann", "secret")]
+    client.create("/z/deep/below/__job__", NEW, make_parents=True)
+    for number in range(20):
+        client.create(f"/big/{number}/__job__", NEW, make_parents=True)
+    code, states, found = jobs(hosts, "--znodes-max", "22")
+    assert (code, list(states), found["truncated"]) == (3, ["/z/deep/below"], True)
+    assert jobs(hosts)[0] == 0
+    client.set_acl("/big", only_ann)
+    code, states, found = jobs(hosts)
+    assert (code, list(states), found["denied"]) == (3, ["/z/deep/below"], ["/big"])
+    client.set_acl("/z/deep/below/__job__", only_ann)
+    assert jobs(hosts, "/z")[:2] == (3, {"/z/deep/below": "hidden"})
+    code, states, _ = jobs(hosts, "--auth", "ann:secret")
+    assert (code, len(states)) == (0, 21)
+
+
+def test_the_table_has_local_times_and_no_control_characters(hosts, client):
+    """Whatever the record contains."""
+    text = "a\x1b[2J\nb"
+    last = Occurrence(0, 1_000, text, 1, "ok", 2_000)
+    record = JobRecord(text, 0, 60_000, last, Failure(0, text), missed=2)
+    client.create("/old/__job__", encode(record), make_parents=True)
+    done = run_quorate("jobs", QUORATE_SERVERS=hosts, TZ="EAST-2")
+    shown = r"a\x1b[2J\nb"
+    assert [" ".join(line.split()) for line in done.stdout.splitlines()] == [
+        "job state schedule last run outcome by next run processes",
+        f"/old overdue {shown} 1970-01-01 02:00:01 ok {shown} 1970-01-01 02:01:00 0",
+        "",
+        "/old: its next run is late: no process is there to run it",
+        f"/old: last error, 1970-01-01 02:00:00: {shown}",
+        "/old: occurrences missed so far: 2",
+    ]
+    assert (done.returncode, done.stderr) == (1, "")
