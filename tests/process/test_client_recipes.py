@@ -68,6 +68,16 @@ def with_two_clients(story):
     return test
 
 
+def test_a_recipe_leaves_what_kazoo_wrote_to_its_path(ensemble, hosts, kazoo):
+    """On ZooKeeper, a closing client removes the other paths; quorate does so later."""
+    with quorate.connect_sync(hosts) as client, client.lock("/written"), client.lock("/unused"):
+        kazoo.sync("/")
+        kazoo.set("/written", b"paid")
+    kazoo.sync("/")
+    assert kazoo.get("/written")[0] == b"paid"
+    assert ensemble.system == "quorate" or kazoo.get_children("/") == ["written"]
+
+
 async def queued(client, path, count):
     """Wait until a path has this many children."""
     while True:

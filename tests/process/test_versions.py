@@ -11,6 +11,7 @@ import pytest
 from quorate.node.exit_codes import EXIT_DIRECTORY, EXIT_SETTINGS
 from quorate.node.versions import LEVEL_VARIABLE, VARIABLE
 from quorate.protocol.peer import PEER_PROTOCOL_VERSION, PEER_PROTOCOL_VERSION_MIN
+from quorate.replication.log_state import LEVEL_MAX
 from support.harness import PATIENCE, Node, SteadyCluster, wait_until
 from support.workloads import client
 
@@ -149,10 +150,10 @@ def test_a_node_of_an_older_release_cannot_join(tmp_path: Path) -> None:
     """It is told which release it needs, and its directory stays empty."""
     with SteadyCluster(tmp_path, 1) as cluster:
         cluster.start()
-        wait_until(lambda: level_of(cluster.nodes[1]) == 1, PATIENCE, "the level is 1")
+        wait_until(lambda: level_of(cluster.nodes[1]) == LEVEL_MAX, PATIENCE, "the level rose")
         old = cluster.newcomer(2)
-        change_release(old, 0)
+        change_release(old, LEVEL_MAX - 1)
         assert old.wait() == EXIT_SETTINGS
-        assert "node 1 refuses: the cluster feature level is 1" in old.log
-        change_release(old, 1)
+        assert f"node 1 refuses: the cluster feature level is {LEVEL_MAX}" in old.log
+        change_release(old, LEVEL_MAX)
         cluster.wait_member(old)

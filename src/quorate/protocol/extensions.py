@@ -24,6 +24,12 @@ OWN_CLIENT: Final = b"quorate client 1"
 OWN_SESSION_PREFIX: Final = b"\xffquor"
 """Leaves 88 random bits. Not a prefix of ``OWN_CLIENT``, which another service might echo."""
 
+RECIPE_MODE: Final = 0x7100
+"""The create mode of a recipe's path: a container that becomes persistent when it is written.
+
+Below feature level 2, and in releases without that level, it is refused with BAD_ARGUMENTS.
+"""
+
 SocketAddress: TypeAlias = tuple[str, int]
 
 _GRANTED: Final = Struct(">iqq")

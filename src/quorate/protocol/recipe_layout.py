@@ -18,6 +18,7 @@ EXCLUSIVE: Final = "__lock__"
 SHARED: Final = "__rlock__"
 MEMBER: Final = "__member__"
 PARTY: Final = "__party__"
+SWEEPER: Final = "__sweeper__"
 
 _NAME: Final = re.compile(r"(__[a-z]+__)([0-9]{10}|-[0-9]{9,10})(?:\.delay([0-9]{1,10}))?$")
 _COUNT: Final = re.compile(r"-of([0-9]{1,10})__")  # apart, because a literal prefix is found fast

@@ -29,7 +29,7 @@ from quorate.consensus.entry import Entry, EntryKind
 from quorate.errors import InvariantBroken, ReleaseTooOld, RemoteProtocolError
 from quorate.replication.batch import note_in
 
-LEVEL_MAX: Final = 1
+LEVEL_MAX: Final = 2
 """The highest level that this release can apply; docs/compatibility.md lists the levels."""
 
 LEVEL_WITH_DATES: Final = 1
@@ -37,6 +37,9 @@ LEVEL_WITH_DATES: Final = 1
 
 LEVEL_WITH_OBJECTS: Final = 1
 """From this level on, the leader may activate replicated classes."""
+
+LEVEL_WITH_RECIPE_PATHS: Final = 2
+"""From this level on, a create may have ``RECIPE_MODE``."""
 
 FREEZE_MS_MAX: Final = 60_000
 RELEASE_BYTES_MAX: Final = 20

@@ -467,7 +467,7 @@ class ClientService(RequestHandler):
         Raises:
             RemoteProtocolError: the payload is malformed, which only a bug can commit.
         """
-        self.tree.begin_batch(context.time_ms)
+        self.tree.begin_batch(context.time_ms, context.level)
         position, end = 0, len(payload)
         while position < end:
             if payload[position] == FRAMES:

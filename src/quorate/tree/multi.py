@@ -152,6 +152,7 @@ class _UndoSetData(NamedTuple):
     since_ms: int
     version: int
     instance: Instance | None
+    owner: int
 
     @classmethod
     def of(cls, state: State, path: bytes) -> _UndoSetData | None:
@@ -159,9 +160,8 @@ class _UndoSetData(NamedTuple):
         if znode is None:
             return None
         instance = state.objects[path].instance if path in state.objects else None
-        return cls(
-            path, znode.data, znode.mzxid, znode.mtime, znode.since_ms, znode.version, instance
-        )
+        counters = (znode.mzxid, znode.mtime, znode.since_ms, znode.version)
+        return cls(path, znode.data, *counters, instance, znode.ephemeral_owner)
 
     def undo(self, state: State) -> None:
         znode = state.find(self.path)
@@ -172,6 +172,9 @@ class _UndoSetData(NamedTuple):
         znode.since_ms, znode.version = self.since_ms, self.version
         if self.instance is not None:
             state.objects[self.path].instance = self.instance
+        if znode.ephemeral_owner != self.owner:  # ``State.keep``
+            znode.ephemeral_owner, state.containers[self.path] = self.owner, None
+            state.update_accounting()
 
 
 _Undo: TypeAlias = _UndoCreate | _UndoDelete | _UndoSetData

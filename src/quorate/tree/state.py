@@ -34,7 +34,15 @@ from quorate.tree.reply_cache import ReplyCache
 from quorate.tree.sessions import Session
 from quorate.tree.snapshot import Capture
 from quorate.tree.watching import EventSink
-from quorate.tree.znode import ObjectZnode, Stored, Znode, has_ttl, next_version, unpack
+from quorate.tree.znode import (
+    RECIPE_OWNER,
+    ObjectZnode,
+    Stored,
+    Znode,
+    has_ttl,
+    next_version,
+    unpack,
+)
 
 ROOT: Final = b"/"
 SYSTEM: Final = b"/zookeeper"
@@ -51,7 +59,7 @@ class State:
         zxid: number of the last applied transaction.
         znodes: by path, packed or not.
         sessions: by id.
-        containers: paths of containers and of znodes with a TTL.
+        containers: paths of containers, of unwritten paths of recipes, and of znodes with a TTL.
         objects: the replicated objects among the znodes.
         classes: version and fingerprint of each active class, by name (``classes.py``).
         replaced: paths of objects that this transaction created, deleted or set.
@@ -65,6 +73,7 @@ class State:
         quotas: ``None`` while no subtree is counted and nothing is below ``QUOTA``.
         needs_accounting: whether ``setData`` must call ``account``; one check on the hot path.
         time_ms: the log's time, set for each batch; not the date.
+        level: the cluster feature level, set for each batch.
     """
 
     __slots__ = (
@@ -76,6 +85,7 @@ class State:
         "excesses",
         "exists_needs_read",
         "host",
+        "level",
         "needs_accounting",
         "objects",
         "quotas",
@@ -93,7 +103,7 @@ class State:
         self.acls = InternedAcls()
         self.capture: Capture | None = None
         self.excesses: dict[Excess, None] = {}
-        self.time_ms = 0
+        self.time_ms = self.level = 0
         self.reset()
         root = self.znodes[ROOT] = Znode(b"", OPEN_ACL, 0, 0, 0)
         system = self.znodes[SYSTEM] = Znode(b"", OPEN_ACL, 0, 0, 0)
@@ -204,6 +214,15 @@ class State:
                 self.quotas = None
                 self.update_accounting()
 
+    def keep(self, path: bytes) -> None:
+        """Make the znode at ``path`` persistent if it is the path of a recipe."""
+        znode = self.znodes[path]
+        if isinstance(znode, Znode) and znode.ephemeral_owner == RECIPE_OWNER:
+            self.touch(path, znode)
+            znode.ephemeral_owner = 0
+            del self.containers[path]
+            self.update_accounting()
+
     def update_accounting(self) -> None:
         """Recompute ``needs_accounting`` after quotas, containers or objects changed."""
         self.needs_accounting = (
@@ -211,7 +230,7 @@ class State:
         )
 
     def account(self, path: bytes, znode: Znode, data: bytes | None, date_ms: int) -> bytes | None:
-        """Update quotas, TTL and object before ``znode`` gets new data; return the data to store.
+        """Update quotas, lifetime and object before ``znode`` gets new data; return what to store.
 
         Raises:
             Refused: QUOTA_EXCEEDED or BAD_ARGUMENTS; nothing happened.
@@ -226,6 +245,8 @@ class State:
         if has_ttl(znode.ephemeral_owner):
             self.touch(path, znode)
             znode.since_ms = self.time_ms
+        elif znode.ephemeral_owner:
+            self.keep(path)
         return data
 
     def _replace_object(self, path: bytes, znode: ObjectZnode, data: bytes, date_ms: int) -> bytes:

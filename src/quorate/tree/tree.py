@@ -47,7 +47,7 @@ from quorate.tree.snapshot import Capture, encode_classes
 from quorate.tree.state import State, Transaction
 from quorate.tree.watching import NullWatches, Watches
 from quorate.tree.writes import end_session, remove
-from quorate.tree.znode import Stored, Znode, has_ttl, hash_record, unpack
+from quorate.tree.znode import RECIPE_OWNER, Stored, Znode, has_ttl, hash_record, unpack
 
 _SET_DATA: Final = int(OpCode.SET_DATA)
 _CLOSE_SESSION: Final = int(OpCode.CLOSE_SESSION)
@@ -160,9 +160,10 @@ class Tree:
         """The time of the log as of the last batch; not the date."""
         return self._state.time_ms
 
-    def begin_batch(self, time_ms: int) -> None:
-        """Set the log's time for the writes that follow."""
+    def begin_batch(self, time_ms: int, level: int = 0) -> None:
+        """Set the log's time and the cluster feature level for the writes that follow."""
         self._state.time_ms = time_ms
+        self._state.level = level
 
     # ---- sessions ------------------------------------------------------------------------------
 
@@ -332,7 +333,7 @@ class Tree:
         znode = self._state.znodes.get(path)
         if not isinstance(znode, Znode) or path not in self._state.containers or znode.children:
             return False
-        if znode.ephemeral_owner == CONTAINER_OWNER:
+        if znode.ephemeral_owner in (CONTAINER_OWNER, RECIPE_OWNER):
             return with_containers and znode.sequence > 0
         return time_ms - znode.since_ms > znode.ephemeral_owner - TTL_OWNER
 

@@ -4,6 +4,9 @@ Each function raises ``Refused`` before it changes anything. Checks run in ZooKe
 (``PrepRequestProcessor``), so that a request with two errors gets the same reply. The exception is
 quotas, which are checked last, where usage is updated. Frames and replies are in ``requests.py``.
 
+One refusal has an effect, which no reply shows: the path of a recipe becomes persistent when a
+client asks for a persistent znode there, because that client takes NODE_EXISTS for success.
+
 The caller advances ``state.zxid`` after a successful write; a refused write takes no zxid.
 """
 
@@ -11,6 +14,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorate.protocol.extensions import RECIPE_MODE
 from quorate.protocol.zookeeper import (
     CONTAINER_OWNER,
     TTL_MS_MAX,
@@ -19,6 +23,7 @@ from quorate.protocol.zookeeper import (
     EventType,
     Permission,
 )
+from quorate.replication.log_state import LEVEL_WITH_RECIPE_PATHS
 from quorate.tree.acl import OPEN_ACL, Acl, Entry, resolve_acl
 from quorate.tree.paths import is_valid_name, is_valid_path
 from quorate.tree.refused import Refused
@@ -26,6 +31,7 @@ from quorate.tree.sessions import Session
 from quorate.tree.state import ROOT, UNDELETABLE, State, Transaction, count_child_change
 from quorate.tree.watching import EventSink, fire_created, fire_deleted
 from quorate.tree.znode import (
+    RECIPE_OWNER,
     VERSION_MAX,
     VERSION_MIN,
     Stored,
@@ -139,7 +145,12 @@ def create(
             parent), NODE_EXISTS, NO_CHILDREN_FOR_EPHEMERALS or QUOTA_EXCEEDED; nothing happened.
     """
     session = txn.session
-    owner = ephemeral_owner(flags, ttl_ms, session) if flags or ttl_ms is not None else 0
+    if not flags and ttl_ms is None:
+        owner = 0
+    elif flags == RECIPE_MODE and ttl_ms is None and state.level >= LEVEL_WITH_RECIPE_PATHS:
+        owner = RECIPE_OWNER
+    else:
+        owner = ephemeral_owner(flags, ttl_ms, session)
     slash = path.rfind(b"/")
     if slash < 0 or b"\0" in path:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
@@ -160,6 +171,8 @@ def create(
     if slash == 1 or not is_valid_name(path[slash + 1 :]):
         raise Refused(ErrorCode.NODE_EXISTS if path == ROOT else ErrorCode.BAD_ARGUMENTS)
     if path in state.znodes:
+        if not flags:
+            state.keep(path)
         raise Refused(ErrorCode.NODE_EXISTS)
     if parent.ephemeral_owner and (parent.ephemeral_owner > 0 or parent_path in state.objects):
         raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
@@ -237,6 +250,7 @@ def set_acl(
     require(znode.acl, _ADMIN, session)
     if version not in (-1, znode.aversion):
         raise Refused(ErrorCode.BAD_VERSION)
+    state.keep(path)
     state.touch(path, znode)
     znode.acl = acl
     znode.aversion = next_version(znode.aversion)

@@ -37,6 +37,9 @@ cversion, aversion; sequence, ephemeral owner. Then the path, the data and the A
 OBJECT_OWNER: Final = CONTAINER_OWNER + 1
 """Marks a replicated object; the data in its record is ``Instance.record``."""
 
+RECIPE_OWNER: Final = CONTAINER_OWNER + 2
+"""Marks the path of a recipe until a client writes to it (``State.keep``)."""
+
 WITH_SINCE: Final = 1 << 30
 SINCE: Final = Struct(">q")
 
@@ -117,7 +120,7 @@ Stored: TypeAlias = Znode | bytes
 
 def has_ttl(owner: int) -> bool:
     """Whether a znode with this ephemeral owner has a TTL."""
-    return OBJECT_OWNER < owner < 0
+    return RECIPE_OWNER < owner < 0
 
 
 def pack_new(path: bytes, data: bytes, zxid: int, time_ms: int) -> bytes:

@@ -41,7 +41,7 @@ class Client:
         self.tree = tree
         self.owner = Owner(1, 1, connection)
         self.time_ms = 1_000
-        self.xid = 0
+        self.xid = self.level = 0
         self.session = tree.open_session(PASSWORD, 10_000, self.owner, identities)
 
     @property
@@ -55,7 +55,7 @@ class Client:
             self.xid += 1
             frames += part.frame(self.xid)
         out = []
-        self.tree.begin_batch(self.time_ms)
+        self.tree.begin_batch(self.time_ms, self.level)
         self.tree.apply_frames(self.id, self.owner, frames, self.time_ms, out)
         replies = [wire.decode_reply(frame) for frame in out]
         expected = list(range(self.xid - len(parts) + 1, self.xid + 1))

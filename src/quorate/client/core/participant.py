@@ -97,10 +97,12 @@ class Participant(ABC):
         self._creation: Request[Any] | None = None  # of that znode
         self._owner: int | None = None  # the session that has the znode
         self._created_date_ms = 0
+        self._made_czxid = 0  # of the parent, if it made that persistent
         self._watches: dict[str, _Alarm] = {}
 
     def run(self) -> Steps[None]:
         """Take part, starting over with a new znode whenever the old one is gone."""
+        self.core.made_paths.postpone(self._root, self.parent)
         while self.stage is not Stage.LEAVING and not self.wants_out:
             try:
                 yield from self._create()
@@ -108,6 +110,8 @@ class Participant(ABC):
             except QuorateError as error:
                 yield from self._handle(error)
             yield from self._clean_up()
+        if self._made_czxid:
+            self.core.made_paths.add(self._root, self.parent, self._made_czxid, self._acl)
         self._set_stage(Stage.OUT)
 
     def leave(self) -> None:
@@ -207,20 +211,36 @@ class Participant(ABC):
                 self._owner, self._created_date_ms = stat.ephemeral_owner, stat.ctime
 
     def _create_parents(self) -> Steps[None]:
-        """Create the recipe's path as a container, so that unused ones do not pile up."""
+        """Create the recipe's path, which goes when it is unused unless a client writes to it."""
         whole, above = self._at()[0], b""
         for name in whole[1:].split(b"/"):
             above += b"/" + name
             path = above.decode().removeprefix(self._root) or "/"
-            is_container = above == whole and path != "/"
-            part = requests.create_part(above, b"", self._acl, container=is_container)
-            (answer,) = yield [requests.create(part, above, path)]
+            if above == whole and path != "/":
+                answer = yield from self._create_own_path()
+            else:
+                part = requests.create_part(above, b"", self._acl)
+                (answer,) = yield [requests.create(part, above, path)]
             if isinstance(answer, NoAuth):  # the answer even if the znode exists
                 (stat,) = yield [requests.exists(above, path)]
                 if isinstance(stat, NoNode):
                     raise answer
             elif not isinstance(answer, (NodeExists, NoNode)):
                 _value_of(answer)
+
+    def _create_own_path(self) -> Steps[object]:
+        """Return the answer. A container would do, but it is deleted with its data."""
+        wire_path, path = self._at()
+        if not self.core.is_foreign:
+            part = requests.recipe_path_part(wire_path, self._acl)
+            (answer,) = yield [requests.create(part, wire_path, path)]
+            if not isinstance(answer, UsageError):  # the refusal of an unknown mode
+                return answer
+        part = requests.create_part(wire_path, b"", self._acl)
+        (answer,) = yield [requests.create(part, wire_path, path)]
+        if not isinstance(answer, QuorateError):
+            self._made_czxid = answer[1].czxid
+        return answer
 
     def _clean_up(self) -> Steps[None]:
         """Delete the znode, however many attempts that takes."""

@@ -18,7 +18,13 @@ from quorate.client.errors import error_of
 from quorate.client.values import Acl, AclEntry, Stat, Znode
 from quorate.errors import QuorateError, RemoteProtocolError, UsageError
 from quorate.protocol import zookeeper_client as wire
-from quorate.protocol.extensions import Granted, SocketAddress, encode_negotiate, parse_granted
+from quorate.protocol.extensions import (
+    RECIPE_MODE,
+    Granted,
+    SocketAddress,
+    encode_negotiate,
+    parse_granted,
+)
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.zookeeper import (
     ANY_VERSION,
@@ -344,6 +350,11 @@ def create_part(
     return wire.create(
         wire_path, _checked_data(data), flags, encode_acl(acl), opcode=opcode, ttl_ms=ttl_ms
     )
+
+
+def recipe_path_part(wire_path: bytes, acl: Sequence[AclEntry]) -> wire.Part:
+    """Encode the create of a path that the service removes when it is unused and unwritten."""
+    return wire.create(wire_path, b"", RECIPE_MODE, encode_acl(acl), opcode=OpCode.CREATE2)
 
 
 def create(part: wire.Part, wire_path: bytes, path: str) -> Request[tuple[str, Stat]]:

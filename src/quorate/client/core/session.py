@@ -25,6 +25,7 @@ from typing import Any, Final
 from quorate.client.core.effects import Effects, Phase, SessionSettings
 from quorate.client.core.frames import Frames
 from quorate.client.core.host_selector import Endpoint, HostSelector, Rng
+from quorate.client.core.made_paths import MadePaths
 from quorate.client.core.participant import Participant
 from quorate.client.core.participants import Participants
 from quorate.client.core.requests import Request, close_session, negotiate, remove_watch
@@ -71,6 +72,7 @@ class SessionCore:
         traffic: the requests.
         lease: until when the session is certain to live.
         participants: the locks and other recipes in progress.
+        made_paths: the paths of recipes that this client has to remove.
         call_tokens: names the calls of replicated objects.
         is_lingering: an abandoned connection must stay open (``Effects.linger``).
     """
@@ -86,6 +88,7 @@ class SessionCore:
         self.traffic = Traffic(settings)
         self.lease = self.traffic.lease
         self.participants = Participants(self)
+        self.made_paths = MadePaths(self)
         self.is_lingering = False
         self.call_tokens = count(1)
         self._hangup_timeout_ms = settings.hangup_timeout_ms
@@ -225,6 +228,8 @@ class SessionCore:
         self.now_ms = now_ms
         self.participants.check_lease()
         self.participants.tick()
+        if self._sweeps:
+            self.made_paths.sweep()
         self.traffic.expire(now_ms, self.last_failure)
         if self._work_due_ms is not None and now_ms >= self._work_due_ms:
             self._close_session()
@@ -249,12 +254,19 @@ class SessionCore:
         self.now_ms = now_ms
         if self.is_closing:
             return
+        wait_ms = self.lease.span_ms if self.participants.are_at_work else CLOSE_TIMEOUT_MS
+        if self._sweeps:
+            self.made_paths.sweep(everything=True)
         if self.failure is None and self.participants.are_at_work:
-            self._work_due_ms = now_ms + self.lease.span_ms
+            self._work_due_ms = now_ms + wait_ms
             self.participants.wind_down(ClientClosed("the client was closed"))
             self.watching.end()
         else:
             self._close_session()
+
+    @property
+    def _sweeps(self) -> bool:
+        return bool(self.made_paths) and self._phase is Phase.READY and not self.is_closing
 
     def _close_session(self) -> None:
         self._work_due_ms = None
@@ -280,6 +292,8 @@ class SessionCore:
             due_ms = min(due_ms, self._closing_due_ms)
         if self._work_due_ms is not None:
             due_ms = min(due_ms, self._work_due_ms)
+        if self._sweeps:
+            due_ms = min(due_ms, self.made_paths.due_ms)
         if self.participants:
             is_connected = self._phase is Phase.READY
             due_ms = min([due_ms, *self.participants.deadlines_ms(is_connected=is_connected)])

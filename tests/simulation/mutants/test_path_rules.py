@@ -1,0 +1,226 @@
+"""What is written to a recipe's path stays, and unused paths go: real clients on simulated nodes.
+
+Level 1 stands for every service on which the client has to remove the paths itself.
+"""
+
+from functools import partial
+
+import pytest
+
+import quorate
+from quorate.client.core import made_paths, requests
+from quorate.client.core.contender import ContenderCore
+from quorate.client.core.made_paths import IDLE_MS, MadePaths, Sweeper
+from quorate.client.core.participant import Stage, ask
+from quorate.replication.turn import ReplicaSettings
+from quorate.service.server import ServerSettings
+from quorate.service.settings import ServiceSettings
+from quorate.tree.state import State
+from support.ensemble_stories import agree, crash_and_restart, started
+from support.known_bugs import Mutants
+from support.virtual_session import VirtualSession
+
+MUTANTS = Mutants()
+LEVELS = pytest.mark.parametrize("level", [1, 2])
+ACL = (quorate.AclEntry(29, "world", "anyone"),)
+
+
+class Scene:
+    """Ann takes locks, and Bob writes."""
+
+    def __init__(self, level, seed=1):
+        settings = ServerSettings(
+            replica=ReplicaSettings(level_max=level, digest_interval=8),
+            service=ServiceSettings(reap_interval_ms=1_000, ttl_interval_ms=1_000),
+        )
+        self.ensemble = started(seed, settings=settings)
+        self.ann, self.bob = (VirtualSession(self.ensemble, name=name) for name in ("ann", "bob"))
+        hosts = self.ensemble.hosts.values()
+        self.until(lambda: all(host.core.replica.log_state.level == level for host in hosts))
+
+    def until(self, condition):
+        def is_met():
+            self.ann.poll()
+            self.bob.poll()
+            return condition()
+
+        self.ensemble.run_until(is_met, 60_000_000)
+
+    def idle(self, duration_ms):
+        end_ms = self.ann.now_ms + duration_ms
+        while self.ann.now_ms < end_ms:
+            self.ensemble.world.run(50_000)
+            self.until(lambda: True)
+
+    def hold(self, path, client=None):
+        client, contender = client or self.ann, ContenderCore(path)
+        client.core.enter(contender, client.now_ms)
+        self.until(lambda: contender.was_granted)
+        return contender
+
+    def release(self, contender):
+        contender.core.leave(contender, self.ann.now_ms)
+        self.until(lambda: contender.stage is Stage.OUT)
+
+    def use(self, path):
+        self.release(self.hold(path))
+
+    def close(self):
+        self.ann.core.close(self.ann.now_ms)
+        self.until(lambda: self.ann.core.state is quorate.State.CLOSED)
+
+    def paths(self):
+        self.bob.wait(self.bob.submit(requests.sync(b"/", "/")))
+        return set(self.bob.wait(self.bob.submit(requests.children(b"/", "/")))) - {"zookeeper"}
+
+
+@LEVELS
+@pytest.mark.parametrize("seed", range(5))
+def test_acknowledged_writes_stay_and_unused_paths_go(level, seed):
+    """Writes come while the lock is held and at any time after it, and the leader crashes."""
+    scene = Scene(level, seed)
+    bob, rng, writes = scene.bob, scene.ensemble.world.rng("writes"), {}
+    for number in range(12):
+        path = f"/{number}"
+        change = requests.set_data(path.encode(), path, b"paid", None)
+        protect = requests.set_acl(path.encode(), path, ACL, None)
+        writes[str(number)] = write = (change, requests.Multi([change]), protect)[number % 3]
+        contender = scene.hold(path)
+        if number < 3:
+            bob.wait(bob.submit(write))
+        else:
+            span_us = 1_500_000 if level == 2 else 1_500 * IDLE_MS
+            scene.ensemble.world.after(rng.draw(span_us), partial(bob.submit, write))
+        scene.release(contender)
+    scene.use("/unused")
+    crash_and_restart(scene.ensemble, scene.ensemble.leader(), 300_000)
+    scene.idle(5_000 if level == 2 else 2 * IDLE_MS)
+    assert scene.paths() == {name for name, write in writes.items() if not bob.outcome(write)[1]}
+    agree(scene.ensemble)
+
+
+@MUTANTS.breaks(lambda: test_acknowledged_writes_stay_and_unused_paths_go(2, 0))
+def reaps_a_written_path(patch):
+    patch.setattr(State, "keep", lambda _self, _path: None)
+
+
+@MUTANTS.breaks(lambda: test_acknowledged_writes_stay_and_unused_paths_go(1, 0))
+def makes_a_container(patch):
+    def container(wire_path, acl):
+        return requests.create_part(wire_path, b"", acl, container=True)
+
+    patch.setattr(requests, "recipe_path_part", container)
+
+
+@MUTANTS.breaks(lambda: test_acknowledged_writes_stay_and_unused_paths_go(1, 0))
+def sweeps_without_looking(patch):
+    def is_untouched(_self, children):
+        yield []
+        return True
+
+    patch.setattr(Sweeper, "_is_untouched", is_untouched)
+
+
+def race(*writes):
+    """Bob's writes come between the sweeper's last look and its delete."""
+    scene, look = Scene(1), Sweeper._is_untouched
+
+    def look_and_lag(self, children):
+        is_untouched = yield from look(self, children)
+        if children:
+            names = scene.bob.wait(scene.bob.submit(requests.children(b"/p", "/p")))
+            for write in writes:
+                scene.bob.wait(scene.bob.submit(write(f"/p/{names[0]}")))
+        return is_untouched
+
+    scene.use("/p")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Sweeper, "_is_untouched", look_and_lag)
+        scene.close()
+    assert scene.bob.wait(scene.bob.get("/p")).data == b"paid"
+
+
+def test_data_that_overtakes_the_sweeper_stays():
+    """The delete names the version."""
+    race(lambda _child: requests.set_data(b"/p", "/p", b"paid", None))
+
+
+@MUTANTS.breaks(test_data_that_overtakes_the_sweeper_stays)
+def sweeps_any_version(patch):
+    delete = requests.delete
+    patch.setattr(requests, "delete", lambda wire_path, path, _: delete(wire_path, path, None))
+
+
+def test_another_znode_at_the_same_path_stays():
+    """Although its version is 0 too."""
+    part = requests.create_part(b"/p", b"paid", quorate.OPEN_ACL)
+    race(
+        lambda child: requests.delete(child.encode(), child, None),
+        lambda _child: requests.delete(b"/p", "/p", None),
+        lambda _child: requests.create(part, b"/p", "/p"),
+    )
+
+
+@MUTANTS.breaks(test_another_znode_at_the_same_path_stays)
+def sweeps_by_the_version_alone(patch):
+    def take_part(self):
+        yield from self._create()
+        yield from self._is_untouched(children=1)
+        yield from self._delete(self._name)
+        yield from ask(requests.delete(*self._at(), 0))
+
+    patch.setattr(Sweeper, "_take_part", take_part)
+
+
+def test_a_closing_client_removes_its_own_paths_only():
+    """Also that of a hold whose work ends meanwhile."""
+    scene = Scene(1)
+    scene.bob.wait(scene.bob.create("/bobs"))
+    for path in ("/bobs", "/anns"):
+        scene.use(path)
+    contender = scene.hold("/at-work")
+    contender.worker = object()
+    scene.ann.core.close(scene.ann.now_ms)
+    scene.release(contender)
+    scene.close()
+    assert scene.paths() == {"bobs"}
+
+
+@MUTANTS.breaks(test_a_closing_client_removes_its_own_paths_only)
+def never_sweeps(patch):
+    patch.setattr(MadePaths, "add", lambda *_: None)
+
+
+def test_a_path_stays_while_it_is_used():
+    """A repeated acquire finds it, and another client's hold only puts the removal off."""
+    scene = Scene(1)
+    scene.use("/p")
+    czxid = scene.bob.wait(scene.bob.get("/p")).stat.czxid
+    for _ in range(2):
+        scene.idle(IDLE_MS * 2 // 3)
+        scene.use("/p")
+    contender = scene.hold("/p", scene.bob)
+    scene.idle(IDLE_MS + 1_000)
+    assert scene.bob.wait(scene.bob.get("/p")).stat.czxid == czxid
+    scene.release(contender)
+    scene.idle(IDLE_MS)
+    assert not scene.paths()
+
+
+def test_a_client_remembers_few_paths(monkeypatch):
+    """The oldest go early."""
+    monkeypatch.setattr(made_paths, "PATHS_MAX", 2)
+    scene = Scene(1)
+    for name in "abcd":
+        scene.use(f"/{name}")
+    scene.idle(500)
+    assert scene.paths() == {"c", "d"}
+
+
+@pytest.mark.parametrize(("patch", "scenario"), MUTANTS.params)
+def test_the_mutant_is_noticed(patch, scenario):
+    """Without the rule, its scenario fails."""
+    with pytest.MonkeyPatch.context() as context:
+        patch(context)
+        with pytest.raises((AssertionError, quorate.NoNode)):
+            scenario()
