@@ -127,8 +127,8 @@ def test_a_reset_may_have_started_the_hangup_timer(by_node, left_ms):
 def test_a_lapsed_lease_needs_two_writes_one_after_the_other():
     """The first may have been ordered just before the session's expiry."""
     lease = Lease()
-    lease.attached(0, 1, 1_000, is_new=True, is_quorate=False)
-    assert (lease.until_ms, lease.is_fresh(1)) == (500, True)
+    lease.attached(0, 1, 1_000, is_new=True, is_quorate=True)
+    assert (lease.until_ms, lease.is_fresh(1)) == (900, True)
     for sent_ms, now_ms, is_fresh in [
         (2_000, 2_010, False),
         (2_001, 2_011, False),

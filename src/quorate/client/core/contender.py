@@ -233,7 +233,7 @@ class ContenderCore(Participant):
 
     def _confirm(self) -> Steps[bool]:
         """Write the delay marker and renew the lease; return whether it may hold now."""
-        lease, slow_probes = self.core.lease, 0
+        lease, slow_probes, began_ms = self.core.lease, 0, self.core.now_ms
         try:
             if self.delay_ms and self._is_present:
                 wire_path, path = self._at(layout.marker_of(self._name, self.delay_ms))
@@ -243,6 +243,11 @@ class ContenderCore(Participant):
                     yield from ask(requests.Multi([self.guard(), marker]))
             while self._is_present and not lease.is_fresh(self.core.now_ms):
                 sent_ms = self.core.now_ms
+                if sent_ms < lease.useful_ms:
+                    if sent_ms - began_ms > self.core.session.timeout_ms:  # too slow, as below
+                        return False
+                    yield lease.useful_ms
+                    continue
                 yield from ask(self.probe())
                 lease.prove(sent_ms, self.core.now_ms)
                 slow_probes += self.core.now_ms - sent_ms >= lease.span_ms // 2

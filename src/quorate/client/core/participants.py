@@ -136,7 +136,7 @@ class Participants:
         """Probe after a quarter of the lease; give this node and the others half the rest each."""
         lease = self._core.lease
         if self._probe_ms is None:
-            return lease.proved_ms + lease.span_ms // 4
+            return max(lease.proved_ms + lease.span_ms // 4, lease.useful_ms)
         return max(self._probe_ms, lease.proved_ms) + lease.span_ms * 3 // 8
 
     def renew(self) -> bool:

@@ -87,7 +87,7 @@ class Request(Generic[T]):
         reply_to: called with the value or error of a participant's request.
         deadline_ms: when ``request_timeout_ms`` has passed.
         due_ms: when the caller's own timeout has passed; None: it has none. The engine watches it.
-        sent_ms: when a write was first sent.
+        sent_ms: when it was first sent; 0 if it bypassed the queue.
         is_bound: a write that must not be carried over to another session.
         is_ephemeral: it creates an ephemeral znode.
         xid: its number on the current connection; 0: never sent.

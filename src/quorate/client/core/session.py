@@ -39,7 +39,7 @@ from quorate.errors import QuorateError
 from quorate.protocol.extensions import OWN_CLIENT, Granted, SocketAddress, is_own_session
 from quorate.protocol.handshake import encode_connect, parse_connected
 from quorate.protocol.jute import Reader
-from quorate.protocol.zookeeper import EVENT_STATE, OpCode, Xid, encode_request
+from quorate.protocol.zookeeper import EVENT_STATE
 
 CLOSE_TIMEOUT_MS: Final = 2_000
 HANGUP_TIMEOUT_MS: Final = 500
@@ -47,7 +47,6 @@ STEADY_MS: Final = 1_000
 """A connection that lasted this long resets the reconnect backoff."""
 
 _NO_ENDS: Final = (("", 0), ("", 0))
-_PING: Final = encode_request(Xid.PING, OpCode.PING)
 _EVENT: Final = struct.Struct(">iiqiii")
 """Frame length, xid, zxid, error, type, state."""
 
@@ -242,7 +241,7 @@ class SessionCore:
             elif not self.participants.renew():
                 self._drop("it did not confirm the session in time")
             elif now_ms - self._sent_ms >= timeout_ms // 3:
-                self.traffic.out.append(_PING)
+                self.traffic.ping(now_ms)
         elif self._phase is not Phase.OVER and now_ms >= self._phase_due_ms:
             if self._phase is Phase.BACKOFF:
                 self._begin()

@@ -48,6 +48,7 @@ MALFORMED: Final = (RemoteProtocolError, struct.error, ValueError, LookupError)
 _XID_MAX: Final = 2**31 - 1
 _HEADER: Final = REPLY_HEADER.unpack_from
 _WRITE, _AUTH = Kind.WRITE, Kind.AUTH
+_PING: Final = encode_request(Xid.PING, OpCode.PING)
 
 
 class Reconnect(Exception):
@@ -89,6 +90,7 @@ class Traffic:
         self._has_ephemerals = False  # callers have created some in this session
         self._settings = settings
         self._xid = 0
+        self._pings = self._ping_ms = 0  # how many are unanswered; none was sent before this time
         self._queue: deque[Request[Any]] = deque()
         self._sent: deque[Request[Any]] = deque()
         self._auths: deque[Request[Any]] = deque()  # answered out of order by some services
@@ -168,11 +170,11 @@ class Traffic:
         while queue and capacity > 0 and not self._in_doubt and not self.is_congested:
             request = queue[0]
             if not request.is_settled and self._fits(request):
+                if not request.sendings:
+                    request.sent_ms = now_ms
                 if request.kind is _WRITE:
                     if not self.numbering.has_capacity(request):
                         return
-                    if not request.sendings:
-                        request.sent_ms = now_ms
                     if request.is_ephemeral and request.reply_to is None:
                         self._has_ephemerals = True
                 self.send(request)
@@ -198,6 +200,13 @@ class Traffic:
                 opcode, body = self.numbering.wrap(request)
         self.out.append(encode_request(request.xid, opcode, body))
 
+    def ping(self, now_ms: int) -> None:
+        """Send a ping."""
+        if not self._pings:
+            self._ping_ms = now_ms
+        self._pings += 1
+        self.out.append(_PING)
+
     def resolve_in_doubt(self, last_failure: str) -> None:
         """Probe the outcome of in-doubt writes; other requests wait until all are resolved."""
 
@@ -221,6 +230,8 @@ class Traffic:
         if zxid > self.last_zxid:
             self.last_zxid = zxid
         if xid == Xid.PING:
+            self._pings = max(self._pings - 1, 0)
+            self.lease.note(self._ping_ms, now_ms)
             return
         if error == ErrorCode.UNIMPLEMENTED and self._detects_numbering(xid):
             self.numbering.stop(chain(self._sent, self._queue), nothing_happened=True)
@@ -261,6 +272,8 @@ class Traffic:
         elif error == ErrorCode.THROTTLED_OP and request.kind is _WRITE and request.sendings > 1:
             # A node with a full disk refuses without looking for the result of an earlier sending.
             refusal = _lost(request, "the service refused it when it was sent again")
+        elif request.kind is not _AUTH:
+            self.lease.note(request.sent_ms, now_ms)
         is_claim = request.kind is _AUTH and request.then is None and refusal is None
         if is_claim and request.body not in self.credentials:
             self.credentials.append(request.body)
@@ -271,6 +284,7 @@ class Traffic:
     def requeue(self, last_failure: str) -> None:
         """Requeue the unanswered requests of a lost connection, ahead of the queued ones."""
         self.out.clear()
+        self._pings = 0
         self.is_congested = False
         self.numbering.interrupted(self._sent, self._queue)
         # Internal requests are dropped; the next connection creates its own.
