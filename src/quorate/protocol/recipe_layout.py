@@ -1,17 +1,26 @@
 """The names of the znodes below a recipe's path (docs/locks.md).
 
-    <32 hex digits>__lock__0000000042             exclusive; kazoo uses the same name
-    <32 hex digits>__rlock__0000000043            shared; likewise
-    <32 hex digits>-of5__lock__0000000044         wants one of five permits
-    <32 hex digits>__lock__0000000042.delay5000   persistent: withholds the lock after 42 dies
+    -__WRIT__-<hex>__lock__0000000042       exclusive; kazoo's names end in the same way
+    -<hex>__rlock__0000000043               shared; likewise
+    -__WRIT__-<hex>-of5__lock__0000000044   wants one of five permits
+    <a holder's name>.delay5000             persistent: withholds the lock after that holder dies
+    _c_<id>-lock-0000000045                 of the Go client, or Curator's mutex or leader selector
+    _c_<id>-latch-0000000046                of Curator's leader latch
+    _c_<id>-__WRIT__0000000047              of Curator's write lock; its read lock has __READ__
 
 Groups and barriers have labels of their own. Recipes ignore all other names.
+
+kazoo and the Go client find the number in our names. Curator does not: it sorts all children by the
+text after its own label, or else by the whole name. A dash sorts before every number, so Curator
+waits for all our contenders; its readers wait only for names with ``__WRIT__``. It would also wait
+for a later contender that waits for it. Such a one takes Curator's label instead (``label_among``).
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from types import MappingProxyType
 from typing import Final, NamedTuple
 
 EXCLUSIVE: Final = "__lock__"
@@ -20,7 +29,14 @@ MEMBER: Final = "__member__"
 PARTY: Final = "__party__"
 SWEEPER: Final = "__sweeper__"
 
-_NAME: Final = re.compile(r"(__[a-z]+__)([0-9]{10}|-[0-9]{9,10})(?:\.delay([0-9]{1,10}))?$")
+_NUMBER: Final = r"([0-9]{10,19}|-[0-9]{9,10})(?:\.delay([0-9]{1,10}))?$"
+_NAME: Final = re.compile(r"(__[a-z]+__)" + _NUMBER)
+_OTHER_NAME: Final = re.compile(r"(?:^|-)(lock-|latch-|__WRIT__|__READ__)" + _NUMBER)
+_SPENT: Final = re.compile(r"(?:2147483647|[_-]-[0-9]{9,10})(?:\.delay[0-9]+)?$")
+_NOT_CURATORS: Final = re.compile(r"(?:_c_)?[0-9a-f]{32}-")  # the Go client's, or ours
+_MEANINGS: Final = MappingProxyType(
+    {"lock-": EXCLUSIVE, "latch-": EXCLUSIVE, "__WRIT__": EXCLUSIVE, "__READ__": SHARED}
+)
 _COUNT: Final = re.compile(r"-of([0-9]{1,10})__")  # apart, because a literal prefix is found fast
 
 
@@ -32,6 +48,34 @@ class Place(NamedTuple):
     name: str
     label: str
     count_max: int
+
+
+def has_spent_number(names: Iterable[str]) -> bool:
+    """Whether the numbers in these names may not tell which is older.
+
+    ZooKeeper's counter ends at 2**31 - 1. From then on it repeats that number, or gives negative
+    ones to creates that overlap. quorate's has 64 bits.
+    """
+    return any(map(_SPENT.search, names))
+
+
+def prefix_of(unique: int, label: str) -> str:
+    """A name up to its number; ``unique`` has 128 random bits."""
+    head = "-__WRIT__-" if label.endswith(EXCLUSIVE) else "-" if label == SHARED else ""
+    return head + f"{unique:032x}"[len(head) :] + label
+
+
+def label_among(names: Iterable[str], before: str, *, shared: bool) -> str:
+    """The label that Curator can order, if one of its contenders precedes this name; else ""."""
+    others = [name for name in names if name[0] != "-" and not _NOT_CURATORS.match(name)]
+    for place in queue([*others, before], EXCLUSIVE, SHARED):
+        if place.name == before:
+            break
+        if found := _OTHER_NAME.search(place.name):
+            if found[1].startswith("__"):
+                return "-__READ__" if shared else "-__WRIT__"
+            return f"-{found[1]}"
+    return ""
 
 
 def label_of(label: str, count_max: int) -> str:
@@ -50,11 +94,12 @@ def marker_of(name: str, delay_ms: int) -> str:
 
 
 def queue(names: Iterable[str], *labels: str) -> list[Place]:
-    """The names with one of these labels, oldest first."""
+    """The names with one of these labels, oldest first unless ``has_spent_number``."""
     places = sorted(
-        Place(int(found[2]), int(found[3] or 0), name, found[1], _count_max(name))
+        Place(int(found[2]), int(found[3] or 0), name, label, _count_max(name))
         for name in names
-        if (found := _NAME.search(name)) and found[1] in labels
+        if (found := _NAME.search(name) or _OTHER_NAME.search(name))
+        and (label := _MEANINGS.get(found[1], found[1])) in labels
     )
     if places and places[-1].number - places[0].number > 1 << 31:  # the 32-bit counter has wrapped
         places.sort(key=lambda place: place.number < 0)

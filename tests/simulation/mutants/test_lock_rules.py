@@ -4,6 +4,7 @@ Each scenario passes as the code is, and fails with its mutant. The other mutant
 ``quorate.simulation.mutants.locks``.
 """
 
+from itertools import product
 from types import SimpleNamespace
 
 import pytest
@@ -119,15 +120,66 @@ def holds_without_finding_itself(patch):
     wrap(patch, Participant, "_list", with_itself)
 
 
-def test_a_contender_waits_for_one_from_before_the_counter_wrapped():
-    """Its own number is the lower one, but the other contender holds."""
-    contest = Contest().created(b"-2147483648").listed(b"other__lock__2147483647")
+def test_the_older_znode_holds_where_the_counter_is_spent():
+    """ZooKeeper repeats its last number, and mixes negative ones in."""
+    numbers = (b"2147483647", b"-2147483648", b"-2147483647")
+    for own, other, czxid in product(numbers, numbers, (4, 6)):
+        contest = Contest(ZOOKEEPER).created(own, czxid=5).listed(b"other__lock__" + other)
+        while contest.asked:
+            is_own = contest.name in contest.asked[0].body
+            contest.answer(ephemeral(czxid=5 if is_own else czxid))
+        assert contest.contender.was_granted is (czxid > 5)
+
+
+@MUTANTS.breaks(test_the_older_znode_holds_where_the_counter_is_spent)
+def trusts_a_spent_counter(patch):
+    patch.setattr(layout, "has_spent_number", lambda _names: False)
+
+
+def test_a_contender_waits_where_numbers_have_eleven_digits():
+    """quorate's counter goes on after 9999999999."""
+    contest = Contest().created(b"10000000001").listed(b"other__lock__10000000000")
     assert not contest.contender.was_granted
 
 
-@MUTANTS.breaks(test_a_contender_waits_for_one_from_before_the_counter_wrapped)
-def orders_by_the_signed_number(patch):
-    wrap(patch, layout, "queue", lambda original, *args: sorted(original(*args)))
+CURATOR = b"_c_01234567-89ab-cdef-0123-456789abcdef-"
+GO = b"_c_0123456789abcdef0123456789abcdef-lock-"
+
+
+def test_contenders_of_curator_and_go_are_waited_for():
+    """Only readers pass a reader."""
+    labels = (b"lock-", b"latch-", b"__WRIT__", b"__READ__")
+    for prefix, shared in product((GO, *(CURATOR + label for label in labels)), (False, True)):
+        contest = Contest(shared=shared).created().listed(prefix + b"0000000004")
+        assert contest.contender.was_granted is (shared and b"READ" in prefix)
+
+
+@MUTANTS.breaks(test_contenders_of_curator_and_go_are_waited_for)
+def sees_only_its_own_kind(patch):
+    patch.setattr(layout, "_MEANINGS", {})
+
+
+def test_a_contender_behind_curators_queues_again_under_its_label():
+    """Curator would wait for the first name, which waits for Curator."""
+    for label, own in [(b"lock-", b"-lock-"), (b"latch-", b"-latch-"), (b"__READ__", b"-__WRIT__")]:
+        contest = Contest().created().listed(CURATOR + label + b"0000000004")
+        while contest.opcodes()[0] in (OpCode.REMOVE_WATCHES, OpCode.DELETE):
+            contest.answer()
+        assert Reader(contest.asked[0].body).string().endswith(own)
+
+
+@MUTANTS.breaks(test_a_contender_behind_curators_queues_again_under_its_label)
+def waits_in_front_of_curator(patch):
+    patch.setattr(layout, "label_among", lambda *_, **__: "")
+
+
+@pytest.mark.parametrize(
+    "other", [GO + b"0000000004", CURATOR + b"lock-0000000006", b"a" * 32 + b"-lock-0000000003"]
+)
+def test_a_contender_keeps_the_name_that_kazoo_sees_if_it_can(other):
+    """The Go client orders it by its number, and a later contender of Curator waits rightly."""
+    contest = Contest().created().listed(OTHER, other)
+    assert contest.opcodes() == [OpCode.ADD_WATCH, OpCode.EXISTS]
 
 
 def test_a_semaphore_does_not_hold_beside_an_exclusive_lock():

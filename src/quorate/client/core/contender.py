@@ -2,7 +2,8 @@
 
 Only lower numbers count. They existed when this contender's znode was created and can only leave,
 so "few enough are ahead" stays true once it was read, from however stale a node. "My znode still
-exists" does not stay true; the lease (``lease.py``) and a watch cover that.
+exists" does not stay true; the lease (``lease.py``) and a watch cover that. Where ZooKeeper's
+counter is spent, the zxids of the creates take the place of the numbers.
 
 Invariants:
     * a contender holds at most once, and a lost hold never comes back
@@ -65,6 +66,7 @@ class ContenderCore(Participant):
         self._foreign: set[str] = set()  # named like contenders, but not ephemeral
         self._delay_ends_ms: dict[str, int] = {}  # by marker, on this client's clock alone
         self._adjacent: set[str] = set()  # markers with no contender between them and this one
+        self._czxids: dict[str, int] = {}  # of the latest listing, if its numbers give no order
 
     def sure_for_ms(self, now_ms: int) -> int:
         """How long the hold lasts unless the lease is renewed; 0 if there is none."""
@@ -166,10 +168,16 @@ class ContenderCore(Participant):
             names = yield from self._list(watch=[self._name])
             if self._name not in names:
                 break
+            if not (yield from self._read_order(names)):
+                break
             ahead = yield from self._alike(self._ahead(names), "permits", self.permits)
             if len(ahead) < self.permits:
                 return True
             self.was_blocked = True
+            label = layout.label_among(names, self._name, shared=self.shared)
+            if self.wait and label and self._label in (EXCLUSIVE, SHARED):
+                self._label = label
+                break
             # Its turn cannot come before one of these leaves, so a release wakes few waiters.
             nearest = ahead[-self.permits :]
             # The delays of several dead readers run side by side.
@@ -177,11 +185,26 @@ class ContenderCore(Participant):
             yield from self._wait_for_one_of(markers + nearest)
         return False
 
+    def _read_order(self, names: list[str]) -> Steps[bool]:
+        """Read the zxids if the counter is spent; return False if its own znode is gone."""
+        self._czxids = {}
+        if not layout.has_spent_number(names):
+            return True
+        places = [each for each in layout.queue(names, EXCLUSIVE, SHARED) if not each.delay_ms]
+        stats = yield from self._stats(place.name for place in places)
+        for place, stat in zip(places, stats, strict=True):
+            if stat is not None:
+                self._czxids[place.name] = stat.czxid
+        return self._name in self._czxids
+
     def _ahead(self, names: list[str]) -> list[Place]:
         """The contenders that block this one, and the delay markers of dead ones."""
         ahead: list[Place] = []
         self._adjacent.clear()
-        for place in layout.queue(names, EXCLUSIVE, SHARED):
+        places = layout.queue(names, EXCLUSIVE, SHARED)
+        if self._czxids:  # markers and those that just left come first: both may have held
+            places.sort(key=lambda place: self._czxids.get(place.name, 0))
+        for place in places:
             if place.name == self._name:
                 break
             if place.delay_ms:

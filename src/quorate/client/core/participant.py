@@ -27,7 +27,7 @@ from quorate.client.core.watching import WatchInbox
 from quorate.client.errors import NoAuth, NodeExists, NoNode, SessionExpired, Unreachable
 from quorate.client.values import OPEN_ACL, AclEntry, EventKind, Stat
 from quorate.errors import OutcomeUnknown, Overloaded, QuorateError, UsageError
-from quorate.protocol.recipe_layout import Place
+from quorate.protocol.recipe_layout import Place, prefix_of
 
 if TYPE_CHECKING:
     from quorate.client.core.session import SessionCore
@@ -191,7 +191,7 @@ class Participant(ABC):
 
     def _create(self) -> Steps[None]:
         while not self._name and self.stage is not Stage.LEAVING:
-            self._prefix = f"{self.core.rng.randrange(1 << 128):032x}{self._label}"
+            self._prefix = prefix_of(self.core.rng.randrange(1 << 128), self._label)
             wire_path, _ = self._at(self._prefix)
             part = requests.create_part(
                 wire_path, self._note, self._acl, ephemeral=True, sequential=True
