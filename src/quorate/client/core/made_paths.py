@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from quorate.client.core import requests
 from quorate.client.core.participant import TRANSIENT, Participant, Stage, Steps, ask
 from quorate.client.errors import NotEmpty
-from quorate.client.values import AclEntry
+from quorate.client.values import AclEntry, State
 from quorate.errors import QuorateError
 from quorate.protocol.recipe_layout import SWEEPER
 
@@ -86,7 +86,7 @@ class Sweeper(Participant):
     @property
     def is_at_work(self) -> bool:
         """Whether a closing client should wait for it."""
-        return self.stage is Stage.WAITING
+        return self.stage is Stage.WAITING and self.core.state is State.CONNECTED
 
     def wind_down(self, error: QuorateError) -> None:
         """Go on: this is the client's last chance."""
