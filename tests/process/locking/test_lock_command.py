@@ -110,6 +110,14 @@ def test_a_daemon_can_be_left_running(start, client):
     assert (code, is_alive(int(out)), "left behind" in err) == (137, False, True)
 
 
+def test_a_command_that_is_stopped_leaves_nothing_running(start, client):
+    """Also if it answers SIGTERM with exit code 0."""
+    process = start("lock --leave-running /a", STUBBORN.replace("echo term", "exit 0"))
+    *_, daemon = map(int, line(process).split())
+    client.delete("/a/" + client.children("/a")[0])
+    assert (process.wait(PATIENCE), is_alive(daemon)) == (124, False)
+
+
 def test_any_text_names_a_lock(start, client):
     """It is the lock that the Python client has under that key."""
     process = start("lock /keys --key", ["a/b c", "-c", HOLD])

@@ -7,6 +7,7 @@ import os
 import re
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
@@ -21,7 +22,8 @@ from quorate.errors import QuorateError, UsageError
 from quorate.node.settings.units import parse_duration_ms
 
 _DAY_MS: Final = 86_400_000
-_PERIOD_DAYS_MAX: Final = 366
+_PERIOD_MS_MIN: Final = 1000
+_PERIOD_MS_MAX: Final = 366 * _DAY_MS
 
 _LOCK_HELP = """Wait for the lock PATH, run COMMAND, and release the lock when it has ended.
 
@@ -83,12 +85,15 @@ def _read_time(_context: click.Context, option: click.Parameter, text: str | Non
         raise UsageError(f"{option.opts[0]}: {error}") from None
 
 
-def _read_period(context: click.Context, option: click.Parameter, text: str | None) -> int | None:
-    days = re.fullmatch(r"(?a)(\d{1,9})d", text or "")
-    period_ms = int(days[1]) * _DAY_MS if days else _read_time(context, option, text)
-    if period_ms is not None and not 1000 <= period_ms <= _PERIOD_DAYS_MAX * _DAY_MS:
-        raise UsageError(f"--once-per must be from 1s to {_PERIOD_DAYS_MAX}d")
-    return period_ms
+def _read_period(_context: click.Context, _option: click.Parameter, text: str | None) -> int | None:
+    if text is None:
+        return None
+    days = re.fullmatch(r"(?a)(\d{1,9})d", text)
+    with suppress(QuorateError):
+        period_ms = int(days[1]) * _DAY_MS if days else parse_duration_ms(text)
+        if _PERIOD_MS_MIN <= period_ms <= _PERIOD_MS_MAX:
+            return period_ms
+    raise UsageError(f"--once-per: {text!r} is not a time from 1s to 366d, such as 15m, 1h or 7d")
 
 
 _TIME: Final[dict[str, Any]] = {"metavar": "TIME", "callback": _read_time, "show_default": True}
