@@ -92,7 +92,7 @@ CASES = {
     ),
     "fences-with-sequence-numbers": (
         "fences only rise",
-        "1 0s lock /l hold=0s; 1 0s lock /l hold=0s; 2 4s lock /l",
+        "1 1s lock /l hold=0s; 1 1s lock /l hold=0s; 2 5s lock /l",
     ),
     "guards-with-the-parent": (
         "guards refuse late writes",
@@ -235,7 +235,7 @@ def test_a_session_outlasts_a_reset_while_there_is_no_leader(is_mutated, monkeyp
 
 def test_the_fenced_store_refuses_a_paused_holder(monkeypatch):
     """Its write comes after its successor's; with fences that start over the store accepts it."""
-    script = "duration 8s; 1 0s lock /l hold=9s; 1 1s pause for=6s; 2 5.5s lock /l"
+    script = "duration 9s; 1 1s lock /l hold=9s; 1 2s pause for=6s; 2 6.5s lock /l"
     assert passed(scenario(script)).figures["fence_refused"] == 1
     monkeypatch.setattr(LockJudge, "fences_only_rise", lambda *_: None)
     assert broken_by("fences-with-sequence-numbers", script) == "fenced stores refuse late writes"
