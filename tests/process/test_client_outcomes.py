@@ -1,4 +1,4 @@
-"""``DidNotHappen`` is never said of a barrier, a join or a recursive delete that had an effect.
+"""``DidNotHappen`` is never said of a barrier, a join or a timed-out delete that had an effect.
 
 The simulator covers the barrier's core. These tests cover what the two clients add to it.
 """
@@ -254,19 +254,19 @@ def test_a_join_whose_create_was_sent_may_have_happened(server):
     play(server.hosts, story)
 
 
-def test_a_recursive_delete_that_fails_halfway_is_not_refused(ensemble):
-    """The refusal is its cause. The next attempt deletes nothing, and is refused."""
+def test_a_recursive_delete_that_fails_halfway_says_so(ensemble):
+    """In a note on the refusal. The next attempt deletes nothing, and has none."""
 
     async def story(ann, _bob):
         await ann.create("/tree/free", make_parents=True)
         await ann.create("/tree/kept", acl=NO_DELETE)
         await ann.create("/tree/kept/child")
-        with pytest.raises(quorate.OutcomeUnknown, match="a part of /tree") as halfway:
+        with pytest.raises(quorate.NoAuth, match="a part of /tree"):
             await ann.delete("/tree", recursive=True)
-        assert isinstance(halfway.value.__cause__, quorate.NoAuth)
         assert await ann.children("/tree") == ["kept"]
-        with pytest.raises(quorate.NoAuth):
+        with pytest.raises(quorate.NoAuth) as again:
             await ann.delete("/tree", recursive=True)
+        assert not hasattr(again.value, "__notes__")
 
     play(ensemble.hosts, story)
 

@@ -289,7 +289,7 @@ def test_work_is_skipped_while_the_lock_is_held(server, other, path):
 def test_any_text_names_a_lock(other, path):
     """All are held at once, so no two share a znode, and none blocks the lock on their parent."""
     keys = ["", ".", "..", "a/b", "a%2Fb", "/", "\0\n", "ü😀", "\udc80", "x" * 9_999, "x" * 9_998]
-    keys += ["a__lock__0000000000", "_c_a-lock-0000000000"]
+    keys += ["a__lock__0000000000", "_c_a-lock-0000000000.delay9999"]
     holds = [other.lock(path, key=key).try_acquire() for key in keys]
     assert all(holds)
     assert other.lock(path).try_acquire()

@@ -28,8 +28,8 @@ def escape(text: str) -> str:
     name = quote(text, safe="@:+,=", errors="surrogatepass") or "%"
     if name in (".", ".."):
         return name.replace(".", "%2E")
-    if "__" in name or "-lock-" in name:  # a lock on the parent would take it for a contender
-        name = name.replace("__", "_%5F").replace("-lock-", "-lock%2D")
+    # A recipe on the parent must not take it for a record or a delay marker of its own.
+    name = name.replace("__", "_%5F").replace(".delay", "%2Edelay")
     if len(name) > NAME_CHARACTERS_MAX:
         return f"{name[: NAME_CHARACTERS_MAX - 65]}#{hashlib.sha256(name.encode()).hexdigest()}"
     return name

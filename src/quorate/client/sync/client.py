@@ -21,7 +21,15 @@ from quorate.client.core.contender import ContenderCore
 from quorate.client.core.groups import PartyCore
 from quorate.client.core.watching import WatchInbox
 from quorate.client.decoding import Decoding
-from quorate.client.errors import NoAuth, NodeExists, NoNode, NotEmpty, as_unknown
+from quorate.client.errors import (
+    NoAuth,
+    NodeExists,
+    NoNode,
+    NotEmpty,
+    SessionExpired,
+    TimedOut,
+    as_unknown,
+)
 from quorate.client.naming import keyed, noted
 from quorate.client.run import Run
 from quorate.client.schedule import schedule_of
@@ -400,7 +408,6 @@ class Client:
             NoNode: there is no such znode.
             BadVersion: it has another version.
             NotEmpty: it has children.
-            OutcomeUnknown: also if a recursive delete fails halfway; ``__cause__`` says why.
         """
         due_ms = due(timeout_ms)
         wire_path = encode_path(path, self._root)
@@ -421,8 +428,11 @@ class Client:
             if not (missing_ok or has_begun):
                 raise
         except DidNotHappen as error:
-            if has_begun:
-                raise as_unknown(error, f"a part of {path} may have been deleted") from error
+            reason = f"a part of {path} may have been deleted"
+            if has_begun and isinstance(error, (TimedOut, SessionExpired)):
+                raise as_unknown(error, reason) from error
+            if has_begun:  # the type stays, since programs catch it
+                error.add_note(reason)
             raise
 
     def _delete_below(self, path: str, due_ms: int | None) -> list[QuorateError | None]:
