@@ -14,6 +14,7 @@ from quorate.client.values import Sasl
 def connect(
     hosts: str | Iterable[str] | None = None,
     *,
+    wait: bool = True,
     session_timeout_ms: float | None = None,
     request_timeout_ms: float | None = None,
     auth: tuple[str, str] | Sasl | None = None,
@@ -31,6 +32,8 @@ def connect(
         hosts: ``"host:port,host:port"``, optionally followed by a chroot ``/path``; a list of
             ``"host:port"``; or a URL, ``"quorate://user:password@host:port,host:port/path"``.
             Names are resolved at every attempt.
+        wait: False: opening does not wait for the session, so a server can start during an
+            outage. Calls wait for it, as after a broken connection.
         session_timeout_ms: how long the session and its ephemeral znodes survive without a
             heartbeat; by default 10,000. The service may grant another value.
         request_timeout_ms: how long a request may take, including reconnects and retries; by
@@ -55,4 +58,4 @@ def connect(
         exactly_once=exactly_once,
         hangup_timeout_ms=hangup_timeout_ms,
     )
-    return Client(Engine(settings, context), root)
+    return Client(Engine(settings, context, waits=wait), root)

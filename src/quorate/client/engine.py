@@ -65,6 +65,7 @@ class Engine:
     Args:
         settings: of the session.
         tls: the TLS context; None for plaintext.
+        waits: whether ``start`` waits for the session.
 
     Attributes:
         is_forked: this is a forked child, and the session is its parent's.
@@ -72,7 +73,9 @@ class Engine:
         closer: a hold whose own work has closed the client; its end must call ``stop``.
     """
 
-    def __init__(self, settings: SessionSettings, tls: ssl.SSLContext | None = None) -> None:
+    def __init__(
+        self, settings: SessionSettings, tls: ssl.SSLContext | None = None, *, waits: bool = True
+    ) -> None:
         self.settings = settings
         self.core = SessionCore(settings, random.SystemRandom(), 0)
         self.is_forked = self.has_own_thread = False
@@ -82,6 +85,7 @@ class Engine:
         self._lingering: _Link | None = None
         self._timeouts: dict[Request[Any], asyncio.TimerHandle] = {}
         self._tls = tls
+        self._waits = waits
         self._open_socket: Callable[[], socket.socket] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._link: _Link | None = None
@@ -107,6 +111,8 @@ class Engine:
         if self._loop is not None:
             raise UsageError("this client was opened before; make another one")
         self.begin()
+        if not self._waits:
+            return
         try:
             await self.connected()
         except BaseException:
