@@ -1,0 +1,44 @@
+import json
+import logging
+import signal
+from datetime import UTC, datetime, timedelta
+
+import billing
+from apscheduler.schedulers.blocking import BlockingScheduler
+
+import quorate
+
+PATH = "/schedules/invoices"
+client = quorate.connect_sync(lazy=True)
+log = logging.getLogger("invoices")
+
+
+def remember(hold, begun, ended):
+    with client.transaction(under=hold) as change:
+        change.set(PATH, json.dumps([str(begun), str(ended)]).encode())
+
+
+def send_invoices():
+    due = datetime.now(UTC).replace(second=0, microsecond=0)
+    previous = str(due - timedelta(minutes=1))
+    with client.lock(PATH).if_free() as hold:
+        if hold is None:
+            return
+        data = client.get(PATH).data
+        begun, ended = json.loads(data) if data else (previous, previous)
+        if begun >= str(due):
+            return  # another scheduler was quicker
+        if ended < previous:
+            log.warning("no run was completed between %s and %s", ended, due)
+        remember(hold, due, ended)
+        billing.send_invoices(due)
+        remember(hold, due, due)
+
+
+scheduler = BlockingScheduler(timezone=UTC)
+scheduler.add_job(send_invoices, "cron", second="0", misfire_grace_time=30)
+signal.signal(signal.SIGTERM, signal.default_int_handler)
+try:
+    scheduler.start()
+except KeyboardInterrupt:
+    scheduler.shutdown()  # waits for a run
