@@ -252,7 +252,7 @@ class JobCore(Participant):
         agenda = Agenda(record, self.schedule, self.missed, date_ms, term.awaited_ms)
         if found is None and self._has_seen_record:
             agenda.remarks.insert(0, "its record was deleted or overwritten; writing a new one")
-        if self.wants_out or term.stage is not Stage.HOLDING:
+        if not self._may_begin(term):
             return
         if agenda.due_ms is not None:
             yield from self._start(term, agenda, agenda.due_ms, znode)
@@ -289,6 +289,9 @@ class JobCore(Participant):
             term.grace_due_ms = self.core.now_ms + min(left_ms, GRACE_MAX_MS)
         return self.core.now_ms < term.grace_due_ms
 
+    def _may_begin(self, term: Term) -> bool:
+        return term.is_sure(self.core.now_ms) and not self.wants_out
+
     def _start(self, term: Term, agenda: Agenda, due_ms: int, znode: Znode | None) -> Steps[None]:
         by = bytes(self._note).decode(errors="replace")
         occurrence = Occurrence(due_ms, self.core.now_ms + self._date_offset_ms, by, term.fence)
@@ -298,7 +301,7 @@ class JobCore(Participant):
             last=occurrence, settled_ms=due_ms, next_due_ms=self.schedule.after(due_ms)
         )
         is_claimed = yield from self._write(claimed, znode, term, agenda.remarks)
-        if is_claimed and term.is_sure(self.core.now_ms) and not self.wants_out:
+        if is_claimed and self._may_begin(term):
             self.running, self.refusal = claim, None
             self.core.participants.changed[self] = None
 

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from quorate.errors import SettingsError
 from quorate.simulation.workloads.cells import CellsWorkload
+from quorate.simulation.workloads.jobs import JobsWorkload
 from quorate.simulation.workloads.locks import LocksWorkload
 from quorate.simulation.workloads.objects import ObjectsWorkload
 from quorate.simulation.workloads.tree import TreeWorkload
@@ -15,6 +16,7 @@ _WORKLOADS: dict[str, tuple[Callable[[], Workload], str]] = {
     "cells": (CellsWorkload, "registers on bare replicas: write, compare and set, read"),
     "tree": (TreeWorkload, "coordination servers and ZooKeeper clients: znodes, sessions, watches"),
     "locks": (LocksWorkload, "coordination servers and quorate's client: locks and elections"),
+    "jobs": (JobsWorkload, "coordination servers and quorate's client: a periodic job"),
     "objects": (ObjectsWorkload, "replicated objects: commands, parked calls and an upgrade"),
 }
 

@@ -1,0 +1,61 @@
+"""The jobs workload: scripted cases, random runs, and its scenario syntax."""
+
+import re
+
+import pytest
+
+from quorate.errors import BadInput
+from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.run import Run
+from quorate.simulation.scenario import format_scenario, parse_scenario
+from quorate.simulation.workloads.catalogue import workload_named
+
+
+def scenario(script):
+    """A scenario of one node; a client's line is shortened to its number, time and step."""
+    head = "quorate scenario 1; seed 1; workload jobs; nodes 1; duration 10s; "
+    lines = re.sub(r"(?m)^(\d+) ", r"client \1 at ", (head + script).replace("; ", "\n"))
+    return parse_scenario(lines, "script")
+
+
+def figures(script):
+    return Run(scenario(script)).run().figures
+
+
+@pytest.mark.parametrize(("missed", "runs", "count"), [("", 6, 4), ("all", 10, 0), ("skip", 5, 5)])
+def test_occurrences_without_a_process_follow_the_argument(missed, runs, count):
+    """Five of ten occurrences come due while the job is closed."""
+    found = figures(f"1 0s job every=1s {missed}; 1 2.5s leave for=5s")
+    assert (found["runs"], found["missed"]) == (runs, count)
+
+
+@pytest.mark.parametrize("fault", ["clock /job ahead=8760h", "clock /job behind=8760h", "erase"])
+def test_a_wrong_clock_or_a_deleted_record_costs_no_occurrence(fault):
+    """The job runs as it would without."""
+    found = figures(f"1 0s job every=1s; 1 2.5s {fault}")
+    assert (found["runs"], found["missed"]) == (10, 0)
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_random_runs_pass(seed):
+    """With or without faults of the cluster, the job runs and every property holds."""
+    faults = {"faults": ("none",)} if seed % 2 else {}
+    options = ScenarioOptions(workload="jobs", duration_us=10_000_000, **faults)
+    assert Run(draw_scenario(seed, options, workload_named)).run().figures["runs"]
+
+
+def test_a_run_repeats_from_its_file():
+    """A scenario that is written and read back gives the same run."""
+    options = ScenarioOptions(workload="jobs", nodes=3, duration_us=5_000_000)
+    drawn = draw_scenario(7, options, workload_named)
+    assert Run(drawn).run() == Run(parse_scenario(format_scenario(drawn), "file")).run()
+
+
+@pytest.mark.parametrize(
+    ("step", "message"),
+    [("lock /l", "unknown step"), ("job /other", "no option"), ("job every=0s", "at least 1ms")],
+)
+def test_a_wrong_step_is_refused(step, message):
+    """The error says what is allowed."""
+    with pytest.raises(BadInput, match=message):
+        Run(scenario(f"1 0s {step}"))
