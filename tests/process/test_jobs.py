@@ -331,3 +331,37 @@ def test_a_run_ends_with_its_process_and_is_not_repeated(server, client, path, c
         assert round(gate.next().due.timestamp() * 1000) == dead.due_ms + 20
     assert f"was interrupted: '{dead.by}' died" in caplog.text
     assert dead.by in record_of(client, path).error.text
+
+
+PRELOADED = """
+import os, sys, threading, quorate
+
+began = threading.Event()
+client = quorate.connect_sync(sys.argv[1], lazy=True, session_timeout_ms=2_000)
+job = client.job(sys.argv[2], lambda run: began.set() or threading.Event().wait(), every_ms=20)
+if os.fork():
+    sys.exit(os.wait()[1] != 0)
+job.open()
+began.wait()
+print(os.getpid())
+"""
+
+
+def test_a_job_at_module_level_opens_in_a_forked_worker(server, client, path):
+    """It runs in the child's own session, and a run that hangs does not keep the child alive."""
+    words = [sys.executable, "-c", PRELOADED, server.hosts, path]
+    done = subprocess.run(words, check=True, timeout=PATIENCE, capture_output=True, text=True)
+    assert record_of(client, path).last.by.endswith(f":{done.stdout.strip()}")
+
+
+def test_a_full_quota_is_logged_and_outlasted(client, path, caplog):
+    """The job opens all the same, and runs once there is room."""
+    gate = Gate()
+    gate.may_end.set()
+    client.ensure(path)
+    for name, data in (("limits", b"count=-1,bytes=-1;countHardLimit=1"), ("stats", b"")):
+        client.update(f"/zookeeper/quota{path}/zookeeper_{name}", lambda _, data=data: data)
+    with client.job(path, gate, every_ms=20):
+        wait_until(lambda: "keeps trying" in caplog.text, PATIENCE, "the complaint")
+        client.delete(f"/zookeeper/quota{path}", recursive=True)
+        gate.next()
