@@ -85,10 +85,10 @@ def test_processes_share_the_occurrences_across_hand_overs(server, client, path)
             jobs[turn % 2].open()
         for job in jobs:
             job.close()
+    wait_until(lambda: client.children(path) == ["__job__"], PATIENCE, "an empty queue")
     assert {b - a for a, b in pairwise(dues)} == {timedelta(milliseconds=20)}
     record = record_of(client, path)
     assert (record.last.outcome, record.missed, record.error) == ("ok", 0, None)
-    assert client.children(path) == ["__job__"]
 
 
 def kinds_of_work(seen):
