@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
 import pytest
+from fastapi.concurrency import run_in_threadpool
 
 import quorate
 from quorate.client import clock
@@ -134,7 +135,7 @@ def test_a_block_that_closes_its_client_keeps_the_lock_to_its_end(server, other,
     assert becomes_free(other, path)
 
 
-@pytest.mark.parametrize("how", ["cancel", "cancel twice", "close", "own pool", "timeout"])
+@pytest.mark.parametrize("how", ["cancel", "cancel twice", "close", "own pool", "anyio", "timeout"])
 def test_a_thread_that_outlives_its_wait_keeps_the_lock(server, other, path, how):
     """Cancelling ``to_thread`` does not stop the thread."""
     began, cancelled, seen = threading.Event(), threading.Event(), []
@@ -147,6 +148,8 @@ def test_a_thread_that_outlives_its_wait_keeps_the_lock(server, other, path, how
 
     async def work(client, pool):
         async with client.lock(path) as hold:
+            if how == "anyio":
+                await run_in_threadpool(step, hold)
             call = asyncio.get_running_loop().run_in_executor(pool, step, hold)
             if how == "timeout":
                 await asyncio.to_thread(began.wait, PATIENCE)

@@ -61,8 +61,8 @@ class Interruption:
             return False
         return task.uncancel() <= self._cancelling and isinstance(error, asyncio.CancelledError)
 
-    async def wait_for_threads(self) -> None:
+    async def wait_for_threads(self, error: BaseException | None) -> None:
         """Keep others out while a thread runs on that the block has stopped waiting for."""
-        running = self._calls.end()
+        running = self._calls.end(error)
         if running is not None and not self._hold.engine.is_forked:
             await self._hold.engine.outlast(self._hold.contender, running)

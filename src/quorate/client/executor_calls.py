@@ -3,19 +3,25 @@
 Cancelling ``await asyncio.to_thread(step)`` ends the wait, but not the step, and asyncio has no way
 to learn when the step ends. So the first block on an event loop wraps that loop's
 ``run_in_executor``. Calls from outside a block pass through unchanged.
+
+anyio, and so FastAPI, has threads of its own. It gives each call a copy of the caller's context,
+which the cancellation's traceback still holds, and a context shows whether a thread runs in it.
 """
 
 from __future__ import annotations
 
 import asyncio
 import socket
+import traceback
 import weakref
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from concurrent.futures import Executor, Future
-from contextvars import ContextVar
+from contextlib import suppress
+from contextvars import Context, ContextVar
 from functools import partial
 from typing import Any, Final
 
+_POLL_SECONDS: Final = 0.01
 _OPEN: Final[ContextVar[tuple[ExecutorCalls, ...]]] = ContextVar("quorate_calls", default=())
 _WRAPPED: Final[weakref.WeakSet[asyncio.AbstractEventLoop]] = weakref.WeakSet()
 
@@ -32,13 +38,13 @@ class ExecutorCalls:
             loop.run_in_executor = partial(_run_in_executor, loop, loop.run_in_executor)
         _OPEN.set((*_open_calls(), self))
 
-    def end(self) -> asyncio.Future[Any] | None:
+    def end(self, error: BaseException | None) -> asyncio.Future[Any] | None:
         """Stop recording. Return the end of the calls that run on after a cancellation, if any."""
         self.is_open = False
         ends = [end for end, waiter in self.waiters.copy().items() if waiter.cancelled()]
-        if not ends:
-            return None
-        return asyncio.gather(*map(asyncio.wrap_future, ends), return_exceptions=True)
+        waits: list[Awaitable[Any]] = [*map(asyncio.wrap_future, ends)]
+        waits += [_until_left(each) for each in _contexts_in(error) if self in each.get(_OPEN, ())]
+        return asyncio.gather(*waits, return_exceptions=True) if waits else None
 
     def add(self, end: Future[Any], waiter: asyncio.Future[Any]) -> None:
         """Record a call until it has ended."""
@@ -48,6 +54,24 @@ class ExecutorCalls:
 
 def _open_calls() -> list[ExecutorCalls]:
     return [calls for calls in _OPEN.get() if calls.is_open]
+
+
+def _contexts_in(error: BaseException | None) -> list[Context]:
+    """The contexts among the variables of the calls that a cancellation has ended."""
+    if isinstance(error, TimeoutError):
+        error = error.__cause__
+    if not isinstance(error, asyncio.CancelledError):
+        return []
+    scopes = [list(frame.f_locals.values()) for frame, _ in traceback.walk_tb(error.__traceback__)]
+    return [each for scope in scopes for each in scope if type(each) is Context]
+
+
+async def _until_left(context: Context) -> None:
+    while True:
+        await asyncio.sleep(_POLL_SECONDS)  # first, since a thread may be about to enter
+        with suppress(RuntimeError):  # a context cannot be entered twice
+            context.run(int)
+            return
 
 
 def _run_in_executor(

@@ -146,6 +146,6 @@ async def _awaited(result: Awaitable[object], hold: RunHold) -> BaseException | 
         raise
     except BaseException as error:
         failure = error
-    if (running := calls.end()) is not None:
+    if (running := calls.end(failure)) is not None:
         await running
     return failure

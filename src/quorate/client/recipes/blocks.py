@@ -38,7 +38,7 @@ class Blocks:
         blocks = [block for block in ended if block]
         interrupted = [block.interruption.end(error) for block in blocks]
         for block in blocks:
-            await _release(block)
+            await _release(block, error)
         # The release has checked the lease once more.
         if lost := next((block.hold.lost for block in possible if block and block.hold.lost), ""):
             reason = f"the hold on {self._path} was lost during its block: {lost}"
@@ -48,9 +48,9 @@ class Blocks:
                 error.add_note(reason)
 
 
-async def _release(block: _Block) -> None:
+async def _release(block: _Block, error: BaseException | None) -> None:
     hold, engine = block.hold, block.hold.engine
-    await block.interruption.wait_for_threads()
+    await block.interruption.wait_for_threads(error)
     if hold.lost:
         engine.abandon(hold.contender)
     else:

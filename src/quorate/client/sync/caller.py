@@ -45,5 +45,5 @@ class Interruption:
         """No error of the block is an interruption."""
         return False
 
-    def wait_for_threads(self) -> None:
+    def wait_for_threads(self, _error: BaseException | None) -> None:
         """A thread has ended its own work."""

@@ -8,6 +8,7 @@ Invariant: the work per request is bounded; ``truncated`` says that something wa
 
 from __future__ import annotations
 
+import re
 from itertools import chain, islice
 from typing import Any
 
@@ -21,6 +22,7 @@ CHILDREN_MAX = 5_000
 LOCKS_MAX = 100
 LISTED_MAX = 10
 _NOTE_BYTES_MAX = 80
+_SEEMS = re.compile(rb"(?:lock__|lock-|latch-|__READ__|__WRIT__)-?[0-9]{9}").search
 
 
 def list_locks(tree: Tree, *, shows_notes: bool) -> dict[str, Any]:
@@ -44,7 +46,7 @@ def contended_paths(tree: Tree) -> tuple[set[bytes], bool]:
     """Paths that seem to have contenders, the root's being empty; and whether there may be more."""
     ephemerals = chain.from_iterable(session.ephemerals for session in tree.sessions.values())
     parents = {
-        path.rpartition(b"/")[0] for path in islice(ephemerals, EPHEMERALS_MAX) if b"lock__" in path
+        path.rpartition(b"/")[0] for path in islice(ephemerals, EPHEMERALS_MAX) if _SEEMS(path)
     }
     return parents, any(ephemerals)
 

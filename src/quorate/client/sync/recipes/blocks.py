@@ -39,7 +39,7 @@ class Blocks:
         blocks = [block for block in ended if block]
         interrupted = [block.interruption.end(error) for block in blocks]
         for block in blocks:
-            _release(block)
+            _release(block, error)
         # The release has checked the lease once more.
         if lost := next((block.hold.lost for block in possible if block and block.hold.lost), ""):
             reason = f"the hold on {self._path} was lost during its block: {lost}"
@@ -49,9 +49,9 @@ class Blocks:
                 error.add_note(reason)
 
 
-def _release(block: _Block) -> None:
+def _release(block: _Block, error: BaseException | None) -> None:
     hold, engine = block.hold, block.hold.engine
-    block.interruption.wait_for_threads()
+    block.interruption.wait_for_threads(error)
     if hold.lost:
         engine.abandon(hold.contender)
     else:

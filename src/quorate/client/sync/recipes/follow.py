@@ -112,4 +112,5 @@ def read_queue(
     except NoNode:
         return []
     znodes = (children[place.name] for place in layout.queue(children, *labels))
-    return [Contender(data, stat.fence) for data, stat in znodes if stat.is_ephemeral]
+    found = [Contender(data, stat.fence) for data, stat in znodes if stat.is_ephemeral]
+    return sorted(found, key=lambda each: each.fence)  # a spent counter gives no order
