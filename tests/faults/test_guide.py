@@ -7,6 +7,7 @@ commands of the crontab and the units as they would.
 
 import os
 import signal
+import sys
 import threading
 import time
 from collections import Counter
@@ -24,6 +25,12 @@ from support.ports import free_ports
 pytestmark = pytest.mark.process
 
 SEED = int(os.environ.get("GUIDE_SEED", "1"))
+BY_HAND = """
+from datetime import UTC, datetime
+from celery_app import send_invoices
+for _ in range(2):
+    send_invoices.delay(datetime.fromtimestamp(0, UTC))
+"""
 
 
 @pytest.fixture
@@ -82,9 +89,14 @@ def test_a_web_application_under_faults(stage, framework):
 
 
 def test_celery_under_faults(stage):
-    """Each occurrence is sent once, and its task runs alone or is reported."""
+    """Each occurrence is sent once, and runs or is reported; tasks sent by hand wait their turn."""
     url = machines.broker(stage)
     stage.machines += [machines.celery(stage, url, name) for name in ("one", "two")]
+    stage.current_run("invoices")
+    environ = stage.machines[0].services[0].environ
+    stage.callback(stage.start(Program([sys.executable, "-c", BY_HAND], environ)).kill)
+    by_hand = lambda: [run for run in stage.journal.runs("invoices") if not run.due]
+    stage.wait(lambda: sum(run.has_ended for run in by_hand()) == 2, "both tasks have run")
     endure(stage, "celery")
 
 
