@@ -176,19 +176,22 @@ def test_a_thread_that_outlives_its_wait_keeps_the_lock(server, other, path, how
     assert becomes_free(other, path)
 
 
-def test_a_thread_that_never_ends_costs_its_block_the_hold(server, path):
-    """The block learns that others may run beside its thread."""
+def test_a_thread_that_never_ends_is_given_up_with_a_warning(server, path, caplog):
+    """After a lease. The work itself has ended well, so its result stands."""
     may_end = threading.Event()
+
+    async def work(_term):
+        with suppress(TimeoutError):
+            await asyncio.wait_for(asyncio.to_thread(may_end.wait, PATIENCE), 0.2)
+        return "done"
 
     async def main():
         async with quorate.connect(server.hosts, session_timeout_ms=1_500) as client:
-            with pytest.raises(quorate.HoldLostMeanwhile):
-                async with client.lock(path):
-                    with suppress(TimeoutError):
-                        await asyncio.wait_for(asyncio.to_thread(may_end.wait, PATIENCE), 0.2)
+            assert await client.election(path).run(work) == "done"
             may_end.set()
 
     run(main())
+    assert "still runs after a lease" in caplog.text
 
 
 def test_a_block_does_not_wait_for_threads_of_others(server, other, path):
@@ -297,6 +300,13 @@ def test_any_text_names_a_lock(other, path):
     assert all(holds)
     assert other.lock(path).try_acquire()
     assert not any(other.lock(f"{path}/{quorate.escape(key)}").try_acquire() for key in keys)
+
+
+def test_a_stray_child_does_not_change_a_contenders_name(other, path):
+    """Behind a real contender of Curator it takes that label, which kazoo does not know."""
+    other.create(f"{path}/row-lock-", sequential=True, make_parents=True)
+    with other.lock(path) as hold:
+        assert "__lock__" in hold.path
 
 
 # ---- errors ------------------------------------------------------------------------------------

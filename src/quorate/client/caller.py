@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from quorate.client.executor_calls import ExecutorCalls
+from quorate.client.log import work_logger
 from quorate.client.recipes.hold import Hold
 from quorate.errors import UsageError
 
@@ -40,12 +41,16 @@ def check_decorated(function: Callable[..., object]) -> None:
 
 
 class Interruption:
-    """Cancels the current task if a hold is lost before ``end``."""
+    """Cancels the current task if a hold is lost before ``end``.
+
+    Attributes:
+        has_outlasted: the block ended with a sure hold, which was then kept for its threads.
+    """
 
     def __init__(self, hold: Hold) -> None:
         self._task = asyncio.current_task()
         self._cancelling = self._task.cancelling() if self._task is not None else 0
-        self._has_cancelled = False
+        self._has_cancelled = self.has_outlasted = False
         self._hold, self._calls = hold, ExecutorCalls()
         # Always from the event loop: Python 3.11 cannot take back a task's cancellation of itself.
         hold.on_lost(self._cancel)
@@ -64,5 +69,11 @@ class Interruption:
     async def wait_for_threads(self, error: BaseException | None) -> None:
         """Keep others out while a thread runs on that the block has stopped waiting for."""
         running = self._calls.end(error)
-        if running is not None and not self._hold.engine.is_forked:
-            await self._hold.engine.outlast(self._hold.contender, running)
+        hold = self._hold
+        if running is None or hold.engine.is_forked:
+            return
+        self.has_outlasted = hold.is_sure
+        await hold.engine.outlast(hold.contender, running)
+        if not running.done():
+            text = "%s: a thread of a block that has ended still runs after a lease; releasing"
+            work_logger.warning(text, hold.contender.parent)

@@ -312,7 +312,7 @@ class Tree:
         """Containers and TTL znodes that are due for deletion at this log time, sorted.
 
         The leader proposes ``reap`` for each: a container that had children and has none,
-        a TTL znode without children that was not modified for its TTL.
+        a recipe's path without children, a TTL znode without children or changes for its TTL.
         """
         return sorted(
             path
@@ -333,7 +333,9 @@ class Tree:
         znode = self._state.znodes.get(path)
         if not isinstance(znode, Znode) or path not in self._state.containers or znode.children:
             return False
-        if znode.ephemeral_owner in (CONTAINER_OWNER, RECIPE_OWNER):
+        if znode.ephemeral_owner == RECIPE_OWNER:  # its maker may have left before it had a child
+            return with_containers
+        if znode.ephemeral_owner == CONTAINER_OWNER:
             return with_containers and znode.sequence > 0
         return time_ms - znode.since_ms > znode.ephemeral_owner - TTL_OWNER
 

@@ -59,6 +59,14 @@ def test_a_container_goes_whatever_was_written(client, write):
     assert client.tree.reap(b"/p", 0)
 
 
+def test_a_path_goes_that_never_had_a_contender(client):
+    """A wait can be cancelled between the two creates. A container would stay for ever."""
+    client.level = LEVEL_WITH_RECIPE_PATHS
+    client.create(b"/p", flags=RECIPE_MODE)
+    client.create(b"/container", flags=4)
+    assert client.tree.reapable(0) == [b"/p"]
+
+
 def test_the_mode_is_refused_below_its_level(client):
     """Exactly as a member of the release before refuses it."""
     client.level = LEVEL_WITH_RECIPE_PATHS - 1

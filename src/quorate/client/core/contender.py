@@ -174,9 +174,7 @@ class ContenderCore(Participant):
             if len(ahead) < self.permits:
                 return True
             self.was_blocked = True
-            label = layout.label_among(names, self._name, shared=self.shared)
-            if self.wait and label and self._label in (EXCLUSIVE, SHARED):
-                self._label = label
+            if (yield from self._takes_other_label(names)):
                 break
             # Its turn cannot come before one of these leaves, so a release wakes few waiters.
             nearest = ahead[-self.permits :]
@@ -184,6 +182,20 @@ class ContenderCore(Participant):
             markers = [place for place in ahead[: -self.permits] if place.delay_ms]
             yield from self._wait_for_one_of(markers + nearest)
         return False
+
+    def _takes_other_label(self, names: list[str]) -> Steps[bool]:
+        """Whether to queue again under Curator's label. Only a live contender is worth that."""
+        if not self.wait or self._label not in (EXCLUSIVE, SHARED):
+            return False
+        names = [name for name in names if name not in self._foreign]
+        if not layout.label_among(names, self._name, shared=self.shared):
+            return False
+        names = [place.name for place in layout.queue(names, EXCLUSIVE, SHARED)]
+        stats = yield from self._stats(names)
+        live = [name for name, stat in zip(names, stats, strict=True) if stat and stat.is_ephemeral]
+        label = layout.label_among(live, self._name, shared=self.shared)
+        self._label = label or self._label
+        return bool(label)
 
     def _read_order(self, names: list[str]) -> Steps[bool]:
         """Read the zxids if the counter is spent; return False if its own znode is gone."""

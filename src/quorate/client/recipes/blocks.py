@@ -15,6 +15,11 @@ class _Block(NamedTuple):
     hold: Hold
     interruption: Interruption
 
+    @property
+    def lost(self) -> str:
+        """A loss after the block's end does not count: a leader would repeat finished work."""
+        return "" if self.interruption.has_outlasted else self.hold.lost
+
 
 class Blocks:
     """The open blocks of one context manager."""
@@ -40,7 +45,7 @@ class Blocks:
         for block in blocks:
             await _release(block, error)
         # The release has checked the lease once more.
-        if lost := next((block.hold.lost for block in possible if block and block.hold.lost), ""):
+        if lost := next((block.lost for block in possible if block and block.lost), ""):
             reason = f"the hold on {self._path} was lost during its block: {lost}"
             if error is None or any(interrupted):
                 raise HoldLostMeanwhile(reason) from error

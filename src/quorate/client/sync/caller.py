@@ -38,6 +38,8 @@ def check_decorated(function: object) -> None:
 class Interruption:
     """The counterpart of ``quorate.client.caller.Interruption``: the block runs to its end."""
 
+    has_outlasted = False
+
     def __init__(self, _hold: Hold) -> None:
         pass  # the block asks the hold itself
 
