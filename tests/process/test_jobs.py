@@ -365,3 +365,58 @@ def test_a_full_quota_is_logged_and_outlasted(client, path, caplog):
         wait_until(lambda: "keeps trying" in caplog.text, PATIENCE, "the complaint")
         client.delete(f"/zookeeper/quota{path}", recursive=True)
         gate.next()
+
+
+def test_a_path_serves_one_job_and_no_lock_of_its_work(client, path):
+    """Either would wait for ever, in silence."""
+    with client.job(path, client.lock(path)(print), every_ms=50):
+        with pytest.raises(quorate.UsageError, match="its own path"):
+            client.job(path, print, every_ms=50).open()
+        wait_until(lambda: client.exists(f"{path}/__job__"), PATIENCE, "a record")
+        wait_until(lambda: record_of(client, path).error, PATIENCE, "a failure")
+    assert "give the lock another one" in record_of(client, path).error.text
+
+
+def test_work_that_closes_its_client_does_not_wait_for_itself(server, path):
+    """The session lives until the run has ended."""
+    client, sessions = quorate.connect_sync(server.hosts).open(), queue.Queue()
+
+    def work(run):
+        client.close()
+        with quorate.connect_sync(server.hosts) as observer:
+            sessions.put(observer.exists(run.hold.path))
+
+    with client.job(path, work, every_ms=50):
+        assert sessions.get(timeout=PATIENCE)
+    client.close()
+
+
+def test_the_record_is_as_protected_as_its_path(server, client, path):
+    """Whoever could write it could repeat or skip runs."""
+    with quorate.connect_sync(server.hosts, auth=("ann", "secret")) as ann:
+        ann.ensure("/jobs")
+        ann.create(path, acl=[*quorate.CREATOR_ACL, *quorate.READ_ACL])
+        with ann.job(path, print, every_ms=3_600_000):
+            wait_until(lambda: client.exists(f"{path}/__job__"), PATIENCE, "a record")
+    assert record_of(client, path).schedule == "every 1h"
+    with pytest.raises(quorate.NoAuth):
+        client.set(f"{path}/__job__", b"")
+
+
+def test_the_runs_of_the_repeated_hour_differ(client, path):
+    """``run.due`` is meant as a key, and Python compares times of one zone without their offset."""
+    first_ms = int(datetime(2024, 10, 27, 0, tzinfo=UTC).timestamp()) * 1000
+    record = JobRecord("every 1h", first_ms - 1)
+    client.create(f"{path}/__job__", job_record.encode(record), make_parents=True)
+    runs = queue.Queue()
+    with client.job(path, runs.put, every_ms=3_600_000, zone="Europe/Berlin", missed="all"):
+        dues = [runs.get(timeout=PATIENCE).due for _ in range(2)]
+    assert [due.hour for due in dues] == [2, 2]
+    assert len(set(dues)) == 2
+    assert dues[1] - dues[0] == timedelta(hours=1)
+
+
+def test_a_long_period_refuses_a_zone(client, path):
+    """Its user expects local midnight."""
+    with pytest.raises(quorate.UsageError, match="cron="):
+        client.job(path, print, every_ms=86_400_000, zone="Europe/Berlin")

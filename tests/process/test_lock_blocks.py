@@ -135,7 +135,9 @@ def test_a_block_that_closes_its_client_keeps_the_lock_to_its_end(server, other,
     assert becomes_free(other, path)
 
 
-@pytest.mark.parametrize("how", ["cancel", "cancel twice", "close", "own pool", "anyio", "timeout"])
+@pytest.mark.parametrize(
+    "how", ["cancel", "cancel twice", "close", "own pool", "anyio", "timeout", "anyio timeout"]
+)
 def test_a_thread_that_outlives_its_wait_keeps_the_lock(server, other, path, how):
     """Cancelling ``to_thread`` does not stop the thread."""
     began, cancelled, seen = threading.Event(), threading.Event(), []
@@ -148,10 +150,11 @@ def test_a_thread_that_outlives_its_wait_keeps_the_lock(server, other, path, how
 
     async def work(client, pool):
         async with client.lock(path) as hold:
-            if how == "anyio":
-                await run_in_threadpool(step, hold)
-            call = asyncio.get_running_loop().run_in_executor(pool, step, hold)
-            if how == "timeout":
+            if "anyio" in how:
+                call = asyncio.create_task(run_in_threadpool(step, hold))
+            else:
+                call = asyncio.get_running_loop().run_in_executor(pool, step, hold)
+            if "timeout" in how:
                 await asyncio.to_thread(began.wait, PATIENCE)
                 call.cancel()
             else:
@@ -161,7 +164,7 @@ def test_a_thread_that_outlives_its_wait_keeps_the_lock(server, other, path, how
         async with patient(quorate.connect, server) as client:
             task = asyncio.create_task(work(client, pool if how == "own pool" else None))
             await asyncio.to_thread(began.wait, PATIENCE)
-            for _ in range({"cancel twice": 2, "close": 0, "timeout": 0}.get(how, 1)):
+            for _ in range({"cancel twice": 2, "cancel": 1, "own pool": 1, "anyio": 1}.get(how, 0)):
                 task.cancel()
                 await asyncio.sleep(0.01)
             cancelled.set()
@@ -278,6 +281,7 @@ def test_work_is_skipped_while_the_lock_is_held(server, other, path):
 
             @lock.if_free()
             async def report():
+                assert await report() is None
                 return len(await lock.contenders())
 
             with other.lock(path).if_free() as hold:
@@ -330,7 +334,7 @@ def test_an_outage_is_not_a_busy_lock(quorate_server, fault):
         lock = client.lock("/l", timeout_ms=200)
         with pytest.raises(quorate.TimedOutUnreachable):
             lock.acquire()
-        with pytest.raises(quorate.Unreachable), lock.if_free():
+        with pytest.raises(quorate.TimedOutUnreachable), lock.if_free():
             pass
 
 

@@ -66,9 +66,9 @@ class Interruption:
             return False
         return task.uncancel() <= self._cancelling and isinstance(error, asyncio.CancelledError)
 
-    async def wait_for_threads(self, error: BaseException | None) -> None:
+    async def wait_for_threads(self) -> None:
         """Keep others out while a thread runs on that the block has stopped waiting for."""
-        running = self._calls.end(error)
+        running = self._calls.end()
         hold = self._hold
         if running is None or hold.engine.is_forked:
             return

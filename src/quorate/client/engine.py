@@ -40,6 +40,7 @@ from quorate.client.errors import (
     Unreachable,
 )
 from quorate.client.log import SessionLog
+from quorate.client.pairing import WORKS_FOR
 from quorate.client.values import State
 from quorate.errors import OutcomeUnknown, QuorateError, UsageError
 from quorate.objects.wire import RESULT
@@ -159,7 +160,9 @@ class Engine:
         self._turn()
         caller = caller or asyncio.current_task()
         for each in self.core.participants:
-            if isinstance(each, ContenderCore) and each.is_at_work and each.worker == caller:
+            if not isinstance(each, ContenderCore) or not each.is_at_work:
+                continue
+            if each.worker == caller or each is WORKS_FOR.get():
                 self.closer = each
                 return False
         states = self.listen()

@@ -4,23 +4,25 @@ Cancelling ``await asyncio.to_thread(step)`` ends the wait, but not the step, an
 to learn when the step ends. So the first block on an event loop wraps that loop's
 ``run_in_executor``. Calls from outside a block pass through unchanged.
 
-anyio, and so FastAPI, has threads of its own. It gives each call a copy of the caller's context,
-which the cancellation's traceback still holds, and a context shows whether a thread runs in it.
+anyio, and so FastAPI, has threads of its own and no hook. The main loop of such a thread holds the
+caller's future and a copy of its context, and a context shows whether a thread runs in it.
 """
 
 from __future__ import annotations
 
 import asyncio
 import socket
-import traceback
+import sys
 import weakref
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Executor, Future
 from contextlib import suppress
 from contextvars import Context, ContextVar
 from functools import partial
+from types import FrameType
 from typing import Any, Final
 
+_ANYIO: Final = "anyio._backends._asyncio"
 _POLL_SECONDS: Final = 0.01
 _OPEN: Final[ContextVar[tuple[ExecutorCalls, ...]]] = ContextVar("quorate_calls", default=())
 _WRAPPED: Final[weakref.WeakSet[asyncio.AbstractEventLoop]] = weakref.WeakSet()
@@ -38,12 +40,14 @@ class ExecutorCalls:
             loop.run_in_executor = partial(_run_in_executor, loop, loop.run_in_executor)
         _OPEN.set((*_open_calls(), self))
 
-    def end(self, error: BaseException | None) -> asyncio.Future[Any] | None:
+    def end(self) -> asyncio.Future[Any] | None:
         """Stop recording. Return the end of the calls that run on after a cancellation, if any."""
         self.is_open = False
         ends = [end for end, waiter in self.waiters.copy().items() if waiter.cancelled()]
         waits: list[Awaitable[Any]] = [*map(asyncio.wrap_future, ends)]
-        waits += [_until_left(each) for each in _contexts_in(error) if self in each.get(_OPEN, ())]
+        waits += [
+            _until_left(each) for each in _abandoned_in_anyio() if self in each.get(_OPEN, ())
+        ]
         return asyncio.gather(*waits, return_exceptions=True) if waits else None
 
     def add(self, end: Future[Any], waiter: asyncio.Future[Any]) -> None:
@@ -56,14 +60,22 @@ def _open_calls() -> list[ExecutorCalls]:
     return [calls for calls in _OPEN.get() if calls.is_open]
 
 
-def _contexts_in(error: BaseException | None) -> list[Context]:
-    """The contexts among the variables of the calls that a cancellation has ended."""
-    if isinstance(error, TimeoutError):
-        error = error.__cause__
-    if not isinstance(error, asyncio.CancelledError):
-        return []
-    scopes = [list(frame.f_locals.values()) for frame, _ in traceback.walk_tb(error.__traceback__)]
-    return [each for scope in scopes for each in scope if type(each) is Context]
+def _abandoned_in_anyio() -> Iterator[Context]:
+    """The contexts of the calls that anyio's threads are running for a cancelled caller."""
+    if "anyio" not in sys.modules:
+        return
+    for innermost in sys._current_frames().values():  # noqa: SLF001
+        for frame in _frames(innermost):
+            if frame.f_code.co_name == "run" and frame.f_globals.get("__name__") == _ANYIO:
+                values = list(frame.f_locals.values())
+                if any(asyncio.isfuture(each) and each.cancelled() for each in values):
+                    yield from (each for each in values if type(each) is Context)
+
+
+def _frames(frame: FrameType | None) -> Iterator[FrameType]:
+    while frame is not None:
+        yield frame
+        frame = frame.f_back
 
 
 async def _until_left(context: Context) -> None:

@@ -13,7 +13,8 @@ import threading
 import traceback
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine
-from contextvars import ContextVar, copy_context
+from contextvars import copy_context
+from datetime import timedelta, timezone
 from functools import partial
 from typing import Any, Final, TypeAlias
 
@@ -22,13 +23,14 @@ from quorate.client.core.job import Claim, JobCore
 from quorate.client.core.participant import Stage
 from quorate.client.executor_calls import ExecutorCalls
 from quorate.client.log import work_logger
+from quorate.client.pairing import WORKS_FOR
 from quorate.client.run import Run, RunHold, post
 from quorate.errors import UsageError
 
 Work: TypeAlias = Callable[[Run], object]
 Awaiting: TypeAlias = Coroutine[Any, Any, BaseException | None]
 
-_CURRENT: Final[ContextVar[Run | None]] = ContextVar("quorate_run", default=None)
+_QUIET_SECONDS: Final = 1
 
 
 def check_work(work: object) -> None:
@@ -70,7 +72,7 @@ class Worker(ABC):
     @property
     def is_caller(self) -> bool:
         """Whether the caller is the work itself, which cannot wait for its own end."""
-        return self._run is not None and _CURRENT.get() is self._run
+        return self._run is not None and WORKS_FOR.get() is self._run.hold.contender
 
     @abstractmethod
     def _complete(self, awaiting: Awaiting, loop: asyncio.AbstractEventLoop) -> Any:
@@ -91,6 +93,8 @@ class Worker(ABC):
 
     def _begin(self, claim: Claim) -> None:
         due = self.job.schedule.local(claim.occurrence.due_ms)
+        if due.fold:  # within one zone, Python takes the repeated hour for the first
+            due = due.astimezone(timezone(due.utcoffset() or timedelta(), due.tzname() or ""))
         self._claim, self._run = claim, Run(due, RunHold(self.engine, claim.term))
         arguments = (self._perform, self._run, asyncio.get_running_loop())
         thread = threading.Thread(
@@ -109,7 +113,7 @@ class Worker(ABC):
     # ---- in the run's thread -------------------------------------------------------------------
 
     def _perform(self, run: Run, loop: asyncio.AbstractEventLoop) -> None:
-        _CURRENT.set(run)
+        WORKS_FOR.set(run.hold.contender)
         failure = None
         try:
             result = self._work(run)
@@ -146,6 +150,9 @@ async def _awaited(result: Awaitable[object], hold: RunHold) -> BaseException | 
         raise
     except BaseException as error:
         failure = error
-    if (running := calls.end(failure)) is not None:
+    if (running := calls.end()) is not None:
+        if not (await asyncio.wait([running], timeout=_QUIET_SECONDS))[0]:
+            text = "job %s: the next run waits for a thread that this one has left running"
+            work_logger.warning(text, hold.contender.parent)
         await running
     return failure

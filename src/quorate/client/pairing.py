@@ -2,7 +2,8 @@
 
 Python passes nothing from one to the other, and the thread does not tell: a web framework runs the
 halves of a dependency in whichever threads of its pool are free. The stack does. Both halves run in
-the frame of the generator, or else of the function, that contains the ``with`` statement.
+the frame of the generator, or else of the function, that contains the ``with`` statement,
+or in methods of one ``ExitStack``.
 
 Invariant: a block is never given up while it may still run. An exit that matches no block is only
 counted, and the remaining blocks end together when there are as many such exits as blocks.
@@ -15,11 +16,17 @@ import inspect
 import os
 import threading
 from collections.abc import Iterator
+from contextlib import AsyncExitStack, ExitStack
 from contextvars import ContextVar
 from types import FrameType
 from typing import Any, Final, Generic, TypeVar
 
+from quorate.client.core.contender import ContenderCore
+
 T = TypeVar("T")
+
+WORKS_FOR: Final[ContextVar[ContenderCore | None]] = ContextVar("quorate_run", default=None)
+"""In the run of a job, which is a block without ``with``: the contender that holds for it."""
 
 _GENERATOR: Final = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
 _MACHINERY: Final = (__name__, "recipes.blocks")
@@ -34,21 +41,28 @@ class _Block(Generic[T]):
     """One open block.
 
     Attributes:
-        keys: the frames of the generators around it, and its task; unlike threads, not shared.
+        keys: its task, its ``ExitStack`` and the frames of the generators around it.
         function: the frame of the function that entered it. A pool's main loop is one too, so it
             counts only together with the caller and its context.
+        owns_thread: nothing suggests that it ends in another thread, so the thread identifies it.
     """
 
     def __init__(self, value: T, caller: object) -> None:
         self.value, self.caller, self.pid = value, caller, os.getpid()
         self.keys: list[object] = [caller] if asyncio.isfuture(caller) else []
         self.function: FrameType | None = None
-        for each in _stack():
+        is_movable, frames = bool(self.keys), _stack()
+        for each in frames:
             if each.f_code.co_flags & _GENERATOR:
                 self.keys.append(each)
+                is_movable = True
             elif not _passes_on(each):
                 self.function = each
+                is_movable = is_movable or any(map(_is_pool, (each, *frames)))
                 break
+            elif stack := _exit_stack(each):
+                self.keys.append(stack)
+        self.owns_thread = not is_movable
 
 
 class Pairing(Generic[T]):
@@ -79,11 +93,14 @@ class Pairing(Generic[T]):
         """Return the values of the blocks that this one may be, and of those that have ended."""
         with _GUARD[0]:
             block = self._find(caller)
-            possible = [block] if block else list(self._open)
-            self._unmatched += bool(possible) and block is None
-            ended = [block] if block else []
-            if self._unmatched >= len(self._open) - len(ended):
-                ended, self._unmatched = list(self._open), 0
+            ended = possible = [block] if block else []
+            if block is None or self._unmatched:
+                pid = os.getpid()  # a parent's other threads do not end their blocks here
+                others = [each for each in self._open if each.pid == pid and each is not block]
+                possible = possible or others
+                self._unmatched += block is None
+                if self._unmatched >= len(others):
+                    ended, self._unmatched = ended + others, 0
             values = [each.value for each in possible], [each.value for each in ended]
             for each in ended:
                 self._forget(each)
@@ -92,15 +109,13 @@ class Pairing(Generic[T]):
     def _find(self, caller: object) -> _Block[T] | None:
         if not self._open:
             return None
-        entered = {
-            each.function: each
-            for each in _ENTERED.get()
-            if each in self._open and each.caller == caller
-        }
+        own = [each for each in _ENTERED.get() if each in self._open and each.caller == caller]
+        entered = {each.function: each for each in own}
         for each in _stack():
-            if block := self._by_key.get(each) or entered.get(each):
+            if block := self._by_key.get(_exit_stack(each) or each) or entered.get(each):
                 return block
-        return self._by_key.get(caller)
+        bound = (each for each in reversed(own) if each.owns_thread)
+        return self._by_key.get(caller) or next(bound, None)
 
     def _forget(self, block: _Block[T]) -> None:
         del self._open[block]
@@ -119,6 +134,16 @@ def _stack() -> Iterator[FrameType]:
         if not str(frame.f_globals.get("__name__")).endswith(_MACHINERY):
             yield frame
         frame = frame.f_back
+
+
+def _exit_stack(frame: FrameType) -> object:
+    """The stack whose method runs in this frame, if any."""
+    owner = frame.f_locals.get("self") if frame.f_globals.get("__name__") == "contextlib" else None
+    return owner if isinstance(owner, (ExitStack, AsyncExitStack)) else None
+
+
+def _is_pool(frame: FrameType) -> bool:
+    return frame.f_globals.get("__name__") in ("concurrent.futures.thread", "multiprocessing.pool")
 
 
 def _passes_on(frame: FrameType) -> bool:

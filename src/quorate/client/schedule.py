@@ -21,6 +21,7 @@ from quorate.protocol import job_record
 COUNT_MAX: Final = 1_000
 """More occurrences of a cron expression than this are estimated instead of counted."""
 
+_HOUR_MS: Final = 3_600_000
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MS: Final = timedelta(milliseconds=1)
 _NICKNAMES: Final = {
@@ -140,7 +141,10 @@ def schedule_of(every_ms: float | None, cron: str | None, zone: str | ZoneInfo) 
         raise UsageError('give either every_ms=60_000 or cron="30 9 * * *"')
     if cron is not None:
         return Cron(cron, _zone(zone))
-    return Every(milliseconds("every_ms", every_ms), _zone(zone))
+    period_ms, rules = milliseconds("every_ms", every_ms), _zone(zone)
+    if period_ms > _HOUR_MS and str(rules) != "UTC":
+        raise UsageError('every_ms counts in UTC; for a local time of day, use cron="0 0 * * *"')
+    return Every(period_ms, rules)
 
 
 def _zone(zone: str | ZoneInfo) -> tzinfo:

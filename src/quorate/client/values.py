@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 from base64 import b64encode
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from enum import Enum
 from typing import Final, NamedTuple, Self
@@ -148,6 +149,21 @@ READ_ACL: Final = (AclEntry(Permission.READ, "world", "anyone"),)
 
 CREATOR_ACL: Final = (AclEntry(Permission.ALL, "auth", ""),)
 """All permissions for the caller's authenticated identities, none for others."""
+
+
+def acl_for_contenders(entries: Sequence[AclEntry]) -> list[AclEntry]:
+    """An ACL that lets those write who may contend at a path with these entries, and no others.
+
+    A client that may not see the hashes of users can name only itself.
+    """
+    found: list[AclEntry] = []
+    for entry in entries:
+        may_contend = entry.permissions & Permission.CREATE
+        if entry.scheme == "digest" and entry.id.endswith(":x"):
+            found += CREATOR_ACL if may_contend else ()
+        else:
+            found.append(entry._replace(permissions=Permission.ALL) if may_contend else entry)
+    return list(dict.fromkeys(found))
 
 
 # ---- events --------------------------------------------------------------------------------------

@@ -96,3 +96,13 @@ def test_foreign_data_is_not_overwritten(start, client):
     client.set(RECORD, b"mine")
     code, out, err = finish(start(ONCE, "echo ran"))
     assert (code, out, RECORD in err, client.get(RECORD).data) == (125, "", True, b"mine")
+
+
+def test_the_record_is_as_protected_as_its_path(start, client):
+    """Whoever could write it could run the command twice in a period."""
+    ann = quorate.AclEntry.digest("ann", "secret")
+    client.create("/protected", acl=[ann, *quorate.READ_ACL])
+    process = start("lock --once-per 1h --auth ann:secret /protected", "echo ran")
+    assert finish(process) == (0, "ran\n", "")
+    with pytest.raises(quorate.NoAuth):
+        client.set(f"/protected/{job_record.NAME}", b"")

@@ -96,6 +96,48 @@ def test_exits_that_match_no_block_end_them_only_together():
     assert guard.ended == [[], [2], [0, 1]]
 
 
+def test_an_exit_stack_may_be_closed_anywhere():
+    """Even inside another block of the same object."""
+    guard, stack = Numbered(), ExitStack()
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(stack.enter_context, guard).result()
+    with guard:
+        stack.close()
+    assert guard.ended == [[0], [1]]
+
+
+def test_two_functions_of_one_thread_may_share_a_block():
+    """Like ``setUp`` and ``tearDown``, while another thread has a block too."""
+
+    def start():
+        guard.__enter__()
+
+    def stop():
+        guard.__exit__()
+
+    guard = Numbered()
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(start).result()
+    start()
+    with pytest.raises(RecursionError):
+        start()
+    stop()
+    assert guard.ended == [[1]]
+
+
+def test_a_forked_child_does_not_wait_for_its_parents_blocks(monkeypatch):
+    """They never end in the child, and are no reason to refuse a block of its own."""
+    guard = Numbered()
+    with guard, monkeypatch.context() as child:
+        child.setattr("os.getpid", lambda: 0)
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(guard.__enter__).result()
+            pool.submit(guard.__exit__).result()
+        with guard:
+            pass
+    assert guard.ended == [[1], [2], [0]]
+
+
 def test_an_ended_block_keeps_no_variable_alive():
     """The context that remembers it may live as long as the thread."""
 

@@ -13,6 +13,7 @@ from quorate.cli.locking import periods, processes
 from quorate.client import Client, Contender, Hold, Lock, LockBusy, TimedOut
 from quorate.client.address import join
 from quorate.client.recipes.follow import get_or_none
+from quorate.client.values import acl_for_contenders
 from quorate.errors import QuorateError
 from quorate.protocol import job_record
 from quorate.protocol.job_record import JobRecord
@@ -103,7 +104,8 @@ class OncePer:
             raise Skipped(f"{self._record.last.by} has run the command in this period")
         async with client.transaction(under=hold) as change:
             if self._version is None:
-                change.create(self._path, job_record.encode(record))
+                acl = acl_for_contenders((await client.get_acl(hold.contender.parent)).entries)
+                change.create(self._path, job_record.encode(record), acl=acl)
             else:
                 change.set(self._path, job_record.encode(record), version=self._version)
         self._record, self._version = record, 0 if self._version is None else self._version + 1

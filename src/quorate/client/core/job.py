@@ -33,7 +33,7 @@ from quorate.client.core.participant import (
 )
 from quorate.client.errors import BadVersion, NodeExists, NoNode
 from quorate.client.schedule import Schedule
-from quorate.client.values import OPEN_ACL, AclEntry, Znode
+from quorate.client.values import OPEN_ACL, AclEntry, Znode, acl_for_contenders
 from quorate.errors import OutcomeUnknown, QuorateError
 from quorate.protocol import job_record
 from quorate.protocol.job_record import FAILED, INTERRUPTED, OK, RUNNING, JobRecord, Occurrence
@@ -339,7 +339,10 @@ class JobCore(Participant):
         at, data = self._at(job_record.NAME), job_record.encode(record)
         write: requests.Request[Any]
         if old is None:
-            write = requests.create(requests.create_part(at[0], data, self._acl), *at)
+            acl = self._acl
+            if acl is OPEN_ACL:  # whoever can write the record can repeat or skip runs
+                acl = acl_for_contenders((yield from ask(requests.get_acl(*self._at()))).entries)
+            write = requests.create(requests.create_part(at[0], data, acl), *at)
         else:
             write = requests.set_data(*at, data, old.version)
         (answer,) = yield [requests.Multi([guard.guard(), write] if guard else [write])]

@@ -43,7 +43,7 @@ class Blocks:
         blocks = [block for block in ended if block]
         interrupted = [block.interruption.end(error) for block in blocks]
         for block in blocks:
-            await _release(block, error)
+            await _release(block)
         # The release has checked the lease once more.
         if lost := next((block.lost for block in possible if block and block.lost), ""):
             reason = f"the hold on {self._path} was lost during its block: {lost}"
@@ -53,9 +53,9 @@ class Blocks:
                 error.add_note(reason)
 
 
-async def _release(block: _Block, error: BaseException | None) -> None:
+async def _release(block: _Block) -> None:
     hold, engine = block.hold, block.hold.engine
-    await block.interruption.wait_for_threads(error)
+    await block.interruption.wait_for_threads()
     if hold.lost:
         engine.abandon(hold.contender)
     else:

@@ -21,11 +21,12 @@ from quorate.client.errors import (
     TimedOutUnreachable,
     Unreachable,
 )
+from quorate.client.pairing import WORKS_FOR
 from quorate.client.recipes.blocks import Blocks
 from quorate.client.recipes.follow import read_queue
 from quorate.client.recipes.hold import Hold
 from quorate.client.values import Contender
-from quorate.errors import QuorateError
+from quorate.errors import QuorateError, UsageError
 from quorate.protocol import recipe_layout as layout
 
 if TYPE_CHECKING:
@@ -124,6 +125,9 @@ class Lock:
         self, timeout_ms: float | None, worker: object, *, wait: bool
     ) -> Hold | ContenderCore:
         """Return the hold, or the contender that did not get one."""
+        term = WORKS_FOR.get()
+        if term and term.is_at_work and (term.core, term.parent) == (self._engine.core, self.path):
+            raise UsageError(f"the job {self.path} holds its path; give the lock another one")
         due_ms = due(timeout_ms)
         if due_ms is None and not wait:  # the search after an unanswered create has no limit
             due_ms = now_ms() + 2 * self._engine.core.settings.request_timeout_ms
@@ -135,6 +139,8 @@ class Lock:
                     return contender
             except TimedOutUnreachable:
                 raise
+            except Unreachable as error:  # only without waiting, after ``request_timeout_ms``
+                raise TimedOutUnreachable(str(error)) from None
             except TimedOutBefore:
                 if not (wait or contender.was_blocked):
                     raise self._unanswered() from None
@@ -191,7 +197,7 @@ class IfFree:
     """
 
     def __init__(self, path: str, attempt: Callable[[object], Awaitable[MaybeHold]]) -> None:
-        self._attempt = attempt
+        self._path, self._attempt = path, attempt
         self._blocks = Blocks(path)
 
     def __call__(
@@ -202,7 +208,7 @@ class IfFree:
 
         @wraps(function)
         async def locked(*args: P.args, **kwargs: P.kwargs) -> T | None:
-            async with self as hold:
+            async with IfFree(self._path, self._attempt) as hold:  # a call from within skips too
                 return await checked_work(function(*args, **kwargs)) if hold else None
 
         return locked

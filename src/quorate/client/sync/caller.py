@@ -27,6 +27,8 @@ def checked_work(result: T) -> T:
 
 def check_decorated(function: object) -> None:
     """Check what a lock decorates: the body of a coroutine or generator would run without it."""
+    if isinstance(function, (classmethod, staticmethod)):
+        raise UsageError(f"put the lock below @{type(function).__name__}")
     if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
         raise UsageError(f"{function!r} is an `async def`; use a lock of quorate.connect")
     if not callable(function) or inspect.isgeneratorfunction(inspect.unwrap(function)):
@@ -47,5 +49,5 @@ class Interruption:
         """No error of the block is an interruption."""
         return False
 
-    def wait_for_threads(self, _error: BaseException | None) -> None:
+    def wait_for_threads(self) -> None:
         """A thread has ended its own work."""

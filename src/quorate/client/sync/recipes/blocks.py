@@ -44,7 +44,7 @@ class Blocks:
         blocks = [block for block in ended if block]
         interrupted = [block.interruption.end(error) for block in blocks]
         for block in blocks:
-            _release(block, error)
+            _release(block)
         # The release has checked the lease once more.
         if lost := next((block.lost for block in possible if block and block.lost), ""):
             reason = f"the hold on {self._path} was lost during its block: {lost}"
@@ -54,9 +54,9 @@ class Blocks:
                 error.add_note(reason)
 
 
-def _release(block: _Block, error: BaseException | None) -> None:
+def _release(block: _Block) -> None:
     hold, engine = block.hold, block.hold.engine
-    block.interruption.wait_for_threads(error)
+    block.interruption.wait_for_threads()
     if hold.lost:
         engine.abandon(hold.contender)
     else:

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from functools import partial
 from types import TracebackType
 from typing import Final, Self, get_args
+from weakref import WeakValueDictionary
 
 from quorate.client.clock import due, now_ms
 from quorate.client.core.agenda import Missed
@@ -24,6 +25,9 @@ from quorate.errors import UsageError
 
 ANSWER_MS: Final = 2_000
 """How long opening and closing wait for the service. The job goes on without its answer."""
+
+_WORKERS: Final[WeakValueDictionary[tuple[Engine, str], JobWorker]] = WeakValueDictionary()
+"""The latest of each client and path. A second job there would silently never run."""
 
 
 class Job:
@@ -60,12 +64,13 @@ class Job:
         """
         if self._engine.core.is_closing:
             raise ClientClosed("this client is closed")
-        former = self._worker
+        former = _WORKERS.get((self._engine, self.path))
         if former is not None and not former.is_inherited and not former.job.wants_out:
-            raise UsageError(f"the job {self.path} is open already")
+            raise UsageError(f"the job {self.path} is open already; give each job its own path")
         job = self._new_core(note=own_note(self._note))
         self._engine.until(job, lambda: False, due(0))  # raises unless the client is usable
         self._worker = JobWorker(self._engine, job, self._work)
+        _WORKERS[self._engine, self.path] = self._worker
         try:
             self._engine.detach(job)
             self._engine.until(job, partial(_is_decided, job), self._answer_due_ms())

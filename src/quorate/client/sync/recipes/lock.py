@@ -20,13 +20,14 @@ from quorate.client.errors import (
     TimedOutUnreachable,
     Unreachable,
 )
+from quorate.client.pairing import WORKS_FOR
 from quorate.client.sync.caller import check_decorated, checked_work, current
 from quorate.client.sync.engine import Engine
 from quorate.client.sync.recipes.blocks import Blocks
 from quorate.client.sync.recipes.follow import read_queue
 from quorate.client.sync.recipes.hold import Hold
 from quorate.client.values import Contender
-from quorate.errors import QuorateError
+from quorate.errors import QuorateError, UsageError
 from quorate.protocol import recipe_layout as layout
 
 if TYPE_CHECKING:
@@ -125,6 +126,9 @@ class Lock:
         self, timeout_ms: float | None, worker: object, *, wait: bool
     ) -> Hold | ContenderCore:
         """Return the hold, or the contender that did not get one."""
+        term = WORKS_FOR.get()
+        if term and term.is_at_work and (term.core, term.parent) == (self._engine.core, self.path):
+            raise UsageError(f"the job {self.path} holds its path; give the lock another one")
         due_ms = due(timeout_ms)
         if due_ms is None and not wait:  # the search after an unanswered create has no limit
             due_ms = now_ms() + 2 * self._engine.core.settings.request_timeout_ms
@@ -136,6 +140,8 @@ class Lock:
                     return contender
             except TimedOutUnreachable:
                 raise
+            except Unreachable as error:  # only without waiting, after ``request_timeout_ms``
+                raise TimedOutUnreachable(str(error)) from None
             except TimedOutBefore:
                 if not (wait or contender.was_blocked):
                     raise self._unanswered() from None
@@ -192,7 +198,7 @@ class IfFree:
     """
 
     def __init__(self, path: str, attempt: Callable[[object], MaybeHold]) -> None:
-        self._attempt = attempt
+        self._path, self._attempt = path, attempt
         self._blocks = Blocks(path)
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T | None]:
@@ -201,7 +207,7 @@ class IfFree:
 
         @wraps(function)
         def locked(*args: P.args, **kwargs: P.kwargs) -> T | None:
-            with self as hold:
+            with IfFree(self._path, self._attempt) as hold:  # a call from within skips too
                 return checked_work(function(*args, **kwargs)) if hold else None
 
         return locked
