@@ -163,6 +163,9 @@ def test_a_contender_behind_curators_queues_again_under_its_label():
     """Curator would wait for the first name, which waits for Curator."""
     for label, own in [(b"lock-", b"-lock-"), (b"latch-", b"-latch-"), (b"__READ__", b"-__WRIT__")]:
         contest = Contest().created().listed(CURATOR + label + b"0000000004")
+        while contest.opcodes()[:1] == [OpCode.EXISTS]:
+            contest.answer(ephemeral())
+        assert contest.asked
         while contest.opcodes()[0] in (OpCode.REMOVE_WATCHES, OpCode.DELETE):
             contest.answer()
         assert Reader(contest.asked[0].body).string().endswith(own)

@@ -1,25 +1,29 @@
 """Safety of barriers: compares what parties are told with what the tree has done to their znodes.
 
 A znode can be counted and deleted within one turn of a node, so the judge does not sample the tree.
-It hears of every change as a recursive watch would, from whichever node applies it first. It
+It hears of every change through a recursive watch, from whichever node applies it first. It
 identifies a znode by its first data, so it shares no code with the recipe.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import struct
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Final
 
 from quorate.client.core.groups import PartyCore
 from quorate.errors import OutcomeUnknown, QuorateError
+from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import EventType
 from quorate.simulation.client_process import ClientProcess
 from quorate.simulation.properties import safety
-from quorate.tree.acl import Acl
 from quorate.tree.tree import Tree
-from quorate.tree.watching import Watches
+from quorate.tree.watches import ClientWatches, Kind
+
+_EVENT: Final = struct.Struct(">iiqiii")
+"""Frame length, xid, zxid, error, type, state."""
 
 
 @dataclass(slots=True, eq=False)
@@ -45,23 +49,20 @@ class Party:
         return f"{self.process.name} at {self.core.parent} ({self.core.stage.value})"
 
 
-class _Tap(Watches):
-    """A node's watches, and a listener that hears of every change of a znode."""
+class _Listener:
+    """A ``Watcher`` without a connection."""
 
-    def __init__(self, watches: Watches, listen: Callable[[int, bytes, int], None]) -> None:
-        self.data, self.children, self.recursive = watches.data, watches.children, {b"/": None}
-        self._watches, self._listen = watches, listen
+    session = None  # only asked about znodes with an ACL
 
-    def add(self, table: Mapping[bytes, Any], path: bytes, watcher: Any) -> None:
-        self._watches.add(table, path, watcher)
+    def __init__(self, listen: Callable[[int, bytes, int], None]) -> None:
+        self._listen = listen
 
-    def fire(
-        self, table: Mapping[bytes, Any], event_type: int, path: bytes, zxid: int, acl: Acl
-    ) -> None:
-        if table is self.data:
-            self._listen(event_type, path, zxid)
-        if path in table or self._watches.recursive:
-            self._watches.fire(table, event_type, path, zxid, acl)
+    def notify(self, frame: bytes) -> None:
+        _, _, zxid, _, event_type, _ = _EVENT.unpack_from(frame)
+        self._listen(event_type, Reader(frame, _EVENT.size).string(), zxid)
+
+    def refuse_watch(self) -> None:
+        raise AssertionError("a node has refused its first watch")
 
 
 class BarrierJudge:
@@ -78,9 +79,9 @@ class BarrierJudge:
         self._heard: set[tuple[int, bytes, int]] = set()
         self._groups: dict[int, list[Party]] = {}  # by zxid, until they are checked
 
-    def listen_to(self, tree: Tree) -> None:
+    def listen_to(self, tree: Tree, watches: ClientWatches) -> None:
         """Follow the changes of one node's tree."""
-        tree.watches = _Tap(tree.watches, partial(self._on_change, tree))
+        watches.arm(Kind.RECURSIVE, b"/", _Listener(partial(self._on_change, tree)))
 
     def _on_change(self, tree: Tree, event_type: int, path: bytes, zxid: int) -> None:
         if (event_type, path, zxid) in self._heard:

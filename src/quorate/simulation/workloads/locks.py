@@ -109,7 +109,7 @@ class LocksWorkload:
             ),
             checkers=self._checkers,
         )
-        self._barriers.listen_to(server.service.tree)
+        self._barriers.listen_to(server.service.tree, server.service.watches)
         return server
 
     def on_turn(self, host: Host, turn: Any) -> None:
