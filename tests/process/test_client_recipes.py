@@ -356,6 +356,8 @@ async def test_ch_11_a_primary_is_elected_announced_and_replaced(ann, bob):
     await queued(ann, "/e", 2)
     await bob.delete(term.path)
     assert await anext(leaders) == (b"bob:80", (await terms.get()).fence)
+    await term.wait_over()  # her node may tell her later than his tells him
+    await queued(ann, "/e", 2)
     resign.set()
     assert term.fence < await second < await first
 

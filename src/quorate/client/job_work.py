@@ -75,7 +75,7 @@ class Worker(ABC):
         return self._run is not None and WORKS_FOR.get() is self._run.hold.contender
 
     @abstractmethod
-    def _complete(self, awaiting: Awaiting, loop: asyncio.AbstractEventLoop) -> Any:
+    def _complete(self, awaiting: Awaiting, loop: asyncio.AbstractEventLoop, /) -> Any:
         """In the run's thread: have a coroutine run, and return its result."""
 
     def _observe(self) -> None:

@@ -132,7 +132,8 @@ class JobCore(Participant):
         acl: Sequence[AclEntry] = OPEN_ACL,
     ) -> None:
         super().__init__(parent, "", root=root, note=note, acl=acl)
-        self.schedule, self.missed = schedule, missed
+        self.schedule = schedule
+        self.missed: Missed = missed
         self.running: Claim | None = None
         self.remarks: deque[str] = deque(maxlen=REMARKS_MAX)
         self.is_admitted = False
