@@ -65,8 +65,10 @@ class Operator:
     def add(self, node: int, role: MemberRole) -> None:
         """Start a machine and have it added."""
         if self._machines.hosts[node].joins:  # then it asks by itself
-            self._machines.hosts[node].joins_as = role
-            self._prepare(node, role is MemberRole.WITNESS)
+            is_witness = role is MemberRole.WITNESS
+            if self._witnesses.get(node, is_witness) == is_witness:
+                self._machines.hosts[node].joins_as = role
+                self._prepare(node, is_witness)
             return
         if self._prepare(node, role is MemberRole.WITNESS):
             self._ask(Change(add=(NewMember(node, role, self._machines.hosts[node].address),)))

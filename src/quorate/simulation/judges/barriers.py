@@ -11,6 +11,7 @@ import struct
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
+from types import SimpleNamespace
 from typing import Final
 
 from quorate.client.core.groups import PartyCore
@@ -52,9 +53,8 @@ class Party:
 class _Listener:
     """A ``Watcher`` without a connection."""
 
-    session = None  # only asked about znodes with an ACL
-
     def __init__(self, listen: Callable[[int, bytes, int], None]) -> None:
+        self.session = SimpleNamespace(identities=(("super", ""),))
         self._listen = listen
 
     def notify(self, frame: bytes) -> None:

@@ -214,8 +214,11 @@ class JobJudge:
         work, what = self._by_claim.get(_key(claimed)), f"the claim of {_show(claimed.due_ms)}"
         outcome = new.last.outcome if new.last and _key(new.last) == _key(claimed) else None
         if outcome in (OK, FAILED):
+            ended_ms = new.last and new.last.ended_ms
             is_true = work is not None and work.has_failed == (outcome == FAILED)
-            is_true &= (new.error != old.error) == (outcome == FAILED)
+            # Two failures can have the same date and text.
+            is_new = new.error != old.error or (new.error and new.error.date_ms == ended_ms)
+            is_true &= bool(is_new) if outcome == FAILED else new.error == old.error
             return None if is_true else f"{what} is wrongly recorded as {outcome}"
         if new.error == old.error:
             is_given_back = work is None and new.settled_ms < claimed.due_ms

@@ -231,6 +231,10 @@ class JobsWorkload(LocksWorkload):
 
     def judge(self) -> None:
         """Judge the whole run."""
+        if not self._has_gone_on and self._goes_on():  # a node that waits to join kept the run busy
+            end_us = self._world.now_us + self._scenario.calm_us
+            while not self.is_settled() and self._world.now_us < end_us:
+                self._world.run(100 * MS)
         self.the_job_goes_on()
 
     @liveness("documentation: jobs")
