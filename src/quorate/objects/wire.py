@@ -23,6 +23,7 @@ PARKED: Final = b"p"  # the name of the child that will hold the answer
 FAILED: Final = b"f"  # text: why the call had no effect
 INACTIVE: Final = b"i"  # the cluster does not run the class; text, if the node knows why
 WITHDRAWN: Final = b"w"
+LATER: Final = INACTIVE + b"~"  # text: why nothing happened; send the call again after a pause
 
 WITHDRAW: Final = b".withdraw"
 """In place of ``asked``: remove the token's call if it is still parked, else return its answer."""
