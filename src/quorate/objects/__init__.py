@@ -6,7 +6,7 @@ node registers a class or a client makes a handle.
 
 from quorate.errors import InvalidClass, NotYet, Refused
 from quorate.objects.context import monotonic_ms, now, random
-from quorate.objects.declare import Shared, command, query, upgrades, version
+from quorate.objects.declare import Shared, command, drops, query, upgrades, version
 
 __all__ = [
     "InvalidClass",
@@ -14,6 +14,7 @@ __all__ = [
     "Refused",
     "Shared",
     "command",
+    "drops",
     "monotonic_ms",
     "now",
     "query",

@@ -13,6 +13,7 @@ R = TypeVar("R")
 R_co = TypeVar("R_co", covariant=True)
 S = TypeVar("S")
 
+DROPS: Final = "__quorate_drops__"
 IS_QUERY: Final = "__quorate_is_query__"
 PREVIOUS: Final = "__quorate_previous__"
 VERSION: Final = "__quorate_version__"
@@ -79,6 +80,19 @@ def version(number: int) -> Callable[[type[S]], type[S]]:
 
     def mark(cls: type[S]) -> type[S]:
         setattr(cls, VERSION, number)
+        return cls
+
+    return mark
+
+
+def drops(*fields: str) -> Callable[[type[S]], type[S]]:
+    """Declare that a class has lost these fields, so that an upgrade may discard their values."""
+    names: tuple[object, ...] = fields
+    if not names or not all(isinstance(name, str) and name.isidentifier() for name in names):
+        raise InvalidClass('drops takes the names of the removed fields: @quorate.drops("price")')
+
+    def mark(cls: type[S]) -> type[S]:
+        setattr(cls, DROPS, tuple(dict.fromkeys((*vars(cls).get(DROPS, ()), *fields))))
         return cls
 
     return mark

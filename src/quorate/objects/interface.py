@@ -17,7 +17,7 @@ import msgspec
 from quorate.errors import CallFailed, InvalidClass, Refused, UsageError
 from quorate.objects import codec
 from quorate.objects.declare import IS_QUERY, Shared, unversioned
-from quorate.objects.wire import RAISED, RESULT
+from quorate.objects.wire import ANSWER_BYTES_MAX, RAISED, RESULT
 
 
 class Method:
@@ -37,6 +37,7 @@ class Method:
         self.signature = inspect.Signature(parameters)
         self.hints: dict[str, Any] = get_type_hints(function, include_extras=True)
         self._check()
+        self.fits_level_1 = True
         self._prefix = name.encode() + b" "
         self._positional = [each.name for each in parameters if each.kind != each.KEYWORD_ONLY]
         fields = [
@@ -105,6 +106,17 @@ class Method:
         is_array = b"\x90" <= body < b"\xa0" or body[:1] == b"\xdc"
         return msgspec.structs.asdict((self._by_position if is_array else self._by_name)(body))
 
+    def take(self, body: bytes) -> dict[str, Any]:
+        """Level 2: decode all arguments, with defaults; raises if they do not fit."""
+        return self.arguments(body)
+
+    def answer(self, value: Any, size_max: int) -> bytes:
+        """Level 2: the answer for a result; raises if it cannot be sent."""
+        answer = RESULT + codec.encode(self.prepare("return", value))
+        if len(answer) > size_max:
+            raise ValueError(f"the result has more than {size_max} bytes")
+        return answer
+
     def read(self, answer: bytes) -> Any:
         """Return the value in a final answer, or raise its error."""
         if answer[:1] == RESULT:
@@ -113,6 +125,20 @@ class Method:
             except msgspec.ValidationError:  # the annotation is wrong, but the command happened
                 return codec.decode(answer[1:])
         raise error_in(answer, self.title, inspect.unwrap(self.function).__globals__)
+
+
+def raised(error: BaseException, is_deliberate: bool) -> bytes:
+    """Level 2: the answer for an exception. Python's own messages vary, so they are left out."""
+    name = type(error).__name__
+    if is_deliberate or type(error) is KeyError:
+        for prepare in (codec.tagged, codec.ordered):
+            try:
+                body = codec.encode(prepare([name, list(error.args), vars(error)]))
+            except (*codec.UNFIT, AttributeError):
+                continue
+            if len(body) < ANSWER_BYTES_MAX:
+                return RAISED + body
+    return RAISED + codec.encode([name, None, {}])
 
 
 def error_in(answer: bytes, title: str, namespace: Mapping[str, Any]) -> Exception:

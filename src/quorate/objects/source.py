@@ -22,6 +22,7 @@ from quorate.objects import codec, context, declare
 
 UNKNOWN: Final = object()
 CONVERSION: Final = "upgrade"
+_MARKS: Final = (declare.upgrades, declare.version, declare.drops)  # they change no call
 
 
 class Unit:
@@ -53,7 +54,7 @@ class Unit:
         self.tree.decorator_list = [
             each
             for each in self.tree.decorator_list
-            if self.resolve(getattr(each, "func", each)) not in (declare.upgrades, declare.version)
+            if self.resolve(getattr(each, "func", each)) not in _MARKS
         ]
 
     def resolve(self, node: ast.AST) -> Any:

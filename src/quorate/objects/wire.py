@@ -24,6 +24,7 @@ FAILED: Final = b"f"  # text: why the call had no effect
 INACTIVE: Final = b"i"  # the cluster does not run the class; text, if the node knows why
 WITHDRAWN: Final = b"w"
 LATER: Final = INACTIVE + b"~"  # text: why nothing happened; send the call again after a pause
+UNSURE: Final = b"u"  # text: the command was applied, but this node cannot vouch for its answer
 
 WITHDRAW: Final = b".withdraw"
 """In place of ``asked``: remove the token's call if it is still parked, else return its answer."""
