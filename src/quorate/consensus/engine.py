@@ -197,10 +197,14 @@ class DiskSpace(NamedTuple):
 
 
 class SnapshotSaved(NamedTuple):
-    """Our own snapshot at ``meta.index`` is durable; the log before it may be compacted."""
+    """Our own snapshot at ``meta.index`` is durable; the log before it may be compacted.
+
+    The tail that is kept for lagging members has no entry before ``keep_from``.
+    """
 
     meta: SnapshotMeta
     size_bytes: int
+    keep_from: int = 0
 
 
 class SnapshotRead(NamedTuple):

@@ -56,6 +56,7 @@ def on_saved(state: EngineState, event: SnapshotSaved) -> None:
         to = state.log.compactable_to(
             to, keep_entries=settings.log_keep_entries, keep_bytes=settings.log_keep_bytes
         )
+        to = max(to, min(event.keep_from - 1, meta.index))
     if to > state.compacted_index:
         state.compact(to)
 

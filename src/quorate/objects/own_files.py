@@ -1,0 +1,273 @@
+"""The own files of a replicated class, and their fingerprint.
+
+They are the module of the class and whatever its import statements lead to, in the same top-level
+package or under the same directory. The standard library and installed libraries are not own; nor
+is quorate, except for the classes that it ships. Nothing is imported to find them.
+"""
+
+from __future__ import annotations
+
+import ast
+import importlib
+import importlib.util
+import pkgutil
+import sys
+import sysconfig
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from functools import lru_cache
+from hashlib import blake2b
+from importlib.machinery import ModuleSpec
+from pathlib import Path
+from types import ModuleType
+from typing import Any, Final, NamedTuple
+from weakref import WeakKeyDictionary
+
+from quorate.errors import InvalidClass
+
+SHIPPED: Final = "quorate.objects.shipped"
+MAIN_NAMES: Final = ("__main__", "__mp_main__")
+
+_BLOCKING: Final = "quorate.objects.blocking"
+_LIBRARY_FOLDERS: Final = frozenset({"site-packages", "dist-packages"})
+_TEXTS: Final[WeakKeyDictionary[ModuleType, tuple[object, bytes]]] = WeakKeyDictionary()
+
+
+class OwnFile(NamedTuple):
+    """One module: the name by which it is imported, its ``co_filename`` and its bytes."""
+
+    name: str
+    path: str
+    text: bytes
+    is_package: bool
+
+
+class Code(NamedTuple):
+    """The own files of a class.
+
+    Attributes:
+        fingerprint: 63 bits, of the name of the class and of the names and bytes of the files.
+        files: that of the class first, the others by name.
+        texts: the bytes by ``co_filename``.
+        modules: those of the files that are imported.
+        libraries: the top-level names that the files import from elsewhere.
+    """
+
+    fingerprint: int
+    files: tuple[OwnFile, ...]
+    texts: Mapping[str, bytes]
+    modules: tuple[ModuleType, ...]
+    libraries: frozenset[str]
+
+
+@lru_cache(maxsize=1024)
+def code_of(cls: type) -> Code:
+    """The own files of a class; a class from a kept copy has the fingerprint of its original.
+
+    Raises:
+        InvalidClass: the class has no source.
+    """
+    module = sys.modules.get(cls.__module__) or ModuleType(cls.__module__)
+    # A kept module knows its copy, which answers the same three questions.
+    project = getattr(module, "__quorate_copy__", None) or _Project(module)
+    first = project.file_of(module)
+    if first is None:
+        raise InvalidClass(
+            f"the source of {cls.__name__} cannot be read, so it cannot be checked; "
+            "define it in a .py file"
+        )
+    files, libraries = _closure(first, project.find)
+    found = [module, *(project.imported(file) for file in files)]
+    modules = tuple(dict.fromkeys(each for each in found if each is not None))
+    texts = {file.path: file.text for file in files}
+    return Code(fingerprint_of(cls.__qualname__, files), files, texts, modules, libraries)
+
+
+def fingerprint_of(qualname: str, files: Iterable[OwnFile]) -> int:
+    """The fingerprint of the class of this name in the first of these files."""
+    digest = blake2b(qualname.encode(), digest_size=8)
+    for file in files:
+        digest.update(f"\0{file.name} {len(file.text)}\0".encode() + file.text)
+    return int.from_bytes(digest.digest()) >> 1
+
+
+def _closure(
+    first: OwnFile, find: Callable[[str], OwnFile | None]
+) -> tuple[tuple[OwnFile, ...], frozenset[str]]:
+    found: dict[str, OwnFile | None] = {first.name: first}
+    files = [first]
+    for file in files:  # grows meanwhile
+        for imported in (file.name, *_imports(file.name, file.text, is_package=file.is_package)):
+            for name in with_parents(imported):
+                if name not in found:
+                    found[name] = other = find(name)
+                    files += [other] if other else []
+    tops = {name.partition(".")[0] for name in found}
+    own = {file.name.partition(".")[0] for file in files}
+    libraries = frozenset(tops - own - sys.stdlib_module_names - {"quorate"})
+    return (first, *sorted(files[1:])), libraries
+
+
+def with_parents(name: str) -> Iterator[str]:
+    """``a``, ``a.b`` and ``a.b.c`` for ``a.b.c``."""
+    parts = name.split(".")
+    return (".".join(parts[: count + 1]) for count in range(len(parts)))
+
+
+def absolute(name: str, level: int, importer: str, *, is_package: bool) -> str:
+    """The module that ``from <level dots><name> import`` means; empty if there is none."""
+    if not level:
+        return name
+    parts = importer.split(".")
+    kept = len(parts) + is_package - level
+    return ".".join([*parts[:kept], *filter(None, [name])]) if kept > 0 else ""
+
+
+@lru_cache(maxsize=4096)
+def _imports(name: str, text: bytes, *, is_package: bool) -> frozenset[str]:
+    """Every name in the import statements of a file that may be a module."""
+    try:
+        nodes = list(ast.walk(ast.parse(text)))
+    except (SyntaxError, ValueError):  # importing it fails, here as in a kept copy
+        return frozenset()
+    names: set[str] = set()
+    for node in nodes:
+        if isinstance(node, ast.Import):
+            names.update(alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            if base := absolute(node.module or "", node.level, name, is_package=is_package):
+                names.update(f"{base}.{alias.name}" for alias in node.names)
+        elif is_package and isinstance(node, ast.Assign) and _is_all(node.targets[0]):
+            # ``import *`` imports the modules that it lists.
+            listed = (each.value for each in ast.walk(node) if isinstance(each, ast.Constant))
+            names.update(f"{name}.{each}" for each in listed if isinstance(each, str))
+    if SHIPPED in names:
+        names.update(f"{SHIPPED}.{each.attr}" for each in nodes if isinstance(each, ast.Attribute))
+    return frozenset(names).union(*map(_shipped_homes, names))
+
+
+def _is_all(target: ast.expr) -> bool:
+    return isinstance(target, ast.Name) and target.id == "__all__"
+
+
+def _shipped_homes(name: str) -> list[str]:
+    """The modules that define what is imported from the package of the shipped classes."""
+    package, _, attribute = name.rpartition(".")
+    if package != SHIPPED:
+        return []
+    things = vars(importlib.import_module(SHIPPED)).items()
+    return [it.__module__ for key, it in things if attribute in (key, "*") and isinstance(it, type)]
+
+
+class _Project:
+    """The files around an imported module."""
+
+    def __init__(self, module: ModuleType) -> None:
+        name = _name_of(module)
+        self._top = name.partition(".")[0]
+        path = Path(getattr(module, "__file__", None) or ".").resolve()
+        depth = name.count(".") + hasattr(module, "__path__")
+        self._root = path.parents[depth] if depth < len(path.parents) else None
+        self._specs: dict[str, ModuleSpec | None] = {}
+
+    def file_of(self, module: ModuleType) -> OwnFile | None:
+        """The file of an imported module, as it was when it was first asked for."""
+        path, spec = getattr(module, "__file__", None), getattr(module, "__spec__", None)
+        known = _TEXTS.get(module)
+        if known is None or known[0] is not spec:  # a reload makes a new spec
+            text = _read(path, getattr(module, "__loader__", None))
+            if text is None:
+                return None
+            known = _TEXTS[module] = (spec, text)
+        return OwnFile(_name_of(module), str(path), known[1], hasattr(module, "__path__"))
+
+    def imported(self, file: OwnFile) -> ModuleType | None:
+        """The module of a file, if it is imported."""
+        module = sys.modules.get(file.name)
+        return module if getattr(module, "__file__", None) == file.path else None
+
+    def find(self, name: str) -> OwnFile | None:
+        """The file of a module, if it is an own one."""
+        if name.partition(".")[0] == "quorate" and not is_shipped(name):
+            return None
+        spec = self._spec(name)
+        if spec is None:
+            return None
+        if (module := sys.modules.get(name)) is not None:
+            file = self.file_of(module)
+            return file and file._replace(name=name)
+        text = _read(spec.origin, spec.loader)
+        is_package = spec.submodule_search_locations is not None
+        return None if text is None else OwnFile(name, str(spec.origin), text, is_package)
+
+    def _spec(self, name: str) -> ModuleSpec | None:
+        if name not in self._specs:
+            self._specs[name] = self._search(name) if "." in name else self._search_top(name)
+        return self._specs[name]
+
+    def _search(self, name: str) -> ModuleSpec | None:
+        parent = self._spec(name.rpartition(".")[0])
+        portions: list[str] = []
+        for folder in (parent and parent.submodule_search_locations) or ():
+            finder = pkgutil.get_importer(folder)
+            if spec := finder and finder.find_spec(name):
+                if spec.loader is not None:
+                    return spec
+                portions += spec.submodule_search_locations or ()
+        namespace = ModuleSpec(name, None)
+        namespace.submodule_search_locations = portions
+        return namespace if portions else None
+
+    def _search_top(self, name: str) -> ModuleSpec | None:
+        spec = None
+        with suppress(ImportError, ValueError):
+            spec = None if name in MAIN_NAMES else importlib.util.find_spec(name)
+        if spec is None or name in (self._top, "quorate"):
+            return spec
+        places = spec.submodule_search_locations or [str(spec.origin)] * spec.has_location
+        return spec if any(self._is_own(Path(each).resolve()) for each in places) else None
+
+    def _is_own(self, place: Path) -> bool:
+        """Whether another top-level module or package belongs to this project."""
+        if self._top == "quorate" or self._root is None or not place.is_relative_to(self._root):
+            return False
+        if not _LIBRARY_FOLDERS.isdisjoint(place.parts):
+            return False
+        if place.is_relative_to(Path(sysconfig.get_path("stdlib")).resolve()):
+            return False
+        return place.name not in _installed_in(place.parent)
+
+
+def is_shipped(name: str) -> bool:
+    """Whether this module of quorate can be an own file."""
+    return name == _BLOCKING or name.startswith(SHIPPED + ".")
+
+
+@lru_cache(maxsize=64)
+def _installed_in(folder: Path) -> frozenset[str]:
+    """What ``pip install --target`` has put into a folder."""
+    names: set[str] = set()
+    for record in folder.glob("*.dist-info/RECORD"):
+        with suppress(OSError):
+            lines = record.read_text(errors="replace").splitlines()
+            names.update(line.partition(",")[0].partition("/")[0] for line in lines)
+    return frozenset(names)
+
+
+def _name_of(module: ModuleType) -> str:
+    """The name by which a module is imported, also if it runs as the program."""
+    if module.__name__ not in MAIN_NAMES:
+        return module.__name__
+    spec = getattr(module, "__spec__", None)
+    return str(spec.name) if spec else Path(getattr(module, "__file__", None) or "").stem
+
+
+def _read(path: str | None, loader: Any) -> bytes | None:
+    """The source in a file or an archive, with the line ends of Unix."""
+    if not path or Path(path).suffix in (".pyc", ".so", ".pyd"):
+        return None
+    try:
+        data = loader.get_data(path) if hasattr(loader, "get_data") else Path(path).read_bytes()
+    except OSError:
+        return None
+    return bytes(data).replace(b"\r\n", b"\n")
