@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -18,11 +18,16 @@ from quorate.simulation.trial import WorkloadOf
 from quorate.simulation.units import format_duration, parse_duration_us
 from quorate.simulation.workloads.catalogue import workload_names
 
+if TYPE_CHECKING:
+    _IntType = click.ParamType[int]
+else:
+    _IntType = click.ParamType  # not generic in click 8.1
+
 Command = Callable[..., None]
 _RUN_OPTION_NAMES = ("nodes", "clients", "duration", "faults", "workload", "engine", "machine")
 
 
-class Duration(click.ParamType[int]):
+class Duration(_IntType):
     """Virtual time, in microseconds."""
 
     name = "duration"
