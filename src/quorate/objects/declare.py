@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Coroutine
-from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, cast, overload
+from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeVar, cast, overload
 
 from quorate.errors import InvalidClass
 
@@ -12,6 +12,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 R_co = TypeVar("R_co", covariant=True)
 S = TypeVar("S")
+S_co = TypeVar("S_co", covariant=True)
 
 DROPS: Final = "__quorate_drops__"
 IS_QUERY: Final = "__quorate_is_query__"
@@ -28,25 +29,31 @@ class Shared:
     __slots__ = ()
 
 
-class Declared(Protocol[P, R_co]):
-    """A command or query as type checkers see it: awaitable on a ``Shared``, otherwise plain."""
+class Declared(Generic[S_co, P, R_co]):
+    """A command or query as type checkers see it: awaitable on a ``Shared``, otherwise plain.
+
+    It carries its class, so that ``handle.call`` refuses the methods of others. That parameter is
+    declared covariant, or pyright would refuse every override.
+    """
 
     @overload
-    def __get__(self, it: None, owner: type[S], /) -> Callable[Concatenate[S, P], R_co]: ...
+    def __get__(self, it: None, owner: Any, /) -> Callable[Concatenate[S_co, P], R_co]: ...
     @overload
     def __get__(self, it: Shared, owner: Any, /) -> Callable[P, Coroutine[Any, Any, R_co]]: ...
     @overload
     def __get__(self, it: object, owner: Any, /) -> Callable[P, R_co]: ...
+    def __get__(self, it: object, owner: Any, /) -> Any:
+        raise NotImplementedError  # it has no instances: the decorators return the function
 
 
-def command(method: Callable[Concatenate[Any, P], R]) -> Declared[P, R]:
+def command(method: Callable[Concatenate[S, P], R]) -> Declared[S, P, R]:
     """Declare a method that changes the object. Every node runs it, in log order."""
-    return cast("Declared[P, R]", _mark(method, is_query=False))
+    return cast("Declared[S, P, R]", _mark(method, is_query=False))
 
 
-def query(method: Callable[Concatenate[Any, P], R]) -> Declared[P, R]:
+def query(method: Callable[Concatenate[S, P], R]) -> Declared[S, P, R]:
     """Declare a method that only reads. The caller's node runs it, without a log entry."""
-    return cast("Declared[P, R]", _mark(method, is_query=True))
+    return cast("Declared[S, P, R]", _mark(method, is_query=True))
 
 
 def _mark(method: object, *, is_query: bool) -> object:

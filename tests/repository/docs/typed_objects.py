@@ -51,6 +51,38 @@ class Plain:
         return str(amount)
 
 
+class LargerPlain(Plain):
+    pass
+
+
+class OtherPlain:
+    def add(self, amount: int) -> str:
+        return str(amount)
+
+
+class Orders:
+    @quorate.command
+    def take(self, item: str) -> int:
+        return len(item)
+
+
+async def methods_of_the_class_only(client: quorate.Client) -> None:
+    stock, plain = client.object("/stock", Stock), client.object("/plain", Plain)
+    await stock.call(Orders.take, "apple")  # type: ignore[arg-type]
+    await stock.call(Plain.add, 1)  # type: ignore[arg-type]
+    await stock.call(StockV2.total)  # type: ignore[arg-type]
+    await plain.call(OtherPlain.add, 1)  # type: ignore[arg-type]
+    await plain.call(Stock.total)  # type: ignore[arg-type]
+    await client.object("/stock", Stock).call(Orders.take, "apple")  # type: ignore[arg-type]
+    await client.object("/plain", Plain).call(OtherPlain.add, 1)  # type: ignore[arg-type]
+
+    newer = client.object("/stock", StockV2)
+    assert_type(await newer.call(StockV2.take, "apple"), int)
+    assert_type(await newer.call(Stock.take, "apple"), int)
+    assert_type(await client.object("/plain", LargerPlain).call(Plain.add, 1), str)
+    assert_type(await client.object("/plain", LargerPlain).call(LargerPlain.add, 1), str)
+
+
 async def awaited(client: quorate.Client) -> None:
     stock = client.object("/stock", SharedStock, reads="local")
     assert_type(await stock.take("apple", count=2), int)
