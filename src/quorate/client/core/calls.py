@@ -15,7 +15,7 @@ from typing import Final
 from quorate.client.core import requests
 from quorate.client.core.participant import RETRY_MS, TRANSIENT, Participant, Stage, Steps, ask
 from quorate.client.core.requests import Kind, Request
-from quorate.client.errors import NoNode
+from quorate.client.errors import NoAuth, NoNode
 from quorate.errors import OutcomeUnknown, QuorateError
 from quorate.objects.wire import FORGET, INACTIVE, PARKED, REQUEST_HEAD, WITHDRAW, WITHDRAWN
 from quorate.protocol.jute import encode_buffer
@@ -69,12 +69,15 @@ class ParkedCall(Participant):
 
     Attributes:
         answer: the final answer or WITHDRAWN, once ``was_granted``.
+        refusal: why it withdrew the call of its own accord: the caller may not read the answer.
     """
 
     def __init__(self, path: str, token: int, parked: bytes, *, root: str = "") -> None:
         super().__init__(path, "", root=root)
         self.answer = b""
+        self.refusal: NoAuth | None = None
         self.wants_out = not parked
+        self._is_removed = False
         self._token = token
         self._name = parked[1:].decode()
 
@@ -89,7 +92,8 @@ class ParkedCall(Participant):
             except QuorateError as error:
                 if self.wants_out or self.answer or isinstance(error, NoNode):
                     self._give_up("its session has ended, or its znode was deleted")
-                else:  # such as a new ACL
+                else:
+                    self.refusal = error if isinstance(error, NoAuth) else None
                     self.wants_out = True
         self._unwatch(keep=())
 
@@ -104,8 +108,10 @@ class ParkedCall(Participant):
             else:
                 self._finish(child.data)
         if not self.answer:
-            self._finish((yield from self._send(WITHDRAW)))
-        if self.answer != WITHDRAWN:
+            answer = yield from self._send(WITHDRAW)
+            self._is_removed = answer == WITHDRAWN
+            self._finish(answer)
+        if not self._is_removed:  # also if the service has put WITHDRAWN into the child
             yield from self._send(FORGET)
 
     def _send(self, asked: bytes) -> Steps[bytes]:

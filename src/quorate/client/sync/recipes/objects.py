@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Callable, Sequence
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, TypeVar, cast
@@ -13,8 +14,17 @@ from quorate.client.core import calls, requests
 from quorate.client.errors import NoNode, TimedOutBefore, Unsupported
 from quorate.client.sync.engine import Engine
 from quorate.client.values import OPEN_ACL, AclEntry
-from quorate.errors import CallFailed, DidNotHappen, QuorateError, UsageError
-from quorate.objects.wire import DESCRIBE, FAILED, INACTIVE, PARKED, RESULT, WITHDRAWN
+from quorate.errors import CallFailed, DidNotHappen, OutcomeUnknown, QuorateError, UsageError
+from quorate.objects.wire import (
+    DESCRIBE,
+    FAILED,
+    INACTIVE,
+    LATER,
+    PARKED,
+    RESULT,
+    UNSURE,
+    WITHDRAWN,
+)
 
 if TYPE_CHECKING:
     from quorate.client.sync.client import Client
@@ -28,6 +38,11 @@ ACTIVATION_MS: Final = 10_000
 """How long a call waits for a class that its node has, but the cluster does not run yet."""
 
 _POLL_MS: Final = 25
+_PAUSE_MIN_MS: Final = 25
+_PAUSE_MAX_MS: Final = 1_000
+_JITTER: Final = (
+    random.SystemRandom()
+)  # leaves the program's own sequence alone, and survives a fork
 
 
 class ObjectLink:
@@ -58,7 +73,7 @@ class ObjectLink:
     def command(self, name: bytes, asked: bytes) -> bytes:
         """Run a command, waiting while it is parked."""
         self._check_service()
-        engine, due_ms = self._engine, due(self._timeout_ms)
+        engine, due_ms, pause_ms = self._engine, due(self._timeout_ms), _PAUSE_MIN_MS
         while True:
             token = next(engine.core.call_tokens)
             request = calls.command(self._wire_path, self.path, name, asked, token, self._wire_acl)
@@ -80,24 +95,34 @@ class ObjectLink:
                 raise
             self._answer_bytes = max(len(answer), self._answer_bytes * 63 // 64)
             tag = answer[:1]
-            if tag == PARKED:
-                parked = calls.ParkedCall(self.path, token, answer, root=self._root)
-                engine.finish(parked, due_ms)
-                if parked.answer != WITHDRAWN:
-                    return parked.answer
-                if left(due_ms) == 0:
-                    raise TimedOutBefore(f"call {self.path}: still waiting after timeout_ms")
-            elif tag == INACTIVE:
-                self._wait_for_class(name, due_ms)
-            elif tag != calls.ANSWERS_FULL:
+            if tag == RESULT:
                 return answer
+            if tag == PARKED:
+                answer = self._wait_while_parked(token, answer, due_ms)
+                tag = answer[:1]
+            if tag == INACTIVE:
+                pause_ms = self._wait_for_turn(name, answer, pause_ms, due_ms)
+            elif tag == UNSURE:
+                raise OutcomeUnknown(f"call {self.path}: {answer[1:].decode(errors='replace')}")
+            elif tag not in (calls.ANSWERS_FULL, WITHDRAWN):
+                return answer
+
+    def _wait_while_parked(self, token: int, answer: bytes, due_ms: int | None) -> bytes:
+        """The final answer; WITHDRAWN if the call has to be sent again."""
+        parked = calls.ParkedCall(self.path, token, answer, root=self._root)
+        self._engine.finish(parked, due_ms)
+        if parked.refusal is not None and parked.answer[:1] in (WITHDRAWN, FAILED):
+            raise parked.refusal
+        if parked.answer == WITHDRAWN and left(due_ms) == 0:
+            raise TimedOutBefore(f"call {self.path}: still waiting after timeout_ms")
+        return parked.answer
 
     def query(self, name: bytes, asked: bytes) -> bytes:
         """Run a query."""
         self._check_service()
-        due_ms = due(self._timeout_ms)
+        due_ms, pause_ms = due(self._timeout_ms), _PAUSE_MIN_MS
         while (answer := self._ask(name, asked, due_ms))[:1] == INACTIVE:
-            self._wait_for_class(name, due_ms)
+            pause_ms = self._wait_for_turn(name, answer, pause_ms, due_ms)
         return answer
 
     def _ask(self, name: bytes, asked: bytes, due_ms: int | None) -> bytes:
@@ -112,6 +137,19 @@ class ObjectLink:
             if isinstance(answer, QuorateError):
                 raise answer
         return cast("bytes", answers[1])
+
+    def _wait_for_turn(self, name: bytes, answer: bytes, pause_ms: int, due_ms: int | None) -> int:
+        """Wait until a call that was not run may be sent again; return the next pause."""
+        if not answer.startswith(LATER):
+            self._wait_for_class(name, due_ms)
+            return pause_ms
+        next_ms = min(2 * pause_ms, _PAUSE_MAX_MS)
+        drawn_ms, left_ms = _JITTER.randint(next_ms // 2, next_ms), left(due_ms)
+        self._engine.sleep(drawn_ms if left_ms is None else min(drawn_ms, left_ms))
+        if left_ms is not None and (drawn_ms >= left_ms or left(due_ms) == 0):
+            reason = answer[len(LATER) :].decode(errors="replace")
+            raise TimedOutBefore(f"call {self.path}: not run within timeout_ms: {reason}")
+        return next_ms
 
     def _wait_for_class(self, name: bytes, due_ms: int | None) -> None:
         until_ms = now_ms() + ACTIVATION_MS
