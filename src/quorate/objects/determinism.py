@@ -1,25 +1,46 @@
 """Finds what would make replicas differ, as far as the source shows it (docs/objects.md).
 
 Names are resolved in their module, so aliases such as ``from time import time as t`` are seen.
-Types come from annotations and assignments only; digests catch what this misses.
+The findings are advice: a comment overrules them, and audits catch what they miss.
+
+Invariant: a class that an earlier release accepted has no finding.
 """
 
 from __future__ import annotations
 
 import ast
+import copy
 import dataclasses
 import inspect
 import re
+import sys
 from collections.abc import Iterator
+from contextlib import suppress
+from functools import cache, lru_cache
+from importlib import import_module
 from types import ModuleType
 from typing import Any, Final, TypeAlias
 
+from quorate.objects.set_order import Sets
 from quorate.objects.source import UNKNOWN, Source, Unit
 
 _Findings: TypeAlias = Iterator[tuple[Any, str]]
 
+ADVICE: Final = (
+    "if a finding is wrong, put the comment `# quorate: allow` on its line, "
+    "or on the line of its def or class"
+)
+_ALLOW: Final = re.compile(r"#\s*quorate:\s*allow\b")
+
+_OUTSIDE: Final = "changes state outside the object; use a field"
+_PURE: Final = re.compile(
+    r"sys\.(maxsize|maxunicode|float_info|intern)|time\.struct_time|pathlib\.(_local\.)?Pure.*"
+    r"|socket\.(inet_.*|[hn]to[hn][ls])|queue\.(Empty|Full)"
+)
+_PURE_WITH_ARGUMENTS: Final = {"time.strftime": 2, "time.asctime": 1, "random.Random": 1}
 _FORBIDDEN: Final = {
     r"time\.sleep": "would stop every node; raise quorate.NotYet(retry_ms=...)",
+    r"time\.(localtime|mktime|ctime)": "uses the time zone of one node; use time.gmtime(seconds)",
     r"time\.(?!gmtime|strptime).*|datetime\.date(time)?\.(now|utcnow|today)": (
         "reads the clock of one node; use quorate.now() or quorate.monotonic_ms()"
     ),
@@ -38,7 +59,6 @@ _FORBIDDEN: Final = {
         "is not needed: calls run one at a time, and wait with quorate.NotYet"
     ),
     r"functools\.(cache|lru_cache|cached_property)": "keeps state outside the fields",
-    r"builtins\.(KeyboardInterrupt|MemoryError|BaseException)": "would stop every node",
 }
 _MUTATORS: Final = frozenset(
     (
@@ -46,42 +66,118 @@ _MUTATORS: Final = frozenset(
         *("popleft", "popitem", "remove", "discard", "clear", "sort", "reverse"),
     )
 )
-_ORDER_FREE: Final = (sorted, set, frozenset, any, all, len, min, max, sum)
-_ORDER_KEEPING: Final = (list, tuple, iter, enumerate, zip, map, filter, dict, str, repr)
-_SET_OPERATORS: Final = (ast.BitOr, ast.BitAnd, ast.BitXor, ast.Sub)
-_SET_METHODS: Final = ("union", "intersection", "difference", "symmetric_difference")
-_SET_TYPE: Final = re.compile(r"(\w+\.)*(set|frozenset|\w*Set)\b(?<![a-z]Set)")
 
 
 def findings(source: Source, queries: set[str]) -> list[str]:
-    """One line for each finding: file, line, code, and what to do instead."""
+    """One line for each finding: file, line, code, and what to do instead; then ``ADVICE``."""
     found: dict[tuple[str, int, str], str] = {}
-    sets = _Sets(source)
+    sets = Sets(source)
     for unit in source.units:
-        here = [*_forbidden_names(unit)]
+        here, allowed = [*_forbidden_names(_with_imports(unit))], _allowed_lines(unit)
         for function in unit.functions():
             here += sets.leaks(function, unit)
             here += _writes(function, unit, source.cls, queries)
         for node, reason in here:
-            found.setdefault((unit.file, node.lineno, reason), ast.unparse(node)[:60])
-    return [
-        f"{file}:{line}: {code} {reason}" for (file, line, reason), code in sorted(found.items())
-    ]
+            if node.lineno not in allowed:
+                found.setdefault((unit.file, node.lineno, reason), ast.unparse(node)[:60])
+    lines = [f"{file}:{line}: {code} {why}" for (file, line, why), code in sorted(found.items())]
+    return [*lines, ADVICE] if lines else []
+
+
+def _allowed_lines(unit: Unit) -> set[int]:
+    """A comment covers its statement, the head of a block, or all of a def or class."""
+    marked = {number for number, line in unit.lines.items() if _ALLOW.search(line)}
+    allowed = set(marked)
+    for node in ast.walk(unit.tree) if marked else ():
+        if isinstance(node, ast.stmt):
+            first = min(each.lineno for each in (node, *getattr(node, "decorator_list", ())))
+            whole = head = range(first, (node.end_lineno or first) + 1)
+            if body := getattr(node, "body", None):
+                starts = (
+                    each.lineno for each in (body[0], *getattr(body[0], "decorator_list", ()))
+                )
+                head = range(first, max(node.lineno + 1, min(starts)))
+            elif isinstance(node, ast.Match):
+                head = range(first, node.cases[0].pattern.lineno)
+            if not marked.isdisjoint(head):
+                allowed.update(whole if isinstance(node, (ast.FunctionDef, ast.ClassDef)) else head)
+    return allowed
+
+
+def _imports(node: ast.AST) -> Iterator[tuple[str, str, str]]:
+    """For each name that a statement imports: the name, the module, and its attribute or ""."""
+    if isinstance(node, ast.Import):
+        for each in node.names:
+            top = each.name.partition(".")[0]
+            yield (each.asname, each.name, "") if each.asname else (top, top, "")
+    elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
+        for each in node.names:
+            yield each.asname or each.name, node.module, each.name
+
+
+def _with_imports(unit: Unit) -> Unit:
+    """The unit, which also resolves what its functions import from the standard library."""
+    wider = copy.copy(unit)
+    wider.namespace = dict(unit.namespace)
+    for node in ast.walk(unit.tree):
+        for name, module, attribute in _imports(node):
+            wider.namespace[name] = UNKNOWN
+            if module.partition(".")[0] in sys.stdlib_module_names:
+                with suppress(ImportError, AttributeError):
+                    found = import_module(module)
+                    wider.namespace[name] = getattr(found, attribute) if attribute else found
+    return wider
 
 
 def _forbidden_names(unit: Unit) -> _Findings:
+    harmless = set(_harmless(unit))
     for node in ast.walk(unit.tree):
-        if isinstance(node, (ast.Import, ast.ImportFrom)):
-            yield node, "hides a name from these checks; import it at the top of the module"
-        elif isinstance(node, ast.Global):
-            yield node, "changes state outside the object; use a field"
-        elif (found := unit.resolve(node)) is not UNKNOWN and not isinstance(found, ModuleType):
-            if isinstance(found, Iterator):
-                yield node, "changes state outside the object; use a field"
-            name = _full_name(found, node, unit).lstrip("_")
-            reasons = (why for pattern, why in _FORBIDDEN.items() if re.fullmatch(pattern, name))
-            if name != "sys.maxsize" and (reason := next(reasons, "")):
+        for name, module, attribute in _imports(node):
+            is_unseen = unit.namespace[name] is UNKNOWN  # else its uses are judged
+            if is_unseen and (reason := _why_forbidden(f"{module}.{attribute}")):
                 yield node, reason
+        if isinstance(node, ast.Global):
+            yield node, _OUTSIDE
+        elif node in harmless or (found := unit.resolve(node)) is UNKNOWN:
+            continue
+        elif isinstance(found, Iterator):
+            yield node, _OUTSIDE
+        elif not isinstance(found, ModuleType) and (
+            reason := _why_forbidden(_full_name(found, node, unit))
+        ):
+            yield node, reason
+
+
+def _why_forbidden(name: str) -> str:
+    reasons = (why for pattern, why in _FORBIDDEN.items() if re.fullmatch(pattern, name))
+    return "" if _PURE.fullmatch(name) else next(reasons, "")
+
+
+def _harmless(unit: Unit) -> Iterator[ast.AST]:
+    """The names that do no harm where they stand, whatever they are."""
+    methods = unit.functions() if isinstance(unit.tree, ast.ClassDef) else []
+    for node in ast.walk(unit.tree):
+        for field in ("annotation", "returns"):
+            yield from ast.walk(getattr(node, field, None) or ast.Pass())
+        if isinstance(node, ast.Call):
+            name = _full_name(unit.resolve(node.func), node.func, unit)
+            given = [each for each in node.args if getattr(each, "value", each) is not None]
+            if len(given) >= _PURE_WITH_ARGUMENTS.get(name, sys.maxsize):
+                yield node.func
+        elif isinstance(node, ast.FunctionDef):
+            inside = [each for each in ast.walk(node) if isinstance(each, ast.Name)]
+            bound = _bound_otherwise(node) | ({"hash", "id"} if node.name == "__hash__" else set())
+            yield from (each for each in inside if each.id in bound)
+            decorators = [getattr(each, "func", each) for each in node.decorator_list]
+            if node not in methods or staticmethod in map(unit.resolve, decorators):
+                yield from (each for each in decorators if unit.resolve(each) in (cache, lru_cache))
+
+
+def _bound_otherwise(function: ast.FunctionDef) -> set[str]:
+    """The local names that no assignment or parameter shows."""
+    binders = (ast.MatchAs, ast.MatchStar, ast.ExceptHandler, ast.FunctionDef)
+    nodes = (node for statement in function.body for node in ast.walk(statement))
+    return {node.name for node in nodes if isinstance(node, binders) and node.name}
 
 
 def _full_name(found: Any, node: ast.AST, unit: Unit) -> str:
@@ -89,10 +185,10 @@ def _full_name(found: Any, node: ast.AST, unit: Unit) -> str:
     if inspect.isroutine(found) or isinstance(found, type):
         owner = getattr(found, "__self__", None)
         module = getattr(found, "__module__", None) or getattr(owner, "__module__", "")
-        return f"{module}.{getattr(found, '__qualname__', '')}"
+        return f"{module}.{getattr(found, '__qualname__', '')}".lstrip("_")
     if isinstance(node, ast.Attribute) and inspect.ismodule(owner := unit.resolve(node.value)):
-        return f"{owner.__name__}.{node.attr}"
-    return f"{type(found).__module__}.{type(found).__name__}"
+        return f"{owner.__name__}.{node.attr}".lstrip("_")
+    return f"{type(found).__module__}.{type(found).__name__}".lstrip("_")
 
 
 def _writes(function: ast.FunctionDef, unit: Unit, cls: type, queries: set[str]) -> _Findings:
@@ -115,15 +211,15 @@ def _writes(function: ast.FunctionDef, unit: Unit, cls: type, queries: set[str])
         if isinstance(node, ast.Call) and inspect.isroutine(unit.resolve(node.func)):
             continue  # such as operator.add
         name = getattr(first, "attr", "")
-        is_global = isinstance(root, ast.Name) and (outer is not UNKNOWN or root.id == "cls")
+        is_global = isinstance(root, ast.Name) and (outer is not UNKNOWN or root.id == me == "cls")
         if is_global or outer is type or name == "__class__":
-            yield node, "changes state outside the object; use a field"
+            yield node, _OUTSIDE
         elif getattr(root, "id", None) != me:
             continue
+        elif first is getattr(node, "func", None) and inspect.isfunction(getattr(owner, name, 0)):
+            continue  # its own method, which is only named like one of a list
         elif is_own and function.name in queries:
             yield node, "changes the object in a query; make the method a command"
-        elif function.name == "__post_init__":
-            yield node, "would run again whenever the object is decoded; use a default"
         elif not _is_saved(owner, name, is_assigned=first is node):
             yield node, f"would not be saved; declare {name} as a field of each object"
 
@@ -135,97 +231,3 @@ def _is_saved(owner: Any, name: str, *, is_assigned: bool) -> bool:
     if dataclasses.is_dataclass(owner):
         return any(each.name == name for each in dataclasses.fields(owner))
     return is_assigned or type(member).__hash__ is not None
-
-
-class _Sets:
-    """Tracks which names (``x``, ``.x``) hold sets, or containers of sets (``.x[]``)."""
-
-    def __init__(self, source: Source) -> None:
-        self._known: set[str] = set()
-        for unit in source.units:
-            self._unit = unit
-            if isinstance(unit.tree, ast.ClassDef):
-                for node in unit.tree.body:
-                    if isinstance(node, ast.AnnAssign):
-                        self._annotate("." + _key(node.target), node.annotation)
-            self._learn(unit.tree)
-        self._attributes = {name for name in self._known if name.startswith(".")}
-
-    def _annotate(self, key: str, annotation: ast.expr | None) -> None:
-        if annotation is not None and _SET_TYPE.match(ast.unparse(annotation)):
-            self._known.add(key)
-        elif isinstance(annotation, ast.Subscript):
-            inner = annotation.slice
-            self._annotate(key + "[]", (getattr(inner, "elts", None) or [inner])[-1])
-
-    def _learn(self, tree: ast.AST) -> None:
-        for node in ast.walk(tree):
-            if isinstance(node, ast.arg):
-                self._annotate(node.arg, node.annotation)
-            elif isinstance(node, ast.AnnAssign):
-                self._annotate(_key(node.target), node.annotation)
-            elif isinstance(node, ast.Assign) and self._is_set(node.value):
-                self._known.update(filter(None, map(_key, node.targets)))
-            elif isinstance(node, (ast.For, ast.comprehension)):
-                method = getattr(node.iter, "func", None)
-                if isinstance(method, ast.Attribute) and method.attr in ("items", "values"):
-                    value = getattr(node.target, "elts", [node.target])[-1]
-                    if _key(method.value) + "[]" in self._known and _key(value):
-                        self._known.add(_key(value))
-
-    def _is_set(self, node: ast.expr) -> bool:
-        if isinstance(node, ast.BinOp) and isinstance(node.op, _SET_OPERATORS):
-            return any(
-                self._is_set(side) or ast.unparse(side).endswith((".keys()", ".items()"))
-                for side in (node.left, node.right)
-            )
-        if isinstance(node, ast.Call) and isinstance(method := node.func, ast.Attribute):
-            if method.attr in ("get", "pop", "setdefault"):
-                return _key(method.value) + "[]" in self._known
-            return method.attr in (*_SET_METHODS, "copy") and self._is_set(method.value)
-        if isinstance(node, ast.Call):
-            return self._unit.resolve(node.func) in (set, frozenset)
-        is_global = isinstance(self._unit.resolve(node), (set, frozenset))
-        return is_global or isinstance(node, (ast.Set, ast.SetComp)) or _key(node) in self._known
-
-    def leaks(self, function: ast.FunctionDef, unit: Unit) -> _Findings:
-        """The sets whose order this function observes."""
-        self._unit, self._known = unit, set(self._attributes)
-        self._learn(function)
-        harmless: set[ast.AST] = set()
-        for node in ast.walk(function):  # a call comes before its arguments
-            if self._ignores_order(node):
-                harmless.update(ast.iter_child_nodes(node))
-            elif node not in harmless:
-                for each in filter(self._is_set, self._iterated(node)):
-                    yield each, "is a set, whose order differs on every node; use sorted() on it"
-
-    def _ignores_order(self, node: ast.AST) -> bool:
-        if not isinstance(node, ast.Call):
-            return isinstance(node, ast.Set)
-        has_ties = any(each.arg == "key" for each in node.keywords)
-        return self._unit.resolve(node.func) in _ORDER_FREE and not has_ties
-
-    def _iterated(self, node: ast.AST) -> list[ast.expr]:
-        match node:
-            case ast.For():
-                return [node.iter]
-            case ast.ListComp() | ast.DictComp() | ast.GeneratorExp():
-                return [each.iter for each in node.generators]
-            case ast.Starred() | ast.FormattedValue() | ast.AugAssign(op=ast.Add()):
-                return [node.value]
-            case ast.Assign(targets=[ast.Tuple(elts=[_, _, *_])]):
-                return [node.value]
-            case ast.Call(func=ast.Attribute(attr="pop", value=value), args=[]):
-                return [value]
-            case ast.Call(func=ast.Attribute(attr="join" | "extend" | "fromkeys" | "format")):
-                return node.args
-            case ast.Call() if self._unit.resolve(node.func) in (*_ORDER_KEEPING, *_ORDER_FREE):
-                return node.args
-        return []
-
-
-def _key(node: ast.expr) -> str:
-    if isinstance(node, ast.Subscript):
-        return _key(node.value) + "[]"
-    return "." + node.attr if isinstance(node, ast.Attribute) else getattr(node, "id", "")

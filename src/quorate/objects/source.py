@@ -39,6 +39,7 @@ class Unit:
                 f"the source of {thing.__name__} cannot be read, so it cannot be checked; "
                 "define it in a .py file"
             ) from None
+        self.lines = dict(enumerate(lines, first))
         is_indented = lines[0][0].isspace()  # dedenting would change multi-line strings
         top: Any = ast.parse("if 1:\n" * is_indented + "".join(lines)).body[0]
         ast.increment_lineno(top, first - 1 - is_indented)

@@ -16,9 +16,12 @@ from quorate.errors import SettingsError
 from quorate.objects import blocking
 from quorate.objects.classes import ObjectClass, register
 from quorate.objects.context import Random
+from quorate.objects.declare import DROPS
+from quorate.objects.determinism import ADVICE, findings
 from quorate.objects.instance import Instance, pack_call
 from quorate.objects.interface import interface_of
 from quorate.objects.loading import load_classes
+from quorate.objects.source import Source
 from support.shop import Awkward, SharedStock, Stock
 
 Load = Callable[[str], ObjectClass]
@@ -50,6 +53,10 @@ def box(body: str) -> str:
     return BOX + indent(body, " " * 8) + "\n"
 
 
+def fingerprint_of(cls: type) -> int:
+    return Source(cls, with_conversion=False).fingerprint()
+
+
 @pytest.fixture
 def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
     monkeypatch.setattr(sys, "path", [*sys.path])
@@ -73,7 +80,15 @@ REFUSED = {
     "NotYet": ["time.sleep(1)", "threading.Lock()"],
     "every process": ["hash('a')"],
     "machine of one node": ["open('f')", "Path('f')", "socket.socket()", "os.environ['A']"],
-    "hides": ["import time", "eval('1')"],
+    "in the caller": ["import requests", "from os import getpid as pid\npid()"],
+    "clock": [
+        "from datetime import datetime as d\nd.now()",
+        "time.strftime('%Y')",
+        "time.asctime()",
+    ],
+    "time zone": ["time.localtime(id)"],
+    "differs": ["random.Random()", "random.Random(None)"],
+    "hides": ["eval('1')"],
     "outside the object": ["SEEN.append(1)", "global LIMIT", "next(IDS)", "type(self).n = 1"],
     "would not be saved": ["self.other = 1"],
     "is a set": [
@@ -118,6 +133,93 @@ return any(name for name in self.names), day, str(quorate.random().uuid())"""
     assert Instance.new(load(box(body))).command(pack_call(b"run \x80", 1, 1, 1))[:1] == b"r"
 
 
+def found_in(load: Load, text: str) -> list[str]:
+    """The findings for the class ``Part`` of this text."""
+    part = sys.modules[load(text + box("pass")).cls.__module__].Part
+    return findings(Source(part, with_conversion=True), {"look"})
+
+
+HARMLESS = [
+    "def run(self):\n    cls = {}\n    cls['a'] = 1",
+    "def run(self, at): return time.strftime('%Y', time.gmtime(at)), time.asctime(time.gmtime(at))",
+    "def run(self): return PurePosixPath('/a').parent",
+    "def __hash__(self): return hash(self.n)",
+    "def __init__(self): self.log = logging.getLogger('a')\ndef look(self): self.log.info('a')",
+    "def __post_init__(self): self.n += 1",
+    "def run(self): raise MemoryError from BaseException()",
+    "def run(self):\n    import json\n    from datetime import date\n    return date.min, json",
+    "def run(self): return square(2)",
+    "def run(self):\n    @functools.lru_cache(10)\n    def f(n): return n",
+    "@staticmethod\n@functools.cache\ndef f(n): return n",
+    "def run(self, seed): return random.Random(seed).random(), sys.float_info.max",
+    "def run(self, file: Path) -> Path: return file",
+    "def run(self, x):\n    match x:\n        case {'id': id}: return id",
+    "def look(self): return self.reverse()\ndef reverse(self): return 1",
+    "def run(self, names: set[str]):\n    names = sorted(names)\n    return list(names)",
+    "tags: list[str]\ndef run(self, other: Tagged): return list(self.tags)",
+    "def __init__(self): self.tags = [Tagged()]\ndef run(self): return list(self.tags)",
+    "tags: list[str]\ndef run(self, other): return Tagged(), list(other.tags)",
+]
+AROUND = """
+from pathlib import PurePosixPath
+@functools.lru_cache
+def square(n): return n * n
+class Tagged:
+    tags: set[str]
+class Part:
+"""
+
+
+@pytest.mark.parametrize("members", HARMLESS)
+def test_harmless_idioms_have_no_finding(load: Load, members: str) -> None:
+    """Each one resembles something that has."""
+    assert found_in(load, AROUND + indent(members, "    ")) == []
+
+
+def test_a_set_is_found_although_another_class_has_a_list_of_its_name(load: Load) -> None:
+    """Its own class knows what it is."""
+    text = "class Other:\n    tags: list[str]\nclass Part:\n    tags: set[str]\n"
+    found = found_in(load, text + "    def run(self): return Other(), list(self.tags)")
+    assert "self.tags is a set" in found[0]
+
+
+@pytest.mark.parametrize(
+    ("text", "lines"),
+    [
+        ("class Part:\n def a(self):\n  id(1)  #A\n  id(2)", [4]),
+        ("class Part:\n def a(self):\n  f(\n   id(1)\n  )  #A\n  id(2)", [6]),
+        ("class Part:\n def a(self):\n  if id(1):  #A\n   id(2)", [4]),
+        ("class Part:\n def a(self):  #A\n  id(1)\n def b(self):\n  id(2)", [5]),
+        ("class Part:\n @functools.cache\n def a(\n  self,\n ):  #A\n  id(1)", []),
+        ("class Part:\n @staticmethod  #A\n def a():\n  id(1)\n def b(self): id(2)", [5]),
+        ("class Part:  #A\n def a(self):\n  id(1)\n def b(self):\n  id(2)", []),
+    ],
+)
+def test_a_comment_overrules_findings(load: Load, text: str, lines: list[int]) -> None:
+    """Those of its statement, def or class, and no others."""
+    found = found_in(load, text.replace("#A", "# quorate: allow (it is only logged)"))
+    assert [int(each.split(":")[1]) - HEAD.count("\n") for each in found[:-1]] == lines
+    assert found[-1:] == [ADVICE] * bool(lines)
+
+
+def test_a_refusal_says_how_to_overrule_it(load: Load) -> None:
+    """And the comment does not change the fingerprint that a release has stored."""
+    with pytest.raises(quorate.InvalidClass, match="# quorate: allow"):
+        load(box("hash(1)"))
+    plain, allowed = load(box("pass")).cls, load(box("pass  # quorate: allow")).cls
+    assert fingerprint_of(plain) == fingerprint_of(allowed)
+
+
+def test_drops_names_the_fields_that_a_class_has_lost(load: Load) -> None:
+    """It adds up, and is no part of the fingerprint."""
+    cls = load("@quorate.drops('a')\n@quorate.drops('b', 'a')" + box("pass")).cls
+    assert vars(cls)[DROPS] == ("b", "a")
+    assert fingerprint_of(cls) == fingerprint_of(load(box("pass")).cls)
+    for wrong in [(), (cls,), ("a, b",)]:
+        with pytest.raises(quorate.InvalidClass, match="names of the removed fields"):
+            quorate.drops(*wrong)
+
+
 @pytest.mark.parametrize(
     ("member", "words"),
     [
@@ -130,7 +232,8 @@ return any(name for name in self.names), day, str(quorate.random().uuid())"""
         ("size: int = 0.5", "Box.size has a value"),
         ("size: int", "give every field a default"),
         ("at: float = field(default_factory=time.time)", "clock"),
-        ("n: int = 0\ndef __post_init__(self): self.n += 1", "whenever the object is decoded"),
+        ("@functools.cache\ndef size(self): pass", "keeps state outside"),
+        ("@classmethod\ndef count(cls): cls.n = 1", "outside the object"),
         ("n: int = 0\n@quorate.query\ndef get(self): self.n += 1", "in a query"),
         ("async def wait(self): pass", "plain def"),
         ("def put(self, *items): pass", "items must be"),
