@@ -1,0 +1,18 @@
+"""The values in replicated objects: their exact encoding, their check, and their conversion.
+
+layout      the entry points
+format      the bytes of a state; ``writer`` and ``reader`` make and read them
+leaves      immutable values of the standard library
+factories   the factories of defaultdicts
+records     the user's classes; ``syntax`` reads their source
+specs       annotations, in the form in which they are checked
+tracker     checks annotations, and afterwards each change
+shown       the plain msgpack that ``get`` returns; ``given`` reads it for ``set``
+conversion  fits a stored state to other code; ``lineage`` decides whether ``upgrade`` runs
+"""
+
+from quorate.objects.values.format import Unfit
+from quorate.objects.values.layout import Layout, Packer, plain
+from quorate.objects.values.tracker import Tracker
+
+__all__ = ["Layout", "Packer", "Tracker", "Unfit", "plain"]

@@ -1,0 +1,89 @@
+"""The encoding of a state, which describes itself and depends on no annotation.
+
+A *base* is a msgpack map of the object's attributes. Inside it:
+
+    None, bool, int, float, str, bytes    themselves
+    a dict with only such keys            a map
+    a mutable value that occurred before  extension 0: its number in order of occurrence, u32
+    anything else                         an array that begins with a tag
+
+A tag from ``FIRST_FORM`` on names a *form*. The forms are listed under the key ``FORMS``:
+
+    [RECORD or NAMED_TUPLE, class, attribute names]    the array has the attributes' values
+    [MEMBER, class, member names, plain value]         the array has nothing more
+
+Invariant: removing or reordering values never makes a base longer, except by the width of tags
+beyond ``NARROW_FORMS``. The tracker relies on it.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, OrderedDict, defaultdict, deque
+from typing import Any, Final
+
+from msgspec import msgpack
+
+encode: Final = msgpack.encode
+decode: Final = msgpack.decode
+
+DEPTH_MAX: Final = 64
+
+SCALARS: Final = frozenset({type(None), bool, int, float, str, bytes})
+MAPPINGS: Final = frozenset({dict, defaultdict, Counter, OrderedDict})
+COLLECTIONS: Final = frozenset({list, tuple, set, frozenset, deque})
+
+LIST, TUPLE, SET, FROZENSET, DEQUE, BYTEARRAY, DICT, DEFAULTDICT, COUNTER, ORDERED = range(10)
+LOGGER: Final = 10
+FIRST_LEAF: Final = 11
+FIRST_FORM: Final = 40
+NARROW_FORMS: Final = 128 - FIRST_FORM
+TAGS: Final[dict[type, int]] = {
+    list: LIST, tuple: TUPLE, set: SET, frozenset: FROZENSET, deque: DEQUE,
+    dict: DICT, defaultdict: DEFAULTDICT, Counter: COUNTER, OrderedDict: ORDERED,
+}
+
+RECORD, NAMED_TUPLE, MEMBER = range(3)
+
+FORMS: Final = 0
+UNTYPED: Final = 1
+"""This key marks the base of a plain class if it has values that such a class shows otherwise."""
+
+TOO_DEEP: Final = f"is nested too deeply: more than {DEPTH_MAX} levels"
+MISFIT: Final = "has a value that does not fit its annotation"
+
+
+class Unfit(Exception):
+    """A value cannot be held. The text is for the caller, and the same on every node.
+
+    Attributes:
+        place: such as ``Stock.left[]``.
+        size_bytes: if the size is the reason, at least how large the encoding is; else 0.
+    """
+
+    def __init__(self, reason: str, place: str = "", size_bytes: int = 0) -> None:
+        super().__init__(reason)
+        self.reason, self.place, self.size_bytes = reason, place, size_bytes
+
+    def __str__(self) -> str:
+        return f"{self.place} {self.reason}".strip()
+
+    def under(self, step: str) -> Unfit:
+        """Put a step before the place. A size has no place but the whole."""
+        if not self.size_bytes:
+            self.place = step + self.place
+        return self
+
+
+def too_large(size_bytes: int, size_max: int, place: str) -> Unfit:
+    """The refusal of a size."""
+    return Unfit(f"would be larger than {size_max:,} bytes", place, size_bytes)
+
+
+def parsed(data: bytes, place: str) -> Any:
+    """Decode msgpack of any origin."""
+    try:
+        return decode(data)
+    except RecursionError:
+        raise Unfit(TOO_DEEP, place) from None
+    except Exception:
+        raise Unfit("is not valid msgpack", place) from None

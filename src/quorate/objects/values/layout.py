@@ -1,0 +1,179 @@
+"""The entry points: all that is done with the state of a class, or with an argument."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from enum import Enum
+from hashlib import blake2b
+from types import ModuleType
+from typing import Any, Final
+
+from quorate.errors import InvalidClass
+from quorate.objects.declare import version_of
+from quorate.objects.values import format as f
+from quorate.objects.values.format import SCALARS, Unfit, encode
+from quorate.objects.values.reader import Reader
+from quorate.objects.values.records import Catalog, Record, is_standard, kind_of
+from quorate.objects.values.shown import EXACT, Entangled, Shower
+from quorate.objects.values.specs import ANY, Builder
+from quorate.objects.values.tracker import Seat, Tracker
+from quorate.objects.values.writer import Writer, plain_value
+
+_BYTES_MAX: Final = 1 << 24
+"""Bounds the work where the caller gives no limit."""
+
+
+class Layout:
+    """The state of one class. It does not change, and may be shared by threads.
+
+    Args:
+        cls: the class.
+        name: its name in messages.
+        modules: its own files. Other classes are held only if an annotation names them.
+        previous: the layout of the class that it ``@upgrades``.
+
+    Attributes:
+        shape: 63 bits of the declared version, and the fields and annotations at every depth.
+        records: the classes whose instances may be in the state, without enums.
+
+    Raises:
+        InvalidClass: an annotation can never be held.
+    """
+
+    def __init__(
+        self, cls: type, name: str, modules: Sequence[ModuleType], previous: Layout | None = None
+    ) -> None:
+        if kind_of(cls) != f.RECORD:
+            raise InvalidClass(f"{name} has state outside __dict__; make it a dataclass")
+        self.cls, self.name, self.previous, self.version = cls, name, previous, version_of(cls)
+        self.catalog = Catalog(modules)
+        self.record = self.catalog.add(cls)
+        self.spec = Builder(self.catalog).root(cls, name, cls.__name__)
+        self._seat = Seat(self.spec, 1, self.record, None)
+        every = self.catalog.by_class
+        self.records: Sequence[type] = [it for it in every if not issubclass(it, Enum)]
+        described = [self._described(it) for _, it in sorted(self.catalog.by_name.items())]
+        digest = blake2b(encode([self.version, described]), digest_size=8).digest()
+        self.shape = int.from_bytes(digest) >> 1
+        self._is_flat = not self.record.slots and self.record.has_dict
+        self._scalars = {k: it.types & SCALARS for k, it in self.record.specs.items()}
+
+    def _described(self, record: Record) -> Any:
+        if record.kind == f.MEMBER:
+            members = {} if is_standard(record.cls) else record.cls.__members__
+            return [record.name, [[k, plain_value(it)] for k, it in sorted(members.items())]]
+        bases = [self.catalog.by_class.get(base) for base in record.cls.__mro__[1:]]
+        return [
+            *(record.name, record.kind, [base.name for base in bases if base]),
+            [[name, record.specs.get(name, ANY).words(self.catalog)] for name in record.fields],
+            sorted(record.attributes.difference(record.fields)),
+        ]
+
+    def _has_only_scalars(self, state: dict[Any, Any]) -> bool:
+        """Whether these attributes are a base as they are."""
+        if self.record.is_plain:
+            return all(type(k) is str and type(it) in SCALARS for k, it in state.items())
+        if tuple(state) != self.record.fields:
+            return False
+        scalars = self._scalars
+        for name, value in state.items():  # noqa: SIM110 (twice as fast)
+            if type(value) not in scalars[name]:
+                return False
+        return True
+
+    def save(self, it: Any, size_max: int) -> tuple[bytes, Tracker]:
+        """Encode a state exactly, with the same bytes on every node.
+
+        Raises:
+            Unfit: it would not come back as it is, breaks an annotation, or is too large.
+        """
+        if type(it) is not self.cls:
+            raise Unfit("has become an instance of another class", self.name)
+        if self._is_flat and len(state := it.__dict__) < 32 and self._has_only_scalars(state):
+            try:
+                if len(base := encode(state)) <= size_max:
+                    return base, Tracker(self.catalog, it, self._seat)
+            except (OverflowError, UnicodeError):
+                pass  # the writer names the place
+        writer = Writer(self.catalog, size_max)
+        base = writer.base(it, self.record, self.name)
+        tracker = Tracker(self.catalog, it)
+        tracker.start(self.spec, self.name, writer.forms, writer)
+        if writer.is_delicate:
+            self._check_keys(base)
+        return base, tracker
+
+    def _check_keys(self, base: bytes) -> None:
+        """Only a trial shows whether the user's own ``__hash__`` works while a state is read."""
+        try:
+            again = Reader(self.catalog).base(f.decode(base), self.record, self.name)
+            if Writer(self.catalog, len(base)).base(again, self.record, self.name) == base:
+                return
+        except Unfit:
+            pass
+        raise Unfit("has keys that would not come back; use frozen dataclasses", self.name)
+
+    def load(self, base: bytes) -> tuple[Any, Tracker]:
+        """A new object for a base of this shape. No constructor runs.
+
+        Raises:
+            Unfit: this code cannot hold the state.
+        """
+        tree = f.parsed(base, self.name)
+        if self._is_flat and type(tree) is dict and self._has_only_scalars(tree):
+            it: Any = object.__new__(self.cls)
+            it.__dict__.update(tree)
+            return it, Tracker(self.catalog, it, self._seat)
+        reader = Reader(self.catalog)
+        it = reader.base(tree, self.record, self.name)
+        if reader.has_keyed_records or len(reader.forms) > f.NARROW_FORMS:
+            return it, self.save(it, _BYTES_MAX)[1]  # only the writer can judge these
+        tracker = Tracker(self.catalog, it)
+        tracker.start(self.spec, self.name, reader.forms)
+        return it, tracker
+
+    def shown(self, it: Any) -> bytes:
+        """A state that ``save`` accepts, as plain msgpack."""
+        try:
+            return encode(Shower(self.catalog, is_untyped=self.record.is_plain).show(it, self.spec))
+        except Entangled:
+            return encode({EXACT: self.save(it, _BYTES_MAX)[0]})
+
+
+def plain(base: bytes) -> bytes:
+    """Like ``Layout.shown`` but without any class, and so without remarks on types."""
+    catalog = Catalog(())
+    reader = Reader(catalog, as_views=True)
+    view = reader.base(f.parsed(base, "the state"), None, "the state")
+    try:
+        return encode(Shower(catalog, is_untyped=reader.is_untyped).show(view, None))
+    except Entangled:
+        return encode({EXACT: base})
+
+
+class Packer:
+    """Encodes the values of one annotation exactly: an argument, or a result.
+
+    Raises:
+        InvalidClass: the annotation can never be held.
+    """
+
+    def __init__(self, hint: Any, where: str, modules: Sequence[ModuleType]) -> None:
+        self._where, self._catalog = where, Catalog(modules)
+        self._spec = Builder(self._catalog).root(hint, where)
+
+    def pack(self, value: Any, size_max: int) -> bytes:
+        """Encode a value. Raises Unfit."""
+        data = Writer(self._catalog, size_max).packed(value, self._where)
+        self._check(value)
+        return data
+
+    def unpack(self, data: bytes) -> Any:
+        """Decode a value from anyone, and check it against the annotation. Raises Unfit."""
+        value = Reader(self._catalog, is_argument=True).packed(data, self._where)
+        self._check(value)
+        return value
+
+    def _check(self, value: Any) -> None:
+        if type(value) not in self._spec.types:
+            Tracker(self._catalog, value).start(self._spec, self._where, ())

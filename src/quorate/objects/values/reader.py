@@ -1,0 +1,279 @@
+"""Decodes what the writer encoded. The input may come from anyone."""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import repeat
+from typing import Any, Final
+
+from msgspec.msgpack import Ext
+
+from quorate.objects.values import format as f
+from quorate.objects.values.factories import BUILT_IN, Template
+from quorate.objects.values.format import DEPTH_MAX, SCALARS, TOO_DEEP, Unfit
+from quorate.objects.values.leaves import LEAF_BY_TAG
+from quorate.objects.values.records import ABSENT, Catalog, Record, member_form
+
+_MAPPINGS: Final[dict[int, Callable[[], Any]]] = {
+    f.DICT: dict,
+    f.DEFAULTDICT: defaultdict,
+    f.COUNTER: Counter,
+    f.ORDERED: OrderedDict,
+}
+_MANY: Final = 8
+
+
+class View:
+    """A stored instance without its class: the stored fields are its attributes."""
+
+    __slots__ = ("__dict__", "__quorate_form__")
+    __quorate_form__: tuple[int, str]
+
+    def __init__(self, kind: int, name: str) -> None:
+        self.__quorate_form__ = kind, name
+
+    def __repr__(self) -> str:
+        return f"<stored {self.__quorate_form__[1]}>"
+
+    def __getitem__(self, index: Any) -> Any:
+        if self.__quorate_form__[0] != f.NAMED_TUPLE:
+            raise TypeError(f"{self!r} is not a tuple")
+        return tuple(vars(self).values())[index]
+
+
+class StoredMember:
+    """A stored member of an enum without its class."""
+
+    __slots__ = ("enum", "name", "names", "value")
+
+    def __init__(self, enum: str, names: Sequence[str], value: Any) -> None:
+        self.enum, self.names, self.name = enum, tuple(names), "|".join(names)
+        self.value = tuple(value) if type(value) is list else value
+
+    def __repr__(self) -> str:
+        return f"<stored {self.enum}.{self.name}>"
+
+
+class StoredFactory:
+    """The factory of a defaultdict that is a class of other code."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+
+    def __call__(self) -> Any:
+        raise Unfit(f"the class {self.name} is gone")
+
+
+class Reader:
+    """Reads one value.
+
+    Args:
+        catalog: the classes that may be constructed.
+        as_views: construct none, but give stand-ins.
+        is_argument: refuse loggers, since naming one creates it for ever.
+    """
+
+    def __init__(self, catalog: Catalog, *, as_views: bool = False, is_argument: bool = False):
+        self._catalog, self._as_views, self._is_argument = catalog, as_views, is_argument
+        self._numbered: list[Any] = []
+        self._forms: list[tuple[Any, Any, Any]] = []
+        self._unfilled: list[tuple[Any, list[Any]]] = []
+        self._depth = 1
+        self.forms: list[Any] = []
+        self.is_untyped = self.has_keyed_records = False
+
+    def base(self, tree: Any, record: Record | None, place: str) -> Any:
+        """The object for a parsed base."""
+        return self._guarded(place, self._root, tree, record)
+
+    def packed(self, data: bytes, place: str = "") -> Any:
+        """Inverse of ``Writer.packed``."""
+        return self._guarded(place, self._packed, f.parsed(data, place))
+
+    def _guarded(self, place: str, read: Callable[..., Any], *arguments: Any) -> Any:
+        try:
+            found = read(*arguments)
+            # A key has its hash only when all that it refers to is complete.
+            for container, items in self._unfilled:
+                self._note_keys(items if type(container) is set else items[::2])
+                if type(container) is set:
+                    container.update(items)
+                else:
+                    for key, value in zip(items[::2], items[1::2], strict=True):
+                        container[key] = value
+        except Unfit as error:
+            raise error.under(place) from None
+        except Exception as error:
+            raise Unfit("cannot be decoded", place) from error
+        return found
+
+    def _note_keys(self, keys: list[Any]) -> None:
+        while keys and not self.has_keyed_records:
+            kinds = set(map(type, keys)) - SCALARS
+            records = filter(None, map(self._catalog.by_class.get, kinds))
+            self.has_keyed_records = any(record.kind != f.MEMBER for record in records)
+            keys = [each for key in keys if type(key) is tuple for each in key] if kinds else []
+
+    def _root(self, tree: dict[Any, Any], record: Record | None) -> Any:
+        self._read_forms(tree.pop(f.FORMS, ()))
+        self.is_untyped = tree.pop(f.UNTYPED, ABSENT) is not ABSENT
+        if record is not None:
+            record.check(tuple(tree))
+        return self._instance((f.RECORD, record or "", tuple(tree)), list(tree.values()), 1)
+
+    def _packed(self, tree: Any) -> Any:
+        if type(tree) is not list:
+            raise TypeError
+        self._read_forms(tree[1:])
+        return self._value(tree[0], self._depth)
+
+    def _read_forms(self, table: Sequence[Any]) -> None:
+        for kind, name, names, *value in table:
+            names = tuple(names)
+            if self._as_views:
+                member = kind == f.MEMBER and StoredMember(name, names, *value)
+                self._forms.append((kind, name, member or names))
+                continue
+            record = self._record(name)
+            if record.kind != kind or (kind == f.NAMED_TUPLE and names != record.fields):
+                raise Unfit(f"has a {record.name} of another kind than in this code")
+            if kind != f.MEMBER:
+                record.check(names)
+            elif (names := record.member(names, *value)) is ABSENT:
+                raise Unfit(f"has a member of {record.name} that this code lacks")
+            self._forms.append((kind, record, names))
+            self.forms.append(member_form(record, names) if kind == f.MEMBER else (record, names))
+
+    def _record(self, name: str) -> Record:
+        if name not in self._catalog.by_name:
+            raise Unfit(f"has an instance of {name[:100]}, a class that this code lacks")
+        return self._catalog.by_name[name]
+
+    def _value(self, tree: Any, depth: int) -> Any:
+        kind = type(tree)
+        if kind in SCALARS:
+            return tree
+        if kind is Ext:
+            return self._numbered[int.from_bytes(tree.data)]
+        if kind is dict:
+            self._numbered.append(tree)
+            return self._fill_map(tree, tree, depth)
+        tag, *rest = tree
+        if tag >= f.FIRST_FORM:
+            form = self._forms[tag - f.FIRST_FORM]
+            return form[2] if form[0] == f.MEMBER else self._instance(form, rest, depth)
+        if tag >= f.FIRST_LEAF:
+            return LEAF_BY_TAG[tag].build(*rest)
+        if tag == f.LOGGER and not self._is_argument:
+            return logging.getLogger(self._catalog.logger_name(*rest))
+        if tag == f.BYTEARRAY:
+            self._numbered.append(bytearray(memoryview(*rest)))
+            return self._numbered[-1]
+        return (
+            self._mapping(tag, rest, depth) if tag in _MAPPINGS else self._items(tag, rest, depth)
+        )
+
+    def _instance(self, form: Any, values: list[Any], depth: int) -> Any:
+        kind, record, names = form
+        if kind == f.NAMED_TUPLE and not self._as_views:
+            if len(values) != len(names):
+                raise ValueError
+            return tuple.__new__(record.cls, self._all(values, depth))
+        it = View(kind, record) if self._as_views else object.__new__(record.cls)
+        if kind == f.RECORD:
+            self._numbered.append(it)
+        state = zip(names, self._all(values, depth), strict=True)
+        vars(it).update(state) if self._as_views else record.fill(it, state)
+        return it
+
+    def _items(self, tag: int, rest: list[Any], depth: int) -> Any:
+        if tag == f.TUPLE:
+            return tuple(self._all(rest, depth))
+        if tag == f.FROZENSET:
+            items = self._all(rest, depth)
+            self._note_keys(items)
+            return frozenset(items)
+        if tag not in (f.LIST, f.SET, f.DEQUE):
+            raise ValueError
+        it: Any = [] if tag == f.LIST else set() if tag == f.SET else deque(maxlen=rest.pop(0))
+        self._numbered.append(it)
+        items = self._all(rest, depth)
+        self._unfilled.append((it, items)) if tag == f.SET else it.extend(items)
+        return it
+
+    def _mapping(self, tag: int, rest: list[Any], depth: int) -> Any:
+        it = _MAPPINGS[tag]()
+        self._numbered.append(it)
+        if tag == f.DEFAULTDICT:
+            it.default_factory = self._factory(rest.pop(0), depth)
+        if len(rest) == 1:
+            return self._fill_map(it, rest[0], depth)
+        self._unfilled.append((it, self._all(rest, depth)))
+        return it
+
+    def _fill_map(self, it: Any, tree: dict[Any, Any], depth: int) -> Any:
+        if self._is_argument and not SCALARS.issuperset(map(type, tree)):
+            raise TypeError
+        values = list(tree.values())
+        found = self._all(values, depth)
+        if found is not values or it is not tree:
+            update = OrderedDict.update if type(it) is OrderedDict else dict.update
+            update(it, zip(list(tree), found, strict=True))
+        return it
+
+    def _factory(self, written: Any, depth: int) -> Any:
+        if written is None or type(written) is str:
+            return written and BUILT_IN[written]
+        if type(written) is list:
+            return StoredFactory(*written) if self._as_views else self._record(*written).cls
+        if self._is_argument:  # the template must be readable when it is used
+            inner = Reader(self._catalog, is_argument=True)
+            inner._depth = depth + 1
+            inner.packed(written)
+        return template(written, self._catalog, as_views=self._as_views)
+
+    def _all(self, trees: list[Any], depth: int) -> list[Any]:
+        """The values inside a container at this depth; the argument itself if all are scalars."""
+        if depth > DEPTH_MAX:
+            raise Unfit(TOO_DEEP)
+        kinds = set(map(type, trees))
+        if kinds <= SCALARS:
+            return trees
+        if len(trees) >= _MANY and kinds == {list} and depth < DEPTH_MAX:
+            rows = self._rows(trees)
+            if rows is not None:
+                return rows
+        return list(map(self._value, trees, repeat(depth + 1)))
+
+    def _rows(self, trees: list[Any]) -> list[Any] | None:
+        """What ``_value`` would give for each, if all are alike and hold only scalars."""
+        tag = trees[0][0]
+        if (tag != f.TUPLE and tag < f.FIRST_FORM) or len(set(map(len, trees))) > 1:
+            return None
+        tags, *columns = zip(*trees, strict=True)
+        if not columns or tags.count(tag) < len(tags):
+            return None
+        if not all(SCALARS.issuperset(map(type, column)) for column in columns):
+            return None
+        if tag == f.TUPLE:
+            return list(zip(*columns, strict=True))
+        kind, record, names = self._forms[tag - f.FIRST_FORM]
+        if kind != f.RECORD or self._as_views:
+            return None
+        made = list(map(object.__new__, repeat(record.cls, len(trees))))
+        for name, column in zip(names, columns, strict=True):
+            record.fill_column(made, name, column)
+        self._numbered += made
+        return made
+
+
+def _read(catalog: Catalog, as_views: bool, data: bytes) -> Any:
+    return Reader(catalog, as_views=as_views).packed(data)
+
+
+def template(data: bytes, catalog: Catalog, *, as_views: bool = False) -> Template:
+    """The factory of the value that is packed in ``data``."""
+    return Template(data, partial(_read, catalog, as_views))

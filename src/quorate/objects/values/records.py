@@ -1,0 +1,283 @@
+"""The user's classes whose instances may be in a state, and their names in the encoding."""
+
+from __future__ import annotations
+
+import dataclasses
+import sys
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from enum import Enum, Flag
+from functools import cached_property, partial
+from itertools import repeat
+from operator import setitem
+from pathlib import PurePath
+from types import BuiltinFunctionType, MemberDescriptorType, ModuleType
+from typing import TYPE_CHECKING, Any, Final, Generic, is_typeddict
+
+from quorate.objects.declare import Shared, unversioned
+from quorate.objects.values import syntax
+from quorate.objects.values.format import MEMBER, NAMED_TUPLE, RECORD, Unfit
+
+if TYPE_CHECKING:
+    from quorate.objects.values.specs import Spec
+
+ABSENT: Final = object()
+_ALIAS: Final = "__orig_class__"  # what ``Key[int](...)`` leaves behind; it is not state
+
+
+def kind_of(cls: type) -> int | None:
+    """RECORD, NAMED_TUPLE or MEMBER; None if instances have state that cannot be read."""
+    if issubclass(cls, Enum):
+        return MEMBER
+    if issubclass(cls, tuple):
+        return NAMED_TUPLE if hasattr(cls, "_fields") else None
+    for base in cls.__mro__[:-1]:
+        is_built_in = isinstance(vars(base).get("__new__"), BuiltinFunctionType)
+        if (is_built_in or not base.__flags__ & 1 << 9) and base is not Generic:  # type: ignore[comparison-overlap]
+            return None
+    return None if hasattr(cls, "__struct_fields__") or is_typeddict(cls) else RECORD
+
+
+def is_declared(cls: type) -> bool:
+    """Whether a class lists its fields: a dataclass, or one of attrs."""
+    return dataclasses.is_dataclass(cls) or hasattr(cls, "__attrs_attrs__")
+
+
+def _declared(cls: Any) -> Iterator[tuple[str, Any, Any]]:
+    """Each field's name, default and factory; ABSENT if it has none."""
+    if dataclasses.is_dataclass(cls):
+        for field in dataclasses.fields(cls):
+            given = (field.default, field.default_factory)
+            default, factory = (ABSENT if it is dataclasses.MISSING else it for it in given)
+            yield field.name, default, factory
+    elif issubclass(cls, tuple):
+        named: Any = cls
+        for name in named._fields:
+            yield name, named._field_defaults.get(name, ABSENT), ABSENT
+    else:
+        for each in getattr(cls, "__attrs_attrs__", ()):
+            if type(each.default).__name__ == "Factory":
+                yield each.name, ABSENT, ABSENT if each.default.takes_self else each.default.factory
+            else:
+                is_absent = type(each.default).__name__ == "_Nothing"
+                yield each.name, ABSENT if is_absent else each.default, ABSENT
+
+
+def _same(value: Any) -> Any:
+    return value
+
+
+class Record:
+    """A dataclass, plain class, NamedTuple or enum.
+
+    Attributes:
+        name: in the encoding.
+        fields: the declared ones; a plain class has none.
+        defaults: by field, a function that returns the default.
+        specs: by field; other attributes may hold anything.
+        is_value: frozen, and compared by all fields: equal instances have equal contents.
+    """
+
+    def __init__(self, cls: Any) -> None:
+        self.cls, self.kind = cls, kind_of(cls)
+        self.name = ".".join(
+            map(unversioned, cls.__qualname__.rpartition("<locals>.")[2].split("."))
+        )
+        declared = list(_declared(cls))
+        self.fields = tuple(name for name, _, _ in declared)
+        self.constants = {name: it for name, it, _ in declared if it is not ABSENT}
+        self.factories = {name: it for name, _, it in declared if it is not ABSENT}
+        self.defaults: dict[str, Callable[[], Any]] = self.factories | {
+            name: partial(_same, it) for name, it in self.constants.items()
+        }
+        self.specs: dict[str, Spec] = {}
+        self.is_plain = self.kind == RECORD and not is_declared(cls)
+        self.has_dict = bool(cls.__dictoffset__)
+        self.slots = {
+            name: each
+            for base in reversed(cls.__mro__)
+            for name, each in sorted(vars(base).items())
+            if isinstance(each, MemberDescriptorType) and self.kind == RECORD
+        }
+        options = getattr(cls, "__dataclass_params__", None)
+        self.is_value = bool(options and options.frozen) and all(
+            getattr(getattr(getattr(cls, name), "__code__", None), "co_filename", "") == "<string>"
+            for name in ("__eq__", "__hash__")
+        )
+
+    @cached_property
+    def methods(self) -> list[Any]:
+        """The syntax trees of its methods."""
+        return syntax.methods_of(self.cls)
+
+    @cached_property
+    def attributes(self) -> frozenset[str]:
+        """The fields, and what its own methods set; with ``*`` if they compute names."""
+        found = {*self.fields, *self.slots}
+        if self.kind == RECORD:
+            for method in self.methods:
+                found.update(syntax.assigned_to_self(method))
+            for base in self.cls.__mro__:
+                found.update(k for k, v in vars(base).items() if isinstance(v, cached_property))
+        return frozenset(map(self.mangled, found))
+
+    def mangled(self, name: str) -> str:
+        """The attribute that this name in a method stands for."""
+        if name.startswith("__") and not name.endswith("__"):
+            owners = [
+                base
+                for base in self.cls.__mro__[:-1]
+                if any(name in syntax.assigned_to_self(it) for it in syntax.methods_of(base))
+            ]
+            return f"_{(owners or [self.cls])[-1].__name__.lstrip('_')}{name}"
+        return name
+
+    def state(self, it: Any) -> dict[str, Any]:
+        """The attributes of an instance, fields first. Runs no code of the class; do not change."""
+        found: dict[str, Any] = object.__getattribute__(it, "__dict__") if self.has_dict else {}
+        if self.kind == NAMED_TUPLE:
+            if found:
+                raise Unfit("has a NamedTuple with further attributes; use a dataclass")
+            return dict(zip(self.fields, tuple.__iter__(it), strict=True))
+        if self.slots or _ALIAS in found:
+            found = {name: each for name, each in found.items() if name != _ALIAS}
+            for name, slot in self.slots.items():
+                try:
+                    found[name] = slot.__get__(it)
+                except AttributeError:
+                    continue
+        if self.is_plain or tuple(found) == self.fields:
+            return found
+        ordered = {name: found[name] for name in self.fields if name in found}
+        return ordered | {name: found[name] for name in sorted(found.keys() - ordered, key=str)}
+
+    def check(self, names: Sequence[Any]) -> None:
+        """Raise unless an instance may have exactly these attributes."""
+        if names == self.fields:
+            return
+        if set(map(type, names)) - {str}:
+            raise Unfit("has an attribute whose name is not a str")
+        for name in self.fields:
+            if name not in names and (name in self.slots or not hasattr(self.cls, name)):
+                raise Unfit("has no value", f".{name}")
+        for name in () if self.is_plain or "*" in self.attributes else names:
+            if name not in self.attributes:
+                raise Unfit("is not a field; declare it in the class", f".{name}")
+
+    def fill(self, it: Any, state: Iterable[tuple[str, Any]]) -> None:
+        """Set attributes without running code of the class."""
+        if self.has_dict and not self.slots:
+            object.__getattribute__(it, "__dict__").update(state)
+            return
+        for name, value in state:
+            if name in self.slots:
+                self.slots[name].__set__(it, value)
+            else:
+                object.__getattribute__(it, "__dict__")[name] = value
+
+    def fill_column(self, instances: Sequence[Any], name: str, values: Sequence[Any]) -> None:
+        """Set one attribute of many instances."""
+        above = [vars(base)[name] for base in self.cls.__mro__ if name in vars(base)]
+        is_hooked = any(hasattr(type(each), "__set__") for each in above)
+        if name in self.slots:
+            steps = map(self.slots[name].__set__, instances, values)
+        elif self.cls.__setattr__ is object.__setattr__ and not is_hooked:
+            steps = map(setattr, instances, repeat(name), values)
+        else:
+            states = map(object.__getattribute__, instances, repeat("__dict__"))
+            steps = map(setitem, states, repeat(name), values)
+        deque(steps, maxlen=0)
+
+    def member(self, names: Sequence[str], value: Any) -> Any:
+        """The enum member with these names, or else with this plain value; ABSENT if none."""
+        members = self.cls.__members__
+        if issubclass(self.cls, Flag):
+            try:
+                if tuple(member_names(self.cls(value))) == tuple(names):
+                    return self.cls(value)
+            except (ValueError, TypeError):
+                pass
+            if names and members.keys() >= set(names):
+                return self.cls(sum({members[name].value for name in names}))
+        elif len(names) == 1 and names[0] in members:
+            return members[names[0]]
+        return ABSENT
+
+
+def member_form(record: Record, member: Any) -> tuple[Any, ...]:
+    """Identifies the form of an enum member; a combination of flags may have no name."""
+    return record, member._name_, member._value_ if type(member._value_) is int else 0
+
+
+def member_names(member: Any) -> tuple[str, ...]:
+    """The name of an enum member; of a flag, the names of its bits."""
+    if isinstance(member, Flag):
+        bits = (each for each in type(member) if each.value & member.value)
+        return tuple(sorted(str(each.name) for each in bits))
+    return (member._name_,)
+
+
+class Catalog:
+    """The classes that may be constructed, by class and by name."""
+
+    def __init__(self, modules: Sequence[ModuleType]) -> None:
+        self.modules = sorted(modules, key=_stem)
+        self.by_class: dict[type, Record] = {}
+        self.by_name: dict[str, Record] = {}
+        self.stems = {module.__name__: _stem(module) for module in self.modules}
+        self.templates: dict[Any, bytes] = {}
+        self.models: dict[Record, dict[str, Any]] = {}
+
+    def is_own(self, cls: type) -> bool:
+        """Whether it is defined in the class's own files."""
+        return cls.__module__ in self.stems
+
+    def add(self, cls: type) -> Record:
+        """The record of a class. Of classes with one name, all but the first get a number."""
+        if cls not in self.by_class:
+            record = self.by_class[cls] = Record(cls)
+            name, number = record.name, 1
+            while record.name in self.by_name:
+                number += 1
+                record.name = f"{name}#{number}"
+            self.by_name[record.name] = record
+        return self.by_class[cls]
+
+    def own_classes(self) -> list[type]:
+        """All classes in the own files whose instances could be held."""
+        found: dict[type, None] = {}
+        scopes: list[Any] = list(self.modules)
+        for scope in scopes:  # grows meanwhile
+            for each in list(vars(scope).values()):
+                if isinstance(each, type) and self.is_own(each) and each not in found:
+                    found[each] = None
+                    scopes.append(each)
+        held = [it for it in found if kind_of(it) is not None and not issubclass(it, Shared)]
+        return sorted(held, key=lambda it: (it.__qualname__, self.stems[it.__module__]))
+
+    @cached_property
+    def assigned(self) -> frozenset[str]:
+        """The attributes that the own files set on anything."""
+        return frozenset(
+            name for it in self.modules for name in syntax.assigned(syntax.tree_of(it))
+        )
+
+    def logger_parts(self, name: str) -> tuple[str, ...]:
+        """A logger's name. That of an own module depends on how the module was imported."""
+        for module in sorted(self.stems, key=len, reverse=True):
+            if f"{name}.".startswith(f"{module}."):
+                return name.removeprefix(module), self.stems[module]
+        return (name,)
+
+    def logger_name(self, rest: str, stem: str = "") -> str:
+        """Inverse of ``logger_parts``."""
+        return next((name for name, each in self.stems.items() if each == stem), stem) + rest
+
+
+def is_standard(cls: type) -> bool:
+    """Whether a class is of the standard library."""
+    return cls.__module__.partition(".")[0] in sys.stdlib_module_names
+
+
+def _stem(module: ModuleType) -> str:
+    return PurePath(getattr(module, "__file__", None) or "").stem

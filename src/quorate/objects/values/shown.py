@@ -1,0 +1,284 @@
+"""A state as plain msgpack, for ``get``.
+
+Instances are maps of their attributes, collections are arrays, and the annotations restore the
+types. In a plain class, tuples, sets and deques are the extensions 0 to 3. Where ``set`` could not
+tell what a value was, a map says so:
+
+    {"__class__": name, ...attributes}    an instance
+    {"__type__": name, "value": ...}      another value; a defaultdict also has "factory"
+    {"__up__": n}                         a cycle: the container n levels further out
+    {"__exact__": base}                   the whole state, if it is too entangled for all this
+
+A map cannot be a key, so there it is an array of ``"__map__"``, keys and values.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Iterable
+from datetime import date, datetime, time, timedelta, timezone
+from enum import Enum
+from fractions import Fraction
+from itertools import chain, repeat
+from logging import Logger
+from typing import Any, Final
+from uuid import UUID
+
+from msgspec.msgpack import Ext
+
+from quorate.objects.values import format as f
+from quorate.objects.values.factories import models_of
+from quorate.objects.values.format import SCALARS, encode
+from quorate.objects.values.leaves import LEAVES
+from quorate.objects.values.reader import StoredMember, View
+from quorate.objects.values.records import ABSENT, Catalog, Record
+from quorate.objects.values.specs import ANY, Spec
+from quorate.objects.values.writer import Writer, plain_value
+
+CLASS, TYPE, UP, EXACT, MAP = "__class__", "__type__", "__up__", "__exact__", "__map__"
+EXTENSIONS: Final = (tuple, set, frozenset, deque)  # the position is the code
+
+_WORK_MAX: Final = 1 << 21
+_NATIVE: Final = (datetime, date, time, timedelta, UUID)
+
+
+class Entangled(Exception):
+    """Written out in full, the shared values are too large or too deep."""
+
+
+def natural(value: Any, catalog: Catalog) -> Any:
+    """The plain form of a value without parts."""
+    kind = type(value)
+    if isinstance(value, Enum):
+        return plain_value(value)
+    if kind is StoredMember:
+        return value.value
+    if isinstance(value, Logger):
+        return "".join(reversed(catalog.logger_parts(value.name)))
+    if kind is Fraction:
+        return str(value)
+    if kind is timezone:
+        return value.utcoffset(None).total_seconds()
+    if kind in LEAVES and kind not in _NATIVE:
+        parts = LEAVES[kind].parts(value)
+        return parts[0] if len(parts) == 1 else parts
+    return bytes(value) if kind is bytearray else value
+
+
+def chosen(spec: Spec, names: Iterable[Any], catalog: Catalog) -> Record | None:
+    """The class that ``set`` takes for a map with these keys."""
+    given = set(names)
+    options = [
+        record
+        for record in catalog.by_class.values()
+        if record.kind == f.RECORD and issubclass(record.cls, tuple(spec.records))
+    ]
+    if spec.mapping is not None:
+        return None
+
+    def distance(record: Record) -> tuple[int, int, int, bool]:
+        missing = (set(record.fields) or record.attributes) - given
+        unknown, needed = given - record.attributes, missing - record.defaults.keys()
+        return len(unknown), len(needed), len(missing), record.cls not in spec.records
+
+    return min(options, key=distance, default=None)
+
+
+def only_atom(spec: Spec) -> Any:
+    """The type of the values without parts in a place, if it has just one."""
+    enums = [cls for cls in spec.records if issubclass(cls, Enum)]
+    found = {*spec.atoms, *enums, *map(type, spec.literals)} - {type(None)}
+    return found.pop() if len(found) == 1 else None
+
+
+def guided(spec: Spec, model: Any, catalog: Catalog) -> bool:
+    """Whether the default stands in for the annotation that a place lacks."""
+    kind = type(model)
+    is_typed = kind in LEAVES or kind in catalog.by_class or kind in (*f.MAPPINGS, bytearray)
+    return spec.is_any and kind is not dict and (is_typed or isinstance(model, Logger))
+
+
+def factory_of(mapping: Any, catalog: Catalog) -> Any:
+    """The factory of a defaultdict as it is written in a base."""
+    return Writer(catalog, _WORK_MAX).factory(mapping.default_factory)
+
+
+class Shower:
+    """Shows one state. Without a spec, it says nothing about types."""
+
+    def __init__(self, catalog: Catalog, *, is_untyped: bool) -> None:
+        self._catalog, self._is_untyped = catalog, is_untyped
+        self._above: list[int] = []
+        self._work = 0
+        self._choices: dict[Any, Record | None] = {}
+
+    def show(self, value: Any, spec: Spec | None, model: Any = ABSENT) -> Any:
+        """What msgspec is given. ``model`` is the default of the place."""
+        kind = type(value)
+        if kind in SCALARS:
+            self._spend(len(value) if kind is str or kind is bytes else 0)
+            return value
+        record = self._catalog.by_class.get(kind)
+        if not (kind in f.TAGS or kind is View or (record and record.kind != f.MEMBER)):
+            return self._atom(value, spec, model)
+        if id(value) in self._above and not isinstance(value, (tuple, frozenset)):
+            return {UP: len(self._above) - self._above.index(id(value))}
+        if len(self._above) >= f.DEPTH_MAX:
+            raise Entangled
+        self._above.append(id(value))
+        if kind in f.MAPPINGS:
+            found = self._mapping(value, spec, model)
+        elif kind in f.COLLECTIONS:
+            found = self._collection(value, spec, model)
+        else:
+            found = self._instance(value, record, spec, model)
+        self._above.pop()
+        return found
+
+    def _spend(self, work: int) -> None:
+        self._work += work
+        if self._work > _WORK_MAX:
+            raise Entangled
+
+    def _all(self, values: Any, spec: Spec | None) -> Any:
+        self._spend(len(values))
+        kinds = set(map(type, values))
+        if kinds <= {int, float, bool, type(None)}:
+            return values
+        if kinds <= {str, bytes}:
+            self._spend(sum(map(len, values)))
+            return values
+        return list(map(self.show, values, repeat(spec)))
+
+    def _atom(self, value: Any, spec: Spec | None, model: Any) -> Any:
+        kind, found = type(value), natural(value, self._catalog)
+        self._spend(len(found) if type(found) in (str, bytes) else 0)
+        if spec is None:
+            return found
+        is_aware = kind is datetime and value.tzinfo is not None
+        if spec.is_any:
+            is_clear = is_aware or (kind is type(model) and guided(spec, model, self._catalog))
+        elif (
+            kind in _NATIVE or kind.__name__ in ("Decimal", "bytearray") or isinstance(value, Enum)
+        ):
+            # As at feature level 1, unless the place has another type that looks the same.
+            rivals = [it for it in (*spec.atoms, *spec.records) if it is not kind]
+            is_named = len(rivals) < len(spec.atoms) + len(spec.records)
+            is_clear = not is_named or is_aware or not any(_alike(it, found) for it in rivals)
+        else:
+            is_clear = only_atom(spec) in (kind, Logger) and not (spec.items or spec.positions)
+        if is_clear:
+            return found
+        record = self._catalog.by_class.get(kind)
+        return {TYPE: record.name if record else kind.__name__, "value": found}
+
+    def _collection(self, value: Any, spec: Spec | None, model: Any) -> Any:
+        kind = type(value)
+        if spec is not None and spec.positions is not None:
+            self._spend(len(value))
+            items = list(map(self.show, value, spec.positions))
+        else:
+            items = self._all(list(value), spec and (spec.items or ANY))
+        if kind in (set, frozenset):
+            items = sorted(items, key=encode)
+        if kind is list:
+            return items
+        if self._is_untyped if spec is None else spec.is_any:
+            arguments = [items, value.maxlen] if kind is deque else [items]
+            if spec is None or self._is_untyped:
+                return Ext(EXTENSIONS.index(kind), encode(arguments))
+            return {TYPE: kind.__name__, "value": arguments}
+        if spec is not None and kind is deque and value.maxlen != getattr(model, "maxlen", None):
+            return {TYPE: kind.__name__, "value": [items, value.maxlen]}
+        return items
+
+    def _mapping(self, value: Any, spec: Spec | None, model: Any) -> Any:
+        kind, keys = type(value), list(value)
+        if not SCALARS.issuperset(map(type, keys)):
+            keys = [self._key(key, spec and (spec.keys or ANY)) for key in keys]
+        else:
+            self._all(keys, None)
+        if spec is not None and spec.named:
+            self._spend(len(value))
+            values = [self.show(it, spec.named.get(key, ANY)) for key, it in value.items()]
+        else:
+            values = self._all(list(value.values()), spec and (spec.values or ANY))
+        found = dict(zip(keys, values, strict=True))
+        if len(found) < len(keys):
+            raise Entangled
+        if spec is None:
+            return found
+        is_clear = found.keys().isdisjoint((CLASS, TYPE, UP, EXACT))
+        if kind is defaultdict:
+            factory = factory_of(value, self._catalog)
+            is_same = type(model) is kind and factory == factory_of(model, self._catalog)
+            if not (is_clear and (is_same or (spec.mapping is dict and type(model) is not kind))):
+                return {TYPE: kind.__name__, "value": found, "factory": factory}
+        elif spec.is_any or spec.mapping is not dict:
+            expected = type(model) if type(model) in f.MAPPINGS else spec.mapping or dict
+            is_clear &= kind is expected or kind is dict
+            is_clear &= not (kind is dict and type(model) in self._catalog.by_class and spec.is_any)
+        return found if is_clear else {TYPE: kind.__name__, "value": found}
+
+    def _key(self, key: Any, spec: Spec | None) -> Any:
+        if type(key) is tuple and (spec is None or spec.is_any):
+            self._spend(len(key))
+            if len(self._above) >= f.DEPTH_MAX:
+                raise Entangled
+            self._above.append(id(key))
+            found = tuple([self._key(each, spec) for each in key])
+            self._above.pop()
+            return found
+        is_untyped, self._is_untyped = self._is_untyped, False
+        shown = self.show(key, spec)
+        self._is_untyped = is_untyped
+        return _frozen(shown)
+
+    def _instance(self, value: Any, record: Record | None, spec: Spec | None, model: Any) -> Any:
+        if record is None or spec is None:
+            state = vars(value)
+            items = self._all(list(state.values()), None)
+            is_tuple = value.__quorate_form__[0] == f.NAMED_TUPLE
+            return items if is_tuple else dict(zip(state, items, strict=True))
+        state, is_root = record.state(value), len(self._above) == 1
+        if len(state) < len(record.fields):
+            state = {name: getattr(value, name) for name in record.fields} | state
+        fields = spec.fields_of(record) or record.specs
+        models = models_of(record, self._catalog)
+        self._spend(len(state))
+        found = {
+            name: self.show(it, fields.get(name, ANY), models.get(name, ABSENT))
+            if type(it) not in SCALARS
+            else self.show(it, None)
+            for name, it in state.items()
+        }
+        if spec.is_any:
+            is_clear = type(model) is record.cls
+        elif record.kind == f.NAMED_TUPLE:
+            is_clear = record.cls not in spec.records or spec.positions is not None
+        else:
+            key = (spec, tuple(state))
+            if key not in self._choices:
+                self._choices[key] = chosen(spec, state, self._catalog)
+            is_clear = is_root or self._choices[key] is record or spec.fields_of(record) is None
+        if not is_clear:
+            return {CLASS: record.name, **found}
+        return list(found.values()) if record.kind == f.NAMED_TUPLE else found
+
+
+def _alike(kind: type, shown: Any) -> bool:
+    """Whether values of a type may be shown as the same type of msgpack."""
+    is_number = type(shown) in (int, float)
+    if issubclass(kind, Enum):
+        return any(plain_value(each) == shown for each in kind)
+    if kind in (int, float):
+        return is_number
+    if kind in (bytes, bytearray):
+        return type(shown) is bytes
+    return (kind is str or kind in LEAVES) and not is_number and type(shown) is not bytes
+
+
+def _frozen(shown: Any) -> Any:
+    if type(shown) is dict:
+        return (MAP, *map(_frozen, chain.from_iterable(shown.items())))
+    return tuple(map(_frozen, shown)) if type(shown) is list else shown

@@ -1,0 +1,122 @@
+"""What the source of the user's classes and functions says.
+
+Byte code would not do: it differs by version of Python, and is rewritten to count steps.
+"""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import sys
+from collections.abc import Iterator
+from functools import lru_cache
+from types import ModuleType
+from typing import Any
+
+from quorate.objects.declare import unversioned
+
+Function = ast.FunctionDef | ast.Lambda
+
+
+@lru_cache(maxsize=256)
+def tree_of(module: ModuleType | None) -> ast.Module:
+    """The syntax tree of a module; empty if it has no source."""
+    try:
+        return ast.parse(inspect.getsource(module) if module else "")
+    except (OSError, TypeError, SyntaxError):
+        return ast.parse("")
+
+
+def methods_of(cls: type) -> list[ast.FunctionDef]:
+    """The methods in the source of a class and of its bases, those of the bases first."""
+    found: list[ast.FunctionDef] = []
+    for base in reversed(cls.__mro__):
+        if base.__module__.partition(".")[0] in sys.stdlib_module_names:
+            continue
+        scopes: list[Any] = [tree_of(sys.modules.get(base.__module__))]
+        for name in base.__qualname__.replace("<locals>.", "").split("."):
+            scopes = [each for scope in scopes for each in _defined(scope) if each.name == name]
+        for scope in scopes[-1:]:
+            found += [each for each in _defined(scope) if isinstance(each, ast.FunctionDef)]
+    return found
+
+
+def _defined(scope: ast.AST) -> Iterator[ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef]:
+    for node in ast.iter_child_nodes(scope):
+        if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)):
+            yield node
+        elif not isinstance(node, ast.expr):
+            yield from _defined(node)
+
+
+def functions_at(function: Any) -> list[Function]:
+    """The definitions that may be this function's; one line can have several lambdas."""
+    code = function.__code__
+    return [
+        node
+        for node in ast.walk(tree_of(sys.modules.get(function.__module__)))
+        if isinstance(node, (ast.FunctionDef, ast.Lambda))
+        and getattr(node, "name", "<lambda>") == code.co_name
+        and code.co_firstlineno in [n.lineno for n in (node, *getattr(node, "decorator_list", ()))]
+    ]
+
+
+def assigned(tree: ast.AST, owner: str | None = None) -> Iterator[str]:
+    """The attributes that code sets, on the variable ``owner`` if given; ``*`` for any."""
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store):
+            target, name = node.value, node.attr
+        elif isinstance(node, ast.Attribute) and node.attr == "__dict__":
+            target, name = node.value, "*"
+        elif isinstance(node, ast.Call) and node.args:
+            called = getattr(node.func, "id", None) or getattr(node.func, "attr", None)
+            if called not in ("setattr", "__setattr__", "vars"):
+                continue
+            target, given = node.args[0], node.args[1:2]
+            name = str(given[0].value) if given and isinstance(given[0], ast.Constant) else "*"
+        else:
+            continue
+        if owner in (None, getattr(target, "id", "")):
+            yield name
+
+
+def assigned_to_self(method: ast.FunctionDef) -> Iterator[str]:
+    """The attributes that a method sets on its instance."""
+    parameters = [*method.args.posonlyargs, *method.args.args]
+    if parameters and method.name != "upgrade":
+        yield from assigned(method, parameters[0].arg)
+
+
+def assignments(method: Any) -> Iterator[tuple[str, ast.expr]]:
+    """Each ``self.name = value`` at the top level of a method."""
+    for node in method.body if isinstance(method, ast.FunctionDef) and method.args.args else ():
+        if not isinstance(node, (ast.Assign, ast.AnnAssign)) or node.value is None:
+            continue
+        for target in node.targets if isinstance(node, ast.Assign) else [node.target]:
+            pairs = [(target, node.value)]
+            if isinstance(target, ast.Tuple) and isinstance(node.value, ast.Tuple):
+                pairs = list(zip(target.elts, node.value.elts, strict=False))
+            for place, value in pairs:
+                owner = getattr(getattr(place, "value", None), "id", None)
+                if isinstance(place, ast.Attribute) and owner == method.args.args[0].arg:
+                    yield place.attr, value
+
+
+def words(node: Any) -> Iterator[str]:
+    """A syntax tree without docstrings, annotations and version suffixes, in any Python."""
+    if isinstance(node, list):
+        for each in node:
+            yield from words(each)
+    elif not isinstance(node, ast.AST):
+        yield ascii(node)
+    elif isinstance(node, ast.Name):
+        yield unversioned(node.id)
+    elif not (isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)):
+        yield f"({type(node).__name__}"
+        for name, value in sorted(ast.iter_fields(node)):
+            if isinstance(node, ast.JoinedStr):
+                value = [each for each in value if getattr(each, "value", None) != ""]
+            if value not in (None, []) and name not in ("annotation", "returns"):
+                yield name
+                yield from words(value)
+        yield ")"

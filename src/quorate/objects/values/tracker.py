@@ -1,0 +1,355 @@
+"""Checks a state against its annotations, and afterwards each change in time of its own size.
+
+Checking notes a *seat* for each mutable value: the spec that it is under, and its depth. A value
+under two specs has two seats. The depth is that of the longest way to the value, because removing
+the shorter ways is not reported. Seats are never given up, and their values are kept alive, so
+that no id is used again.
+
+Invariant: if ``growth`` answers with a number, ``save`` would accept the state but for its size,
+and all numbers since the last ``save`` add up to at least what the base has grown by.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Collection, Iterable, Sequence
+from itertools import chain, repeat
+from operator import contains, methodcaller
+from typing import Any, Final
+
+from quorate.objects.values import format as f
+from quorate.objects.values.format import DEPTH_MAX, MISFIT, SCALARS, Unfit, encode
+from quorate.objects.values.records import ABSENT, Catalog, Record
+from quorate.objects.values.specs import ANY, Spec
+from quorate.objects.values.writer import Writer, columns_of
+
+_GROWTH_BYTES_MAX: Final = 1 << 21
+_HEAD_BYTES: Final = 5
+"""By how much the head of a container can grow; also the longest head of a text."""
+_NUMBER_BYTES: Final = 9
+_NUMBERS: Final = frozenset({int, float, bool, type(None)})
+_INT_MIN, _INT_MAX = -(2**63), 2**64 - 1
+_values_of: Final = methodcaller("values")
+
+Pending = deque[tuple[Collection[Any], Spec, int, str]]
+
+
+class Seat:
+    """Where values of one type are. ``fields`` and ``record`` are for instances."""
+
+    __slots__ = ("depth", "fields", "other", "record", "spec")
+
+    def __init__(self, spec: Spec, depth: int, record: Record | None, other: Seat | None) -> None:
+        self.spec, self.depth, self.record, self.other = spec, depth, record, other
+        fields = spec.fields_of(record) if record else None
+        self.fields = spec.named if fields is None else fields
+
+
+class Tracker:
+    """Follows one living state from a ``save`` or ``load`` on.
+
+    ``growth`` must see every change that stays. Count each of its answers, also for a call that is
+    then undone. After -1 it answers nothing else.
+    """
+
+    __slots__ = (
+        *("_catalog", "_forms", "_held", "_is_blind", "_owed_bytes", "_paid", "_required"),
+        *("_revisits", "_root", "_seats"),
+    )
+
+    def __init__(self, catalog: Catalog, root: Any, seat: Seat | None = None) -> None:
+        self._catalog, self._root = catalog, root
+        self._seats: dict[int, Seat] = {id(root): seat} if seat else {}
+        self._held: list[Any] = []
+        self._forms: set[Any] = set()
+        self._paid: dict[Any, int] = {}
+        self._required: dict[str, list[Any]] = {}
+        self._owed_bytes = self._revisits = 0
+        self._is_blind = False
+
+    def start(
+        self, spec: Spec, place: str, forms: Iterable[Any], writer: Writer | None = None
+    ) -> None:
+        """Check the root, which has just been written or read with these forms. Raises Unfit."""
+        self._forms.update(forms)
+        if writer is not None:
+            self._is_blind = writer.is_delicate
+            self._owed_bytes = 2 * writer.tagged * (len(self._forms) > f.NARROW_FORMS)
+        self._admit(deque([([self._root], spec, 1, place)]))
+
+    # ---- changes -------------------------------------------------------------------------------
+
+    def growth(self, touched: Iterable[tuple[Any, Any]]) -> int:
+        """At most how many bytes these changes add to the base; -1 if only ``save`` can tell."""
+        if self._is_blind:
+            return -1
+        seats, total, hard = self._seats, self._owed_bytes, None
+        try:
+            for pair in touched:
+                it, key = pair
+                seat = seats.get(id(it))
+                if seat is None:
+                    if isinstance(it, tuple):  # has no seat, but a subclass can have attributes
+                        return self._give_up()
+                    continue
+                size_bytes = self._scalar(it, key, seat) if seat.other is None else -1
+                if size_bytes < 0:
+                    hard = hard or {}
+                    hard[id(it), id(key)] = pair
+                else:
+                    total += size_bytes
+                    if total > _GROWTH_BYTES_MAX:
+                        return self._give_up()
+            if hard:
+                total += self._any(hard.values(), touched)
+        except Exception:
+            return self._give_up()
+        if self._is_blind or (self._required and not self._has_required()):
+            return self._give_up()
+        self._owed_bytes = 0
+        return total
+
+    def _give_up(self) -> int:
+        self._is_blind = True
+        self._seats, self._held, self._required = {}, [], {}
+        return -1
+
+    def _has_required(self) -> bool:
+        return all(all(map(contains, its, repeat(key))) for key, its in self._required.items())
+
+    def _scalar(self, it: Any, key: Any, seat: Seat) -> int:
+        """The growth by the commonest changes; -1 for all others."""
+        record, spec = seat.record, seat.spec
+        if record is not None:
+            is_root = it is self._root
+            state = it.__dict__ if is_root and not record.slots else record.state(it)
+            value = state.get(key, ABSENT)
+            kind = type(value)
+            if kind not in SCALARS or kind not in seat.fields.get(key, ANY).types:
+                return -1
+            if not is_root:
+                is_known = not record.is_value and (record, tuple(state)) in self._forms
+                return len(encode(value)) + _HEAD_BYTES if is_known else -1
+            if kind is int and not _INT_MIN <= value <= _INT_MAX:
+                return -1
+            paid_bytes = self._paid.get(key)
+            if paid_bytes is None:
+                if not (key in seat.fields or (record.is_plain and type(key) is str)):
+                    return -1
+                paid_bytes = -len(encode(key)) - _HEAD_BYTES
+            size_bytes = _NUMBER_BYTES if kind in _NUMBERS else len(encode(value))
+            if size_bytes <= paid_bytes:
+                return 0
+            self._paid[key] = size_bytes
+            return size_bytes - paid_bytes
+        kind = type(it)
+        if kind in f.MAPPINGS:
+            if type(key) not in SCALARS or spec.named or not (kind is dict or _is_bare(it, key)):
+                return -1
+            value = it.get(key, ABSENT)
+            if value is ABSENT:
+                return 0
+            keys, values = spec.keys or ANY, spec.values or ANY
+            if type(value) in SCALARS and type(value) in values.types and type(key) in keys.types:
+                return len(encode((key, value))) + _HEAD_BYTES
+        elif kind is bytearray:
+            paid_bytes = self._paid.get(id(it), 0)
+            self._paid[id(it)] = max(paid_bytes, len(it) + _HEAD_BYTES)
+            return self._paid[id(it)] - paid_bytes
+        elif (
+            len(key) == 1 and type(key[0]) in SCALARS and type(key[0]) in (spec.items or ANY).types
+        ):
+            return len(encode(key)) + _HEAD_BYTES
+        return -1
+
+    def _any(self, pairs: Iterable[tuple[Any, Any]], touched: Iterable[tuple[Any, Any]]) -> int:
+        """The growth by any changes. Raises, or turns blind, if it is not sure."""
+        writer = Writer(self._catalog, _GROWTH_BYTES_MAX, self._seats)
+        pending: Pending = deque()
+        values: list[Any] = []
+        keys: list[Any] = []
+        total = 2 * _HEAD_BYTES  # for the keys FORMS and UNTYPED
+        for it, key in pairs:
+            seat: Seat | None = self._seats[id(it)]
+            assert seat is not None
+            record, put = seat.record, key
+            if record is not None:
+                state = record.state(it)
+                record.check(tuple(state))
+                if it is not self._root and (record, tuple(state)) not in self._forms:
+                    total += len(encode([record.name, *state])) + 2 * _HEAD_BYTES
+                    self._add_forms([(record, tuple(state))])
+                self._is_blind |= record.is_value
+                put = [state[key]] if key in state else []
+                values += [key] if it is self._root else []
+            elif type(it) in f.MAPPINGS:
+                self._is_blind |= not _is_bare(it, key)
+                keys.append(key)  # also if it seems to be gone: its hash may have changed
+                put = [it[key]] if key in it else []
+            elif type(it) is bytearray:
+                total += len(it)
+            elif type(it) is set:
+                writer.check_members(put)
+            values += put
+            total += _HEAD_BYTES
+            while seat is not None and put:
+                pending += [(*each, seat.depth + 1, "") for each in _places(it, key, put, seat)]
+                seat = seat.other
+        total += writer.size_of(values, keys)
+        self._add_forms(writer.forms)
+        self._is_blind |= writer.is_delicate
+        if writer.has_keyed_records:  # one of them may have changed after it was put in
+            records = (self._catalog.by_class.get(type(it)) for it, _ in touched)
+            self._is_blind |= any(record and record.is_value for record in records)
+        if not self._is_blind:
+            self._admit(pending)
+        return total
+
+    def _add_forms(self, forms: Iterable[Any]) -> None:
+        was_narrow = len(self._forms) <= f.NARROW_FORMS
+        before = len(self._forms)
+        self._forms.update(forms)
+        is_wide = len(self._forms) > f.NARROW_FORMS
+        self._is_blind |= is_wide and (was_narrow or len(self._forms) > before)
+
+    # ---- checks --------------------------------------------------------------------------------
+
+    def _admit(self, pending: Pending) -> None:
+        """Check values and give them seats, level by level and all of one type together."""
+        self._revisits = 0
+        while pending:
+            values, spec, depth, place = pending.popleft()
+            kinds = set(map(type, values))
+            if kinds <= spec.types and bytearray not in kinds:
+                continue
+            # Sorted, so that all nodes name the same place whatever the order of their sets.
+            for kind in sorted(kinds, key=lambda each: each.__name__):
+                alike = values if len(kinds) == 1 else [it for it in values if type(it) is kind]
+                record = self._catalog.by_class.get(kind)
+                if kind in f.TAGS or (record is not None and record.kind != f.MEMBER):
+                    self._is_blind |= depth > DEPTH_MAX
+                    if not (kind is frozenset or issubclass(kind, tuple)):
+                        alike = self._seat(alike, spec, depth, record, pending, place)
+                    if alike:
+                        found = self._parts(alike, kind, record, spec, place)
+                        pending += [(its, inner, depth + 1, way) for its, inner, way in found]
+                    continue
+                if kind not in spec.types and not all(map(spec.accepts, alike)):
+                    raise Unfit(MISFIT, place)
+                if kind is bytearray:
+                    self._is_blind |= bool(spec.limits) or not (spec.is_any or kind in spec.types)
+                    self._seat(alike, spec, 0, None, pending, place)
+
+    def _seat(
+        self,
+        values: Collection[Any],
+        spec: Spec,
+        depth: int,
+        record: Record | None,
+        pending: Pending,
+        place: str,
+    ) -> Collection[Any]:
+        """Give seats; return the values that had no such seat yet."""
+        seats, first = self._seats, Seat(spec, depth, record, None)
+        new = dict.fromkeys(map(id, values), first)
+        if len(new) == len(values) and seats.keys().isdisjoint(new):
+            seats.update(new)
+            self._held.append(values)
+            return values
+        fresh = []
+        for it in values:
+            seat = head = seats.get(id(it))
+            while seat is not None and seat.spec is not spec:
+                seat = seat.other
+            if it is self._root and depth > 1:  # it is always written first
+                if seat is None:
+                    pending.append(([it], spec, 1, place))
+                continue
+            if seat is not None:
+                if seat.depth >= depth or self._is_blind:
+                    continue
+                self._revisits += 1
+                self._is_blind |= self._revisits > 4 * len(seats) + DEPTH_MAX  # a cycle
+            other = head.other if head is not None and head is seat else head
+            seats[id(it)] = first if other is None else Seat(spec, depth, record, other)
+            fresh.append(it)
+        self._held.append(fresh)
+        return fresh
+
+    def _parts(
+        self, alike: Collection[Any], kind: type, record: Record | None, spec: Spec, place: str
+    ) -> Sequence[tuple[Collection[Any], Spec, str]]:
+        """What is inside values of one type, each with its spec and place."""
+        if record is not None:
+            fields = spec.fields_of(record)
+            if fields is None and spec.named and spec.required <= set(record.fields):
+                fields = spec.named
+            if fields is not None:
+                columns = _columns(record, alike)
+                return [(its, fields.get(k, ANY), f"{place}.{k}") for k, its in columns]
+            if record.kind == f.RECORD:
+                raise Unfit(MISFIT, place)
+        is_mutable = not (kind is frozenset or issubclass(kind, tuple))
+        if spec.lengths is not None:
+            self._is_blind |= is_mutable
+            if not all(spec.lengths[0] <= len(it) <= spec.lengths[1] for it in alike):
+                raise Unfit(MISFIT, place)
+        if kind in f.MAPPINGS:
+            return self._entries(alike, spec, place)
+        if spec.items is not None:
+            return [(list(chain.from_iterable(alike)), spec.items, f"{place}[]")]
+        if spec.positions is None or kind in (set, frozenset):
+            raise Unfit(MISFIT, place)
+        if not all(spec.positions_min <= size <= len(spec.positions) for size in map(len, alike)):
+            raise Unfit(MISFIT, place)
+        self._is_blind |= is_mutable
+        return [
+            ([it[index] for it in alike if len(it) > index], inner, f"{place}[]")
+            for index, inner in enumerate(spec.positions)
+        ]
+
+    def _entries(self, alike: Collection[Any], spec: Spec, place: str) -> list[Any]:
+        if spec.keys is None or spec.values is None:
+            raise Unfit(MISFIT, place)
+        for key in sorted(spec.required):
+            if not all(map(contains, alike, repeat(key))):
+                raise Unfit("has no value", f"{place}.{key}")
+            self._required.setdefault(key, []).extend(alike)
+        found = [(list(chain.from_iterable(alike)), spec.keys, f"{place}[]")]
+        if not spec.named:
+            values = list(chain.from_iterable(map(_values_of, alike)))
+            return [*found, (values, spec.values, f"{place}[]")]
+        others = [value for it in alike for key, value in it.items() if key not in spec.named]
+        for key, inner in spec.named.items():
+            found.append(([it[key] for it in alike if key in it], inner, f"{place}.{key}"))
+        return [*found, (others, spec.values, f"{place}[]")]
+
+
+def _columns(record: Record, alike: Collection[Any]) -> Iterable[tuple[str, Collection[Any]]]:
+    """The values of each attribute."""
+    if record.kind == f.RECORD and len(alike) > 1:
+        names, columns = columns_of(record, alike)
+        if names:
+            return sorted(zip(names, columns, strict=True))
+    found = defaultdict(list)
+    for it in alike:
+        for name, value in record.state(it).items():
+            found[name].append(value)
+    return sorted(found.items())
+
+
+def _places(it: Any, key: Any, put: Any, seat: Seat) -> list[tuple[Any, Spec]]:
+    """The values that a change has put in, each with its spec."""
+    spec = seat.spec
+    if seat.record is not None:
+        return [(put, seat.fields.get(key, ANY))]
+    if type(it) in f.MAPPINGS:
+        return [([key], spec.keys or ANY), (put, spec.named.get(key) or spec.values or ANY)]
+    return [(put, spec.items or ANY)]
+
+
+def _is_bare(mapping: Any, key: Any) -> bool:
+    """Whether a change was certainly of an item, and not of an attribute."""
+    if type(mapping) is defaultdict:
+        return not (type(key) is str and key == "default_factory")
+    return type(mapping) is dict or not vars(mapping)

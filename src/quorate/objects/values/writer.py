@@ -1,0 +1,447 @@
+"""Encodes values exactly, with the same bytes on every node. It knows no annotations."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from collections.abc import Collection, Container, Sequence
+from enum import Enum
+from hashlib import blake2b
+from itertools import chain, count, repeat
+from logging import Logger, RootLogger
+from operator import itemgetter
+from typing import Any, Final
+
+from msgspec.msgpack import Ext
+
+from quorate.objects.values import format as f
+from quorate.objects.values.factories import BUILT_IN, Template, is_constant
+from quorate.objects.values.format import DEPTH_MAX, SCALARS, TOO_DEEP, Unfit, encode
+from quorate.objects.values.leaves import LEAVES
+from quorate.objects.values.records import Catalog, Record, member_form, member_names
+
+_TEXTS: Final = frozenset({str, bytes})
+_INTS: Final = range(-(2**63), 2**64)
+_MANY: Final = 8  # from here on, work by columns pays
+_TEMPLATE_BYTES_MAX: Final = 65_536
+_TEMPLATES_MAX: Final = 1_024
+_UNENCODABLE: Final = (OverflowError, UnicodeError)
+
+
+class Writer:
+    """Writes one value. Work and memory are bounded by a multiple of ``size_max``.
+
+    Args:
+        catalog: the classes that may occur.
+        size_max: of the encoding.
+        known: the ids of values to treat as if they had occurred.
+
+    Attributes:
+        forms: the tag of each form that has occurred.
+        tagged: how many values have a form.
+        is_delicate: a key or a member of a set is compared by more than immutable contents.
+    """
+
+    def __init__(self, catalog: Catalog, size_max: int, known: Container[int] = ()) -> None:
+        self._catalog, self._size_max, self._known = catalog, size_max, known
+        self._numbers: dict[int, int] = {}
+        self._signatures: dict[int, tuple[bytes, bool]] = {}
+        self._least_bytes = self._signed_bytes = 0
+        self._is_careful = False
+        self._table: list[tuple[Any, ...]] = []
+        self.forms: dict[tuple[Any, ...], int] = {}
+        self.tagged = 0
+        self.is_delicate = self.has_keyed_records = self._has_tuples = False
+
+    def base(self, it: Any, record: Record, place: str) -> bytes:
+        """Encode the state of an object."""
+        return self._bytes(place, it, record)
+
+    def packed(self, value: Any, place: str) -> bytes:
+        """Encode any value, as an array of it and its forms."""
+        return self._bytes(place, value, None)
+
+    def _bytes(self, place: str, value: Any, record: Record | None) -> bytes:
+        try:
+            if record is None:
+                tree = self.value(value, 1)
+                data = encode([tree, *self._table])
+            else:
+                data = encode(self._root(value, record))
+        except Unfit as error:
+            error.place = place + error.place
+            raise
+        except _UNENCODABLE:
+            if self._is_careful:
+                raise Unfit("has a value that cannot be encoded", place) from None
+            careful = Writer(self._catalog, self._size_max)  # finds the place
+            careful._is_careful = True
+            return careful._bytes(place, value, record)
+        if len(data) > self._size_max:
+            raise f.too_large(len(data), self._size_max, place)
+        return data
+
+    def _root(self, it: Any, record: Record) -> dict[Any, Any]:
+        self._numbers[id(it)] = 0
+        state = record.state(it)
+        record.check(tuple(state))
+        self._spend(sum(map(len, state)))
+        tree: dict[Any, Any] = dict(zip(state, self._attributes(state, 2), strict=True))
+        if self._table:
+            tree[f.FORMS] = self._table
+        if record.is_plain and self._has_tuples:
+            tree[f.UNTYPED] = None
+        return tree
+
+    def size_of(self, values: Sequence[Any], keys: Sequence[Any]) -> int:
+        """At most how many bytes these values and keys add to a state."""
+        self._check_keys(keys)
+        tree = self._all([*values, *keys], 1)
+        return len(encode([tree, self._table])) + 2 * self.tagged
+
+    def _spend(self, size_bytes: int) -> None:
+        self._least_bytes += size_bytes
+        if self._least_bytes > self._size_max:
+            raise f.too_large(self._least_bytes, self._size_max, "")
+
+    def value(self, value: Any, depth: int) -> Any:
+        """What msgspec is given for a value that would be the container at this depth."""
+        kind = type(value)
+        if kind in SCALARS:
+            if kind in _TEXTS:
+                self._spend(len(value))
+            if self._is_careful:
+                _check_scalar(value)
+            return value
+        if kind in LEAVES:
+            leaf = LEAVES[kind]
+            parts = leaf.parts(value)
+            self._spend(len(parts[0]) if type(parts[0]) is str else 1)
+            return (leaf.tag, *parts)
+        record = self._catalog.by_class.get(kind)
+        if record is not None and record.kind == f.MEMBER:
+            return (self._member(record, value),)
+        if kind is Logger or kind is RootLogger:
+            self._spend(len(parts := self._catalog.logger_parts(value.name)) + len(parts[0]))
+            return (f.LOGGER, *parts)
+        if not (kind is frozenset or issubclass(kind, tuple)):
+            key = id(value)
+            if key in self._numbers or key in self._known:
+                return Ext(0, self._numbers.get(key, 0).to_bytes(4))
+            self._numbers[key] = len(self._numbers)
+        if kind is bytearray:
+            self._spend(len(value))
+            return (f.BYTEARRAY, value)
+        if depth > DEPTH_MAX:
+            raise Unfit(TOO_DEEP)
+        if record is not None:
+            state = record.state(value)
+            self._has_tuples |= record.kind == f.NAMED_TUPLE
+            tag = self._form(record, tuple(state), 1)
+            return [tag, *self._attributes(state, depth + 1)]
+        if kind not in f.TAGS:
+            raise Unfit(f"has a value that cannot be encoded: {_described(kind)}")
+        return self._mapping(value, depth) if kind in f.MAPPINGS else self._collection(value, depth)
+
+    def _attributes(self, state: dict[str, Any], depth: int) -> list[Any]:
+        self._spend(len(state))
+        written = []
+        for name, each in state.items():
+            try:
+                written.append(self.value(each, depth))
+            except Unfit as error:
+                raise error.under(f".{name}") from None
+        return written
+
+    def _form(self, record: Record, names: tuple[str, ...], uses: int) -> int:
+        self.tagged += uses
+        tag = self.forms.get((record, names))
+        if tag is None:
+            record.check(names)
+            self._spend(sum(map(len, names)))
+            tag = self.forms[record, names] = f.FIRST_FORM + len(self.forms)
+            self._table.append((record.kind, record.name, names))
+        return tag
+
+    def _member(self, record: Record, member: Any) -> int:
+        self.tagged += 1
+        key = member_form(record, member)
+        if key not in self.forms:
+            self.forms[key] = f.FIRST_FORM + len(self.forms)
+            self._table.append((f.MEMBER, record.name, member_names(member), plain_value(member)))
+        return self.forms[key]
+
+    # ---- containers ----------------------------------------------------------------------------
+
+    def _collection(self, value: Any, depth: int) -> list[Any]:
+        kind = type(value)
+        self._has_tuples |= kind is not list
+        if kind is deque:
+            return [f.DEQUE, value.maxlen, *self._all(value, depth + 1)]
+        items = self._sorted(value) if kind is set or kind is frozenset else value
+        return [f.TAGS[kind], *self._all(items, depth + 1)]
+
+    def _mapping(self, value: Any, depth: int) -> Any:
+        kind = type(value)
+        head = [f.TAGS[kind]]
+        if kind is defaultdict:
+            head.append(self.factory(value.default_factory))
+        elif kind is not dict and vars(value):
+            raise Unfit(f"has a {kind.__name__} with attributes; use a class of your own")
+        try:
+            keys, values = list(value), list(value.values())
+        except KeyError:  # an OrderedDict looks its keys up
+            raise Unfit(_CHANGED_KEY) from None
+        kinds = set(map(type, keys))
+        if kinds <= SCALARS:
+            self._all(keys, depth + 1, kinds)
+            written = self._all(values, depth + 1)
+            if kind is dict and written is values:
+                return value
+            tree = dict(zip(keys, written, strict=True))
+            return tree if kind is dict else [*head, tree]
+        if self._check_keys(keys):
+            _check_hashes(dict(value))
+        pairs = list(chain.from_iterable(zip(keys, values, strict=True)))
+        return [*head, *self._all(pairs, depth + 1)]
+
+    def _all(self, values: Collection[Any], depth: int, kinds: set[type] | None = None) -> Any:
+        """The values as written; the argument itself if all are scalars."""
+        self._spend(len(values))
+        kinds = kinds or set(map(type, values))
+        if not self._is_careful:
+            if kinds <= SCALARS:
+                self._spend(_text_bytes(values, kinds))
+                return values
+            if len(values) >= _MANY and len(kinds) == 1 and depth <= DEPTH_MAX:
+                rows = self._rows(values, next(iter(kinds)))
+                if rows is not None:
+                    return rows
+        try:
+            return list(map(self.value, values, repeat(depth)))
+        except Unfit as error:
+            raise error.under("[]") from None
+
+    def _rows(self, values: Collection[Any], kind: type) -> list[Any] | None:
+        """What ``value`` would give for each, if all are alike and hold only scalars."""
+        record = self._catalog.by_class.get(kind)
+        if kind is tuple:
+            sizes = set(map(len, values))
+            if len(sizes) > 1 or len(values) * sizes.pop() > self._size_max:
+                return None
+            columns: Sequence[Any] = list(zip(*values, strict=True))
+        elif record is not None and record.kind == f.RECORD and not self._known:
+            numbers = dict(zip(map(id, values), count(len(self._numbers))))
+            if len(numbers) < len(values) or not self._numbers.keys().isdisjoint(numbers):
+                return None
+            names, columns = columns_of(record, values)
+        else:
+            return None
+        size_bytes = len(values) * len(columns)
+        for column in columns:
+            if not (kinds := set(map(type, column))) <= SCALARS:
+                return None
+            size_bytes += _text_bytes(column, kinds)
+        if not columns or self._least_bytes + size_bytes > self._size_max:
+            return None
+        self._spend(size_bytes)
+        if record is None:
+            self._has_tuples = True
+            return list(zip(repeat(f.TUPLE), *columns))
+        try:
+            tag = self._form(record, names, len(values))
+        except Unfit as error:
+            raise error.under("[]") from None
+        self._numbers.update(numbers)
+        return list(zip(repeat(tag), *columns))
+
+    def factory(self, factory: Any) -> Any:
+        """None, a built-in type's name, an own class's name in a list, or a template."""
+        if factory is None:
+            return None
+        if type(factory) is Template:
+            self._spend(len(factory.data))
+            return factory.data
+        if isinstance(factory, type):
+            if BUILT_IN.get(factory.__name__) is factory:
+                return factory.__name__
+            if factory in self._catalog.by_class:
+                return [self._catalog.by_class[factory].name]
+        templates, key = self._catalog.templates, getattr(factory, "__code__", None)
+        data = templates.get(key)
+        if data is None:
+            data = template_of(factory, self._catalog)
+            if key is not None and len(templates) < _TEMPLATES_MAX:
+                templates[key] = data
+        self._spend(len(data))
+        return data
+
+    # ---- keys ----------------------------------------------------------------------------------
+
+    def _check_keys(self, keys: Sequence[Any]) -> bool:
+        """Whether the hash of one of these keys of a dict could have changed."""
+        if self._are_flat(keys):
+            return False
+        is_risky = False
+        for key in keys:
+            if type(key).__hash__ is not object.__hash__ or type(key).__eq__ is not object.__eq__:
+                self.is_delicate |= not self._signature(key, 0)[1]
+                is_risky = True
+        return is_risky and self.has_keyed_records
+
+    def _are_flat(self, keys: Collection[Any]) -> bool:
+        kinds = set(map(type, keys))
+        if kinds == {tuple} and sum(map(len, keys)) <= self._size_max:
+            kinds = set(map(type, chain.from_iterable(keys)))
+        return kinds.issubset(_FLAT)
+
+    def check_members(self, members: Sequence[Any]) -> None:
+        """Note whether values that were put into a set are delicate."""
+        self.is_delicate |= not all(self._signature(each, 0)[1] for each in members)
+
+    def _sorted(self, members: Collection[Any]) -> list[Any]:
+        kinds = set(map(type, members))
+        if len(members) > self._size_max:
+            self._spend(len(members))
+        if len(kinds) == 1 and kinds <= {str, int, bytes}:
+            return sorted(members)
+        signed = [(*self._signature(each, 0), each) for each in members]
+        signed.sort(key=itemgetter(0))
+        if self.has_keyed_records:
+            _check_hashes(members)
+        if not all(map(itemgetter(1), signed)):
+            self.is_delicate = True
+            if len(set(map(itemgetter(0), signed))) < len(signed):
+                raise Unfit(
+                    "has members that no immutable attribute tells apart, so they have no order; "
+                    "give each a name or number, or use a list"
+                )
+        return list(map(itemgetter(2), signed))
+
+    def _signature(self, value: Any, depth: int) -> tuple[bytes, bool]:
+        """Bytes to sort a member by, and whether they are all that comparisons can see.
+
+        Never raises for a type: which member comes first in a set differs by node.
+        """
+        kind = type(value)
+        if kind in _FLAT:
+            try:
+                parts = (LEAVES[kind].tag, *LEAVES[kind].parts(value)) if kind in LEAVES else value
+                data = encode(parts)
+            except (Unfit, *_UNENCODABLE):
+                data = kind.__name__.encode()
+            self._signed_bytes += len(data)
+            if self._signed_bytes > self._size_max:
+                raise f.too_large(self._size_max + 1, self._size_max, "")
+            return data, True
+        record = self._catalog.by_class.get(kind)
+        if isinstance(value, Enum):
+            name = record.name if record else kind.__name__
+            return encode([name, member_names(value), str(plain_value(value))]), True
+        inner: Any
+        if record is not None:
+            self.has_keyed_records |= record.kind == f.RECORD
+            if depth and kind.__hash__ in (None, object.__hash__):
+                return record.name.encode(), False
+            inner = record.state(value).values()
+        elif kind is tuple or kind is frozenset:
+            inner = value
+        else:
+            return kind.__name__.encode(), False
+        if id(value) not in self._signatures:
+            if depth >= DEPTH_MAX:
+                raise Unfit(TOO_DEEP)
+            found = list(map(self._signature, inner, repeat(depth + 1)))
+            words = [word for word, _ in (sorted(found) if kind is frozenset else found)]
+            is_whole = record is None or record.is_value or kind.__hash__ is tuple.__hash__
+            signature = (
+                blake2b(encode([record.name if record else kind.__name__, words])).digest()[:16],
+                is_whole and all(map(itemgetter(1), found)),
+            )
+            self._signatures[id(value)] = signature
+        return self._signatures[id(value)]
+
+
+_FLAT: Final = frozenset({*SCALARS, *LEAVES})
+_CHANGED_KEY: Final = "has a key that was changed after it was put in; remove it first"
+
+
+def _check_hashes(container: Any) -> None:
+    """``set`` of a dict or a set takes the stored hashes; ``set`` of an iterator computes them."""
+    try:
+        is_intact = set(iter(container)) == set(container) and len(set(container)) == len(container)
+    except Exception:
+        is_intact = False
+    if not is_intact:
+        raise Unfit(_CHANGED_KEY)
+
+
+def _check_scalar(value: Any) -> None:
+    if type(value) is int and value not in _INTS:
+        raise Unfit("has a value that cannot be encoded: an int of more than 64 bits")
+    try:
+        encode(value)
+    except UnicodeError:
+        raise Unfit("has a value that cannot be encoded: a str with a lone surrogate") from None
+
+
+def _text_bytes(scalars: Collection[Any], kinds: set[type]) -> int:
+    if kinds.isdisjoint(_TEXTS):
+        return 0
+    if kinds <= _TEXTS:
+        return sum(map(len, scalars))
+    return sum([len(each) for each in scalars if type(each) in _TEXTS])
+
+
+def _described(kind: type) -> str:
+    """Names of classes of Python and of libraries may change, so few are given."""
+    if kind.__name__ in ("function", "generator", "object", "type", "method", "module"):
+        return f"a value of the type {kind.__name__}"
+    for base in (*f.MAPPINGS & {dict}, list, tuple, set, frozenset, deque, str, int, float, bytes):
+        if issubclass(kind, base):
+            return f"a subclass of {base.__name__}"
+    return "its class is neither in an annotation nor at the top of the object's own files"
+
+
+def columns_of(record: Record, values: Collection[Any]) -> tuple[tuple[str, ...], list[Any]]:
+    """The names of the attributes, and the values of each; nothing if instances differ in them."""
+    names = tuple(record.state(next(iter(values))))
+    try:
+        if not record.has_dict:
+            if len(names) < len(record.slots):
+                return (), []
+            return names, [list(map(record.slots[name].__get__, values)) for name in names]
+        if record.slots or record.cls.__getattribute__ is not object.__getattribute__:
+            return (), []
+        states = list(map(vars, values))
+        if set(map(len, states)) != {len(names)}:
+            return (), []
+        if record.is_plain and set(map(tuple, states)) != {names}:
+            return (), []
+        return names, [list(map(itemgetter(name), states)) for name in names]
+    except (AttributeError, KeyError):
+        return (), []
+
+
+def plain_value(member: Any) -> Any:
+    """An enum member's value if msgpack has it, else its name."""
+    value = member._value_
+    parts = value if type(value) is tuple else [value]
+    is_plain = all(type(it) in SCALARS and (type(it) is not int or it in _INTS) for it in parts)
+    return value if is_plain else member._name_
+
+
+def template_of(factory: Any, catalog: Catalog) -> bytes:
+    """The encoding of what a factory builds.
+
+    Raises:
+        Unfit: it may build something else another time.
+    """
+    if callable(factory) and is_constant(factory, catalog):
+        try:
+            return Writer(catalog, _TEMPLATE_BYTES_MAX).packed(factory(), "")
+        except Exception:  # noqa: S110
+            pass
+    raise Unfit(
+        "has a defaultdict whose factory cannot be encoded; "
+        "use a type, or a lambda that builds a small constant"
+    )
