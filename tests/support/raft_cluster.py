@@ -413,14 +413,14 @@ class RaftCluster:
             self.step_only(node_id, HardStatePersisted(step.sequence))
         self._turn(node)
 
-    def take_snapshot(self, node_id: int) -> None:
+    def take_snapshot(self, node_id: int, keep_from: int = 0) -> None:
         """Snapshot the state machine as it is now."""
         node = self.nodes[node_id]
         assert node.engine is not None, f"node {node_id} is down"
         meta = node.engine.snapshot_meta(node.applied_index)
         data = json.dumps(node.applied).encode()
         node.disk.save_snapshot(meta, data)
-        self.step(node_id, SnapshotSaved(meta, len(data)))
+        self.step(node_id, SnapshotSaved(meta, len(data), keep_from))
 
     def advance(self, ms: int, *, only: list[int] | None = None, step_ms: int = 10) -> None:
         """Let time pass on all nodes (or ``only`` some); nothing is delivered meanwhile."""

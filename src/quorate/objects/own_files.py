@@ -17,9 +17,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from hashlib import blake2b
-from importlib.machinery import ModuleSpec
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from pathlib import Path
-from types import ModuleType
+from types import CodeType, ModuleType
 from typing import Any, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
@@ -196,7 +196,7 @@ class _Project:
         if (module := sys.modules.get(name)) is not None:
             file = self.file_of(module)
             return file and file._replace(name=name)
-        text = _read(spec.origin, spec.loader)
+        text = _PINNED.read(name, spec)
         is_package = spec.submodule_search_locations is not None
         return None if text is None else OwnFile(name, str(spec.origin), text, is_package)
 
@@ -236,6 +236,47 @@ class _Project:
         if place.is_relative_to(Path(sysconfig.get_path("stdlib")).resolve()):
             return False
         return place.name not in _installed_in(place.parent)
+
+
+class _PinnedLoader(SourceFileLoader):
+    """Imports a file as it was when it was read."""
+
+    def __init__(self, name: str, path: str, text: bytes) -> None:
+        super().__init__(name, path)
+        self.text = text
+
+    def get_data(self, path: str) -> bytes:
+        return self.text if path == self.path else super().get_data(path)
+
+    def get_code(self, _name: str) -> CodeType:
+        return compile(self.text, self.path, "exec", dont_inherit=True)
+
+
+class _Pinned:
+    """Finds the own files that a function imports later, so that an edit meanwhile is not run."""
+
+    def __init__(self) -> None:
+        self._loaders: dict[str, dict[str | None, _PinnedLoader]] = {}
+
+    def read(self, name: str, spec: ModuleSpec) -> bytes | None:
+        text = _read(spec.origin, spec.loader)
+        if text is None or not isinstance(spec.loader, SourceFileLoader):
+            return text
+        if self not in sys.meta_path:
+            sys.meta_path.insert(sys.meta_path.index(PathFinder), self)
+        loader = _PinnedLoader(name, spec.loader.path, text)
+        return self._loaders.setdefault(name, {}).setdefault(spec.origin, loader).text
+
+    def find_spec(self, name: str, path: Any, target: Any = None) -> ModuleSpec | None:
+        is_first = name in self._loaders and target is None  # a reload asks for the edit
+        spec = PathFinder.find_spec(name, path) if is_first else None
+        if spec is None or spec.origin not in self._loaders[name]:
+            return None
+        spec.loader = self._loaders[name][spec.origin]
+        return spec
+
+
+_PINNED: Final = _Pinned()
 
 
 def is_shipped(name: str) -> bool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from quorate.consensus.engine import (
     ReadBarrier,
     Received,
@@ -54,6 +56,21 @@ def test_7_log_keep_entries_spares_a_follower_the_snapshot() -> None:
     cluster.settle()
     assert cluster.nodes[3].applied == ["a", "b", "c"]
     assert cluster.nodes[3].disk.snapshot is None
+
+
+@pytest.mark.parametrize(("keep_from", "first"), [(0, 1), (3, 3), (100, 5)])
+def test_7_the_tail_has_no_entry_before_keep_from(keep_from: int, first: int) -> None:
+    """Also after a restart; but no entry goes that the snapshot does not cover."""
+    cluster = RaftCluster(3, settings=EngineSettings(log_keep_entries=10))
+    cluster.elect(1)
+    cluster.propose(1, "a", "b", "c")
+    cluster.settle()
+    cluster.take_snapshot(1, keep_from)
+    cluster.settle()
+    assert cluster.nodes[1].state.compacted_index + 1 == first
+    cluster.crash(1)
+    cluster.start(1)
+    assert cluster.nodes[1].state.compacted_index + 1 >= first
 
 
 def test_7_log_keep_bytes_bounds_what_stays_in_memory() -> None:

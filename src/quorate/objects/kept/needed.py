@@ -1,0 +1,246 @@
+"""Cuts the files of a program down to the top-level statements that a class needs.
+
+Those are the statements that bind or fill a name which the class reads, and so on for what they
+read. A statement that leads to a member or a client of quorate is the program, and is never needed.
+After it, a statement counts only if it is the first to bind its name.
+"""
+
+from __future__ import annotations
+
+import ast
+import copy
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from typing import Final, TypeAlias
+
+from quorate.objects.kept.statements import Access, Dotted, Statement, imported
+from quorate.objects.own_files import OwnFile, is_shipped, with_parents
+
+_Key: TypeAlias = tuple[str, str]
+"""A module and one of its globals."""
+
+_STARTS: Final = frozenset({"member", "connect", "connect_sync"})
+_START: Final = ("", "start")
+_DEFINITIONS: Final = (ast.FunctionDef, ast.AsyncFunctionDef)
+
+
+def needed_parts(files: Sequence[OwnFile], name: str) -> dict[str, ast.Module]:
+    """By module, what has to run for the global ``name`` of the first file.
+
+    The shipped classes are left out; they run whole.
+    """
+    files = [each for each in files if not is_shipped(each.name)]
+    if not files:
+        return {}
+    graph = _Graph(files)
+    needed = {each.node for each in graph.needed((files[0].name, name))}
+    return {
+        file.name: ast.Module(graph.cut(file, graph.bodies[file.name], needed), [])
+        for file in files
+        if file.name in graph.bodies
+    }
+
+
+def _flatten(
+    file: OwnFile, body: list[ast.stmt], conditions: tuple[ast.expr, ...]
+) -> Iterator[Statement]:
+    """The statements of a body; an import of several names is first made several statements."""
+    body[:] = [each for node in body for each in _split(node)]
+    for node in body:
+        if isinstance(node, ast.If):
+            yield from _flatten(file, node.body, (*conditions, node.test))
+            yield from _flatten(file, node.orelse, (*conditions, node.test))
+        else:
+            yield Statement(file, node, conditions)
+
+
+def _split(node: ast.stmt) -> Iterator[ast.stmt]:
+    if not isinstance(node, (ast.Import, ast.ImportFrom)):
+        yield node
+        return
+    for alias in node.names:
+        single = copy.copy(node)
+        single.names = [alias]
+        yield single
+
+
+class _Graph:
+    """The statements of all files, by the globals that they bind and fill."""
+
+    def __init__(self, files: Sequence[OwnFile]) -> None:
+        self.bodies: dict[str, list[ast.stmt]] = {}
+        self._all: list[Statement] = []
+        for file in files:
+            with suppress(SyntaxError, ValueError):  # raised again if the file is imported
+                self.bodies[file.name] = ast.parse(file.text, file.path).body
+                self._all += _flatten(file, self.bodies[file.name], ())
+        self._modules = {name for file in files for name in with_parents(file.name)}
+        self._order = {each: number for number, each in enumerate(self._all)}
+        self._binders: defaultdict[_Key, list[Statement]] = defaultdict(list)
+        self._aliases: defaultdict[_Key, list[Dotted]] = defaultdict(list)
+        for each in self._all:
+            for name in each.binds:
+                self._binders[each.file.name, name].append(each)
+            for name, target in each.aliases:
+                self._aliases[each.file.name, name].append(target)
+        self._changing_methods = {name for each in self._all for name in each.changing_methods}
+        self._resolved: dict[tuple[str, Dotted], frozenset[_Key]] = {}
+        self._makers: defaultdict[_Key, list[Statement]] = defaultdict(list)
+        self._find_makers(self._program())
+
+    # ---- names ---------------------------------------------------------------------------------
+
+    def _keys(self, statement: Statement, names: Iterable[Dotted]) -> set[_Key]:
+        return {key for name in names for key in self._resolve(statement.file.name, name)}
+
+    def _resolve(self, module: str, name: Dotted) -> frozenset[_Key]:
+        """The globals through which a name leads, across imports."""
+        if (module, name) not in self._resolved:
+            found: set[_Key] = set()
+            steps = [(module, name)]
+            for step in steps:  # grows meanwhile
+                for each in self._follow(*step, found):
+                    # A module may import its own name from itself, which would never end.
+                    if each not in steps and len(each[1]) <= len(name) + 16:
+                        steps.append(each)
+            self._resolved[module, name] = frozenset(found)
+        return self._resolved[module, name]
+
+    def _follow(self, module: str, name: Dotted, found: set[_Key]) -> Iterator[tuple[str, Dotted]]:
+        if not name:  # the module as a value
+            found.update(key for key in self._binders if key[0] == module)
+        elif not name[0]:
+            if name[1] == "quorate" and not _STARTS.isdisjoint(name):
+                found.add(_START)
+            elif name[1] in self._modules:
+                yield name[1], name[2:]
+        else:
+            found.update(((module, name[0]), (module, "*")))
+            if f"{module}.{name[0]}" in self._modules:
+                yield f"{module}.{name[0]}", name[1:]
+            for target in self._aliases.get((module, name[0]), ()):
+                yield module, (*target, *name[1:])
+            for target in self._aliases.get((module, "*"), ()):
+                yield module, (*target, *name)
+
+    def _defined(self, keys: Iterable[_Key]) -> list[Statement]:
+        """The statements that bind these, other than imports."""
+        return [each for key in keys for each in self._binders.get(key, ()) if not each.aliases]
+
+    # ---- statements ----------------------------------------------------------------------------
+
+    def _program(self) -> set[Statement]:
+        """The statements that start or use a member or a client."""
+        program: set[Statement] = set()
+        keys, count = {_START}, 0
+        while count != len(keys):
+            count = len(keys)
+            for each in self._all:
+                bound = [(each.file.name, name) for name in each.binds]
+                if not keys.isdisjoint(self._keys(each, each.now.reads)):
+                    program.add(each)
+                    keys.update(key for key in bound if self._binders[key][0] is each)
+                elif isinstance(each.node, _DEFINITIONS) and keys & self._keys(
+                    each, each.later.reads
+                ):
+                    keys.update(bound)
+        return program
+
+    def _find_makers(self, program: set[Statement]) -> None:
+        started: set[str] = set()
+        for each in self._all:
+            module = each.file.name
+            if each in program:
+                if not isinstance(each.node, _DEFINITIONS):
+                    started.add(module)
+                continue
+            keys = {(module, name) for name in each.binds}
+            if module in started:
+                keys = {key for key in keys if self._binders[key][0] is each}
+            else:
+                keys |= self._filled(each)
+            for key in keys:
+                self._makers[key].append(each)
+
+    def _filled(self, statement: Statement) -> set[_Key]:
+        """The globals that a statement changes, itself or through the functions that it calls."""
+        keys = self._changed(statement, statement.now)
+        if any(name[0] in statement.binds for name in statement.now.changes):
+            keys |= self._keys(statement, statement.now.reads)  # such as the rows of a table
+        called = self._defined(self._keys(statement, statement.now.calls))
+        for each in called:  # grows meanwhile
+            keys |= self._changed(each, each.later)
+            further = self._defined(self._keys(each, each.later.calls | each.now.calls))
+            called += [other for other in dict.fromkeys(further) if other not in called]
+        return set(filter(self._is_value, keys))
+
+    def _is_value(self, key: _Key) -> bool:
+        """Whether it is no module and no import; the state of a library is the program's affair."""
+        if key in self._binders:
+            return bool(self._defined([key]))
+        return key[1] != "*" and ".".join(key) not in self._modules
+
+    def _changed(self, statement: Statement, access: Access) -> set[_Key]:
+        names = set(access.changes)
+        names.update(name for name, method in access.methods if method in self._changing_methods)
+        for function, name in access.passes:
+            callees = self._defined(self._keys(statement, [function]))
+            if any(isinstance(c.node, _DEFINITIONS) and c.later.changes_local for c in callees):
+                names.add(name)
+        return self._keys(statement, names)
+
+    def needed(self, first: _Key) -> set[Statement]:
+        """The statements that this global needs."""
+        pending = list(self._makers[first])
+        found = set(pending)
+        while pending:
+            user = pending.pop()
+            module, later = user.file.name, self._keys(user, user.later.reads)
+            targets = [target for name, target in user.aliases if name != "*" and len(target) > 2]
+            now = self._keys(user, user.now.reads) | {
+                key for target in targets for key in self._imported(module, target)
+            }
+            for key in now | later:
+                for each in self._makers.get(key, ()):
+                    is_after = each.file is user.file and self._order[each] > self._order[user]
+                    # What is filled later may be held by then; what is bound later is not.
+                    is_idle = is_after and key not in later and key[1] in each.binds
+                    if each not in found and not (is_idle and type(each.node) is not ast.AugAssign):
+                        found.add(each)
+                        pending.append(each)
+        return found
+
+    def _imported(self, module: str, target: Dotted) -> frozenset[_Key]:
+        """What an import statement needs in order to succeed; nothing of a module as such."""
+        is_module = ".".join(target[1:]) in self._modules
+        return frozenset() if is_module else self._resolve(module, target)
+
+    def cut(self, file: OwnFile, body: list[ast.stmt], needed: set[ast.stmt]) -> list[ast.stmt]:
+        """The needed statements of a body."""
+        kept: list[ast.stmt] = []
+        is_top = body is self.bodies[file.name]
+        for node in body:
+            if isinstance(node, ast.If):
+                then, otherwise = (
+                    self.cut(file, each, needed) for each in (node.body, node.orelse)
+                )
+                if then or otherwise:
+                    node.body, node.orelse = (
+                        then or [ast.copy_location(ast.Pass(), node)],
+                        otherwise,
+                    )
+                    kept.append(node)
+            elif node in needed or getattr(node, "module", "") == "__future__":
+                kept.append(node)
+            elif is_top and isinstance(node, (ast.Import, ast.ImportFrom)):
+                kept += self._bare_import(file, node)
+        return kept
+
+    def _bare_import(self, file: OwnFile, node: ast.Import | ast.ImportFrom) -> list[ast.stmt]:
+        """Import an own module without binding it: it may have needed statements."""
+        ((_, target),) = imported(file, node)
+        whole = node.names[0].name if isinstance(node, ast.Import) else ".".join(target[1:])
+        own = [name for name in with_parents(whole) if name in self.bodies]
+        bare = ast.parse(f"__import__({own[-1]!r})" if own else "")
+        return ast.increment_lineno(bare, node.lineno - 1).body
