@@ -18,6 +18,8 @@ from quorate.objects.wire import CALL_HEAD
 if TYPE_CHECKING:
     from uuid import UUID
 
+    from quorate.objects.metering import Meter
+
 T = TypeVar("T")
 
 
@@ -83,6 +85,10 @@ class Context(threading.local):
     call = b""
     generator: Random | None = None
     has_read_time = False
+    meter: Meter | None = None
+
+    def __reduce__(self) -> str:
+        return "HERE"  # a constant of instrumented functions, which other libraries may copy
 
     def of(self, call: bytes) -> Context:
         """Begin a call."""

@@ -1,0 +1,216 @@
+"""The steps that a call may take, and the hooks that only count."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Hashable, Iterator
+from decimal import Decimal
+from enum import Enum
+from itertools import chain, compress, repeat
+from types import FunctionType, GeneratorType
+from typing import Any, Final, NoReturn
+
+from quorate.objects.context import HERE
+from quorate.objects.metering import costs
+from quorate.objects.metering.kinds import (
+    SCALARS,
+    SIZED,
+    family,
+    fields_of,
+    is_generated,
+    is_instrumented,
+    is_transparent,
+    member,
+)
+
+STEPS_MAX: Final = 1_500_000
+"""About 0.1 s, or 100 MB."""
+
+_TEXTS: Final = (str, bytes, bytearray)
+
+
+class OutOfSteps(BaseException):
+    """The call has used up its steps, or Python's stack. Its code cannot catch this."""
+
+
+class Budget:
+    """Counts steps. Instrumented code subtracts the price of each block from ``left`` itself.
+
+    Attributes:
+        spare: a second budget for code that runs a varying number of times, such as ``__eq__``.
+            It ends endless loops there, and is not part of ``used``.
+    """
+
+    __slots__ = ("is_opaque", "is_spent", "left", "spare", "steps")
+
+    TOO_DEEP: Final = RecursionError
+
+    steps: int
+    left: int
+    spare: int
+    is_spent: bool
+    is_opaque: bool
+
+    @property
+    def used(self) -> int:
+        """The steps so far; all of them if the meter is spent."""
+        return self.steps if self.is_spent else self.steps - self.left
+
+    def charge(self, steps: int) -> None:
+        """Pay, or raise ``OutOfSteps``."""
+        self.left -= steps
+        if self.left < 0:
+            self.fail()
+
+    def fail(self) -> NoReturn:
+        """End the call."""
+        self.left, self.is_spent = -1, True
+        raise OutOfSteps
+
+    def stop(self) -> None:
+        """Make the next step fail; for a signal handler, which may then raise ``OutOfSteps``."""
+        self.left, self.is_spent, self.is_opaque = -1, True, True
+
+    def overflow(self) -> NoReturn:
+        """End a call that has filled the stack. The depth differs between nodes; this does not."""
+        self.stop()
+        raise OutOfSteps
+
+    def resume(self) -> None:
+        """Begin a handler or a ``finally``, unless the call must not go on."""
+        error = sys.exception()
+        if isinstance(error, GeneratorExit) and (self.is_spent or HERE.meter is not self):
+            raise error  # a generator that outlived its call may not change the object any more
+        if isinstance(error, (OutOfSteps, MemoryError)):
+            raise error
+        if isinstance(error, RecursionError):
+            self.overflow()
+        self.charge(0)
+
+    def refund(self, left: int) -> None:
+        """Move the steps since there were ``left`` to the spare budget."""
+        if not self.is_spent:
+            self.spare -= left - self.left
+            self.left = left
+            if self.spare < 0:
+                self.fail()
+
+    # ---- values --------------------------------------------------------------------------------
+
+    def made(self, value: Any) -> Any:
+        """Pay for a result that cannot be much larger than what it was made from."""
+        kind = type(value)
+        if kind is not float and (kind is not int or value.bit_length() >= 512):
+            self.charge(costs.size(value))
+        return value
+
+    def shown(self, value: Any) -> Any:
+        """Pay for turning a value into text."""
+        kind = type(value)
+        if not (len(value) < 16 if kind is str else kind is int and value.bit_length() < 256):
+            self.weigh(value, set(), is_copy=False)
+        return value
+
+    def padded(self, specification: str) -> str:
+        """Pay for the width in a format specification."""
+        self.charge(10 + costs.padding(specification))
+        return specification
+
+    def weigh(self, value: Any, around: set[int], *, is_copy: bool) -> None:
+        """Pay for printing or copying a value with all its parts, as often as they occur."""
+        kind = type(value)
+        base = family(kind)
+        if kind in SCALARS or base in _TEXTS or isinstance(value, (Enum, type)):
+            self.charge(8 + costs.size(value) + costs.square(costs.bits(value)))
+            return
+        self.charge(30)
+        if id(value) in around:
+            return
+        if base in SIZED:
+            parts = list(base.__iter__(value))
+            parts += dict.values(value) if isinstance(value, dict) else ()
+        elif is_transparent(kind) and (is_copy or is_generated(member(kind, "__repr__"))):
+            parts = fields_of(value)
+        else:
+            parts = list(value.args) if isinstance(value, BaseException) else []
+        around.add(id(value))
+        for part in parts:
+            self.weigh(part, around, is_copy=is_copy)
+        if not is_copy or base in (tuple, frozenset):  # a copy keeps what is shared
+            around.remove(id(value))
+
+    # ---- iterables -----------------------------------------------------------------------------
+
+    def turns(self, items: Any, weight: int) -> Any:
+        """Pay for a comprehension, which takes every item."""
+        count = costs.length(items)
+        if count < 0:
+            return self.paced(items, weight)
+        self.charge(count * weight)
+        return items
+
+    def lazy(self, items: Any, weight: int = 1) -> Any:
+        """Pay for items as they are taken, by something that may stop early."""
+        if 0 <= costs.length(items) <= 8:
+            return self.turns(self.ordered(items, is_lazy=False), weight)
+        return self.paced(self.ordered(items), weight)
+
+    def paced(self, items: Any, weight: int) -> Iterator[Any]:
+        """An iterator that pays in advance for blocks of items, and otherwise runs in C."""
+        self.charge(12)
+        return compress(items, chain.from_iterable(self._blocks(weight)))
+
+    def _blocks(self, weight: int) -> Iterator[Iterator[bool]]:
+        count = 2
+        while True:
+            self.charge(count * weight)
+            yield repeat(True, count)
+            count = min(2 * count, 256)
+
+    def walked(self, items: Any, weight: int = 0) -> Any:
+        """Pay for an iterable that C code takes to its end, and ``weight`` more for each item."""
+        count = costs.length(items)
+        if count >= 0:
+            self.charge(costs.walk(items, count) + count * weight)
+        elif type(items) is GeneratorType and items.gi_code.co_consts[-1:] == (HERE,):
+            return self.paced(items, weight) if weight else items
+        elif hasattr(type(items), "__next__"):
+            return self.paced(items, 2 + weight)
+        return items
+
+    def delegated(self, items: Any) -> Any:
+        """The operand of ``yield from``."""
+        return items if type(items) is GeneratorType else self.lazy(items)
+
+    def ordered(self, items: Any, *, is_lazy: bool = True) -> Any:
+        """Sort a set for a loop that may end early: the steps must not depend on the hash seed."""
+        if type(items) is not set and type(items) is not frozenset:
+            return items
+        is_plain = set(map(type, items)) in ({str}, {int}, {bytes})
+        self.charge(15 + costs.sort(len(items)) * (1 if is_plain else 8))
+        in_order = sorted(items, key=None if is_plain else _rank)
+        return _while_unchanged(items, in_order) if is_lazy else in_order
+
+
+def _while_unchanged(items: Any, in_order: list[Any]) -> Iterator[Any]:
+    for item in in_order:
+        yield item
+        if len(items) != len(in_order):
+            raise RuntimeError("Set changed size during iteration")
+
+
+def _rank(value: Any) -> tuple[str, Any]:
+    """A key that orders all values that a set in the state can hold."""
+    name = type(value).__name__
+    if isinstance(value, Enum):
+        return name, repr(value.value)
+    if type(value) in SCALARS or isinstance(value, (str, bytes, int, float, Decimal)):
+        return name, repr(value) if type(value) in SCALARS else ""
+    if isinstance(value, frozenset):
+        return name, sorted(map(_rank, value))
+    if isinstance(value, tuple):
+        return name, list(map(_rank, value))
+    by_value = member(type(value), "__hash__")
+    if type(by_value) is FunctionType and (is_generated(by_value) or is_instrumented(by_value)):
+        return name, sorted(_rank(part) for part in fields_of(value) if isinstance(part, Hashable))
+    return name, []

@@ -1,0 +1,318 @@
+"""The meter of one call: decides what each operator and each callable does.
+
+Anything that it does not know makes the call opaque, unless only scalars are handed to it.
+"""
+
+from __future__ import annotations
+
+import enum
+import operator
+import typing
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext, suppress
+from functools import partial
+from types import (
+    BuiltinFunctionType,
+    FunctionType,
+    GenericAlias,
+    MethodDescriptorType,
+    MethodType,
+    MethodWrapperType,
+    ModuleType,
+    WrapperDescriptorType,
+)
+from typing import Any, Final
+
+from quorate.objects.context import HERE
+from quorate.objects.metering import costs, kinds, library, mutators, readers
+from quorate.objects.metering.budget import STEPS_MAX, OutOfSteps
+from quorate.objects.metering.journal import Journal
+from quorate.objects.metering.kinds import (
+    MISSING,
+    cached,
+    family,
+    is_instrumented,
+    is_transparent,
+    member,
+)
+from quorate.objects.metering.mutators import Rule
+from quorate.objects.metering.readers import foreign, free
+
+_OPERATORS: Final[dict[str, tuple[Any, Any, str]]] = {
+    name: (getattr(operator, f"__{word}__"), getattr(operator, f"__i{word}__"), f"__i{word}__")
+    for name, word in readers.OPERATORS.items()
+}
+_FUNCTIONS: Final = readers.FUNCTIONS | library.FUNCTIONS | mutators.FUNCTIONS
+_PYTHON_METHODS: Final = library.PYTHON_METHODS | mutators.PYTHON_METHODS
+_PLAIN_DICTS: Final = (dict, defaultdict, Counter)
+_HELPER: Final = contextmanager(iter).__code__
+_MANAGER: Final = type(contextmanager(lambda: iter(()))())
+
+
+class Meter(Journal):
+    """The steps and the changes of one call. Instrumented code finds it in ``HERE.meter``.
+
+    Args:
+        steps: how many the call may take.
+        is_replay: the call has run on this node before; it logs and prints nothing.
+
+    Attributes:
+        is_spent: the call ran out of steps, whatever it did afterwards.
+        is_opaque: it may have made changes that are not in the journal.
+        can_undo: every change in the journal has an inverse.
+    """
+
+    __slots__ = ("is_replay", "steps_for_output")
+
+    def __init__(self, steps: int, is_replay: bool = False) -> None:
+        self.steps = self.left = self.spare = self.steps_for_output = steps
+        self.is_replay = is_replay
+        self.is_spent = self.is_opaque = False
+        self.can_undo = True
+        self.touched = []
+        self.log = []
+        self.kept = {}
+
+    # ---- calls ---------------------------------------------------------------------------------
+
+    def callee(self, function: Any) -> Any:
+        """What to call in place of ``function``."""
+        kind = type(function)
+        if kind is BuiltinFunctionType:
+            rule = _FUNCTIONS.get(function)
+            if rule is None:
+                it = function.__self__
+                if type(it) is ModuleType and function in readers.REVEALING:
+                    return self.opaque(function)
+                rule = methods_of(type(it)).get(function.__name__) or self._unknown(it)
+                if rule is readers.linear and len(it) < 64:
+                    return function
+        elif kind is FunctionType or kind is MethodType:
+            plain = function if kind is FunctionType else function.__func__
+            if type(plain) is FunctionType:
+                constants = plain.__code__.co_consts
+                if constants and constants[-1] is HERE:
+                    return function
+            rule = self._for_function(function, plain)
+        elif isinstance(function, type):
+            rule, steps = maker_of(function)
+            self.left -= steps  # checked with the next block
+        else:
+            return self._for_other(function)
+        return function if rule is free else partial(rule, self, function)
+
+    def hooked(self, function: Any) -> Any:
+        """A callable for C code to call, such as a sort key."""
+        return self.callee(function) if callable(function) else function
+
+    def _unknown(self, receiver: Any) -> Rule:
+        if not isinstance(receiver, (type, ModuleType)) and not kinds.is_scalar(receiver):
+            self.is_opaque = True
+        return foreign
+
+    def _for_function(self, function: Any, plain: Any) -> Rule:
+        if type(plain) is not FunctionType:
+            return _rebound
+        if function is plain and plain in _FUNCTIONS:
+            return _FUNCTIONS[plain]
+        if plain in _PYTHON_METHODS:
+            return readers.unbound if function is plain else _PYTHON_METHODS[plain]
+        if plain.__code__ is _HELPER and is_instrumented(getattr(plain, "__wrapped__", None)):
+            return free
+        if plain.__code__.co_filename in kinds.OWN_FILES:
+            self.is_opaque = True
+        if function is plain:
+            is_method = plain.__name__.startswith("__") and kinds.is_generated(plain)
+            return readers.unbound if is_method else foreign
+        return library.for_generated(function) or self._unknown(function.__self__)
+
+    def _for_other(self, function: Any) -> Any:
+        kind = type(function)
+        self.charge(6)
+        if kind is MethodWrapperType or isinstance(function, BuiltinFunctionType):
+            it = function.__self__
+            rule = methods_of(type(it)).get(function.__name__) or self._unknown(it)
+        elif kind is MethodDescriptorType or kind is WrapperDescriptorType:
+            rule = readers.unbound
+        elif kind is partial:
+            return partial(self.callee(function.func), *function.args, **function.keywords)
+        elif kind is GenericAlias or isinstance(typing.get_origin(function), type):
+            rule, _ = maker_of(typing.get_origin(function))
+        elif kind in library.CALLABLES:
+            rule = library.CALLABLES[kind]
+        elif not callable(function) or is_instrumented(member(kind, "__call__")):
+            rule = free
+        else:
+            rule = self._unknown(function)
+        return function if rule is free else partial(rule, self, function)
+
+    def _special(self, it: Any, name: str) -> Any:
+        """The hooked method behind an operator; None if the class has none."""
+        found = member(type(it), name)
+        if found is MISSING or found is None:
+            return None
+        return self.callee(found.__get__(it, type(it)) if hasattr(found, "__get__") else found)
+
+    @contextmanager
+    def apart(self, steps: int = STEPS_MAX) -> Iterator[Meter]:
+        """Run what happens on some nodes only with a meter of its own, up to its last step."""
+        HERE.meter = other = Meter(steps, self.is_replay)
+        has_read_time = HERE.has_read_time
+        try:
+            yield other
+        except OutOfSteps:
+            if self.is_spent or not other.is_spent:
+                raise
+        finally:
+            HERE.meter, HERE.has_read_time = self, has_read_time
+
+    def entered(self, manager: Any) -> Any:
+        """The operand of ``with``."""
+        kind = type(manager)
+        if kind is _MANAGER:
+            is_seen = is_instrumented(getattr(manager, "func", None))
+        else:
+            is_seen = kind in (suppress, nullcontext) or is_transparent(kind)
+        return manager if is_seen else self.opaque(manager)
+
+    def entered_lazily(self, manager: Any) -> Any:
+        """The operand of a ``with`` around a ``yield``, which may be left after the call."""
+        return _Guarded(self, self.entered(manager))
+
+    # ---- subscripts ----------------------------------------------------------------------------
+
+    def load(self, it: Any, key: Any) -> Any:
+        """``it[key]``"""
+        kind = type(it)
+        if kind is dict or (type(key) is int and (kind is list or kind is tuple or kind is str)):
+            return it[key]
+        if isinstance(it, defaultdict) and kind.__getitem__ is dict.__getitem__:
+            return readers.look_up(self, it, key)
+        if type(key) is not slice:
+            return it[key]
+        self.charge(4)
+        return self.made(self.fresh(it[key]) if kind is list else it[key])
+
+    def __setitem__(self, place: tuple[Any, Any], value: Any) -> None:
+        it, key = place
+        kind = type(it)
+        if kind in _PLAIN_DICTS:
+            self.key(it, key)
+        elif kind is list and type(key) is int and -len(it) <= key < len(it):
+            self.log.append((list.__setitem__, it, key, it[key]))
+            self.touched.append((it, (value,)))
+        elif method := self._special(it, "__setitem__"):
+            self.charge(12)
+            method(key, value)
+            return
+        it[key] = value
+
+    def __delitem__(self, place: tuple[Any, Any]) -> None:
+        it, key = place
+        if type(it) is dict:
+            mutators.METHODS[dict]["__delitem__"](self, it.__delitem__, key)
+        elif method := self._special(it, "__delitem__"):
+            self.charge(12)
+            method(key)
+        else:
+            del it[key]
+
+    # ---- operators -----------------------------------------------------------------------------
+
+    def binary(self, name: str, left: Any, right: Any) -> Any:
+        """An operator, by its name in the syntax tree."""
+        if not (
+            type(left) is int
+            and type(right) is int
+            and name != "Pow"
+            and name != "LShift"
+            and left.bit_length() + right.bit_length() < 192
+        ):
+            return self.made(_OPERATORS[name][0](left, readers.operand(self, name, left, right)))
+        return _OPERATORS[name][0](left, right)
+
+    def in_place(self, name: str, left: Any, right: Any) -> Any:
+        """An augmented assignment, without its store."""
+        if name == "Add" and type(left) is int and type(right) is int:
+            left += right
+            return left if left.bit_length() < 512 else self.made(left)
+        _, native, special = _OPERATORS[name]
+        kind = type(left)
+        if kind in kinds.SCALARS or (found := member(kind, special)) is MISSING:
+            return self.binary(name, left, right)
+        if is_instrumented(found):
+            return native(left, right)
+        is_container = family(kind) in mutators.METHODS and is_transparent(kind)
+        if not is_container or (name == "Add" and hasattr(right, "__radd__")):
+            return native(self.opaque(left), right)
+        if isinstance(left, set) and not isinstance(right, (set, frozenset)):
+            return native(left, right)
+        self.charge(16)
+        return self._special(left, special)(right)
+
+    def contains(self, wanted: Any, items: Any) -> bool:
+        """``wanted in items``"""
+        kind = type(items)
+        if kind is not dict and kind is not set:
+            items = readers.searched(self, items, wanted)
+        return wanted in items
+
+    def compared(self, value: Any) -> Any:
+        """Pay for the right side of a comparison."""
+        kind = type(value)
+        if kind is not int and kind is not float and (kind is not str or len(value) >= 512):
+            count = costs.length(value)
+            self.charge(2 + (count >> (9 if kind in (str, bytes) else 3) if count > 0 else 0))
+        return value
+
+
+class _Guarded:
+    """A context manager that is not left once its call is over."""
+
+    def __init__(self, meter: Meter, manager: Any) -> None:
+        self.meter, self.manager = meter, manager
+
+    def __enter__(self) -> Any:
+        if not hasattr(self.manager, "__enter__") or not hasattr(self.manager, "__exit__"):
+            raise TypeError(f"{type(self.manager).__name__} is not a context manager")
+        return self.manager.__enter__()
+
+    def __exit__(self, *error: object) -> Any:
+        is_running = HERE.meter is self.meter and not self.meter.is_spent
+        return is_running and self.manager.__exit__(*error)
+
+
+def _rebound(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> Any:
+    """A method that is bound to something other than a function, such as a cache."""
+    return meter.callee(method.__func__)(method.__self__, *arguments, **named)
+
+
+@cached
+def methods_of(cls: type) -> dict[str, Rule]:
+    """The rules for the methods in C of an instance."""
+    if cls in library.METHODS:
+        return library.METHODS[cls]
+    if issubclass(cls, type):
+        return readers.CLASS_METHODS
+    if not is_transparent(cls):
+        return {}
+    base = BaseException if issubclass(cls, BaseException) else family(cls)
+    return readers.METHODS[object] | readers.METHODS.get(base, {}) | mutators.METHODS.get(base, {})
+
+
+@cached
+def maker_of(cls: type) -> tuple[Rule, int]:
+    """The rule for calling a class, and the price of an instance."""
+    if cls in _FUNCTIONS:
+        return _FUNCTIONS[cls], 0
+    if issubclass(cls, (BaseException, enum.Enum)):
+        return free, 8
+    call = member(type(cls), "__call__")
+    if cls in kinds.SCALARS or not is_transparent(cls) or type(call) is not WrapperDescriptorType:
+        return (free if is_instrumented(call) else foreign), 0
+    steps = 4 + 2 * len(getattr(cls, "__match_args__", ()))
+    for name in ("__init__", "__new__"):
+        if type(getattr(cls, name)) is FunctionType and not issubclass(cls, Counter):
+            return free, steps
+    return next((_FUNCTIONS[base] for base in cls.__mro__ if base in _FUNCTIONS), free), steps

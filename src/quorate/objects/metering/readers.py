@@ -1,0 +1,489 @@
+"""Rules for built-in functions, operators and methods that change nothing.
+
+A rule takes the meter, the callable and its arguments. It pays, passes each callable argument
+through the meter, and makes the call.
+"""
+
+from __future__ import annotations
+
+import functools
+import operator
+import string
+import sys
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
+
+from quorate.objects.metering import costs
+from quorate.objects.metering.kinds import (
+    ITEMS,
+    KEYS,
+    VALUES,
+    family,
+    is_scalar,
+    member,
+)
+from quorate.objects.metering.mutators import Rule
+
+if TYPE_CHECKING:
+    from quorate.objects.metering.meter import Meter
+
+OPERATORS: Final = {
+    "Add": "add",
+    "Sub": "sub",
+    "Mult": "mul",
+    "MatMult": "matmul",
+    "Div": "truediv",
+    "FloorDiv": "floordiv",
+    "Mod": "mod",
+    "Pow": "pow",
+    "LShift": "lshift",
+    "RShift": "rshift",
+    "BitOr": "or",
+    "BitXor": "xor",
+    "BitAnd": "and",
+}
+
+# ---- kinds of rules ----------------------------------------------------------------------------
+
+
+def free(_meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+    """Takes constant time. The meter hands out the callable itself."""
+    return function(*arguments, **named)
+
+
+def linear(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+    """Takes time and memory in proportion to its receiver and its arguments."""
+    given = (getattr(function, "__self__", None), *arguments, *named.values())
+    meter.charge(14 + sum(map(costs.size, given)))
+    return function(*arguments, **named)
+
+
+def foreign(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+    """Unknown. It cannot reach the state through scalars."""
+    if not all(map(is_scalar, (*arguments, *named.values()))):
+        meter.is_opaque = True
+    meter.charge(10)
+    return meter.made(linear(meter, function, *arguments, **named))
+
+
+def opaque(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+    """May change anything."""
+    return meter.opaque(function)(*arguments, **named)
+
+
+def unbound(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+    """A method that was taken from its class, such as ``object.__setattr__``."""
+    if not arguments or arguments[0] is None or function.__name__ == "__new__":
+        return function(*arguments, **named)
+    meter.charge(8)
+    return meter.callee(function.__get__(arguments[0]))(*arguments[1:], **named)
+
+
+def priced(price: Callable[..., int]) -> Rule:
+    """A rule from a function of the arguments; for a method, the receiver comes first."""
+
+    def rule(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+        it = getattr(function, "__self__", None)
+        given = (it, *arguments) if family(type(it)) else arguments
+        try:
+            steps = price(*given, **named)
+        except (TypeError, ValueError, AttributeError):
+            steps = 0  # the call itself says what is wrong
+        meter.charge(10 + max(0, steps))
+        return function(*arguments, **named)
+
+    return rule
+
+
+def walking(weight: int, steps: int = 8) -> Rule:
+    """Takes its iterable arguments to their ends, with ``weight`` more steps for each item."""
+
+    def rule(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+        meter.charge(steps)
+        if "iterable" in named:
+            named["iterable"] = meter.walked(named["iterable"], weight)
+        result = function(*[meter.walked(each, weight) for each in arguments], **named)
+        return meter.fresh(result) if function is list or function is dict else result
+
+    return rule
+
+
+def showing(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+    """Turns its arguments into text."""
+    meter.charge(5)
+    for each in arguments or (getattr(function, "__self__", None),):
+        meter.shown(each)
+    if function is format and len(arguments) == 2 and isinstance(arguments[1], str):
+        meter.padded(arguments[1])
+    return function(*arguments, **named)
+
+
+# ---- operators ---------------------------------------------------------------------------------
+
+
+def operand(meter: Meter, name: str, left: Any, right: Any) -> Any:
+    """Pay for an operator whose result may be much larger than its operands."""
+    if type(left) is float or type(right) is float:
+        meter.charge(2)
+    elif name == "Pow":
+        meter.charge(12 + costs.power(left, right))
+    elif name == "LShift":
+        meter.charge(8 + costs.shift(left, right))
+    elif name == "Mod" and isinstance(left, (str, bytes, bytearray)):
+        template = left if isinstance(left, str) else left.decode("latin-1")
+        steps, named = costs.percent(template, right)
+        meter.charge(15 + steps)
+        for _ in range(max(1, named)):
+            meter.shown(right)
+        if named and isinstance(right, defaultdict):
+            meter.is_opaque = True
+    elif name in ("Mult", "FloorDiv", "Mod"):
+        meter.charge(14 + costs.product(left, right))
+    else:
+        meter.charge(4)
+    return right
+
+
+def searched(meter: Meter, items: Any, wanted: Any) -> Any:
+    """Pay for ``wanted in items``."""
+    base = family(type(items))
+    if base in (list, tuple, deque, str, bytes, bytearray, VALUES):
+        meter.charge(6 + costs.search(items, wanted))
+    elif base is range and type(wanted) not in (int, bool):
+        meter.walked(items)
+    elif base is None and not hasattr(items, "__contains__"):
+        return meter.walked(items)
+    return items
+
+
+def look_up(meter: Meter, it: Any, key: Any) -> Any:
+    """``dict.__getitem__``, which adds a missing key to a ``defaultdict``."""
+    if dict.__contains__(it, key) or member(type(it), "__missing__") is not defaultdict.__missing__:
+        return dict.__getitem__(it, key)
+    return _add_missing(meter, it, key)
+
+
+def _add_missing(meter: Meter, it: Any, key: Any) -> Any:
+    if it.default_factory is None:
+        raise KeyError(key)
+    meter.charge(20)
+    meter[it, key] = value = meter.callee(it.default_factory)()
+    return value
+
+
+def _get_item(meter: Meter, method: Any, key: Any, /) -> Any:
+    meter.charge(4)
+    if isinstance(method.__self__, dict):
+        return look_up(meter, method.__self__, key)
+    return meter.made(method(key)) if type(key) is slice else method(key)
+
+
+def _operator_method(name: str, *, is_reflected: bool) -> Rule:
+    def rule(meter: Meter, method: Any, other: Any, /, *more: Any) -> Any:
+        pair = (other, method.__self__) if is_reflected else (method.__self__, other)
+        operand(meter, name, *pair)
+        return meter.made(method(other, *more))
+
+    return rule
+
+
+def _operator_function(name: str, *, is_in_place: bool) -> Rule:
+    def rule(meter: Meter, _function: Any, left: Any, right: Any, /) -> Any:
+        meter.charge(4)
+        return (meter.in_place if is_in_place else meter.binary)(name, left, right)
+
+    return rule
+
+
+# ---- attributes --------------------------------------------------------------------------------
+
+
+def _get_attribute(meter: Meter, function: Any, /, *arguments: Any) -> Any:
+    meter.charge(3)
+    if arguments[function is getattr :][:1] == ("__dict__",):
+        meter.is_opaque = True
+    return function(*arguments)
+
+
+def _change_attribute(meter: Meter, function: Any, /, *arguments: Any) -> None:
+    meter.charge(10)
+    given = arguments if function in (setattr, delattr) else (function.__self__, *arguments)
+    if len(given) > 1 and isinstance(given[1], str):
+        prepare = meter.attribute if len(given) > 2 else meter.attribute_gone
+        prepare(given[0], str.__str__(given[1]))
+    function(*arguments)
+
+
+def _initialize(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> None:
+    """``__init__`` in C, which fills a container anew."""
+    it = method.__self__
+    meter.charge(10)
+    if method.__objclass__ is not object and (arguments or named or costs.length(it) > 0):
+        meter.is_opaque = True
+        arguments = tuple(meter.walked(each, 1) for each in arguments)
+    method(*arguments, **named)
+
+
+def _locals(meter: Meter, _function: Any, /) -> dict[str, Any]:
+    meter.charge(30)
+    found = sys._getframe(1).f_locals  # noqa: SLF001
+    return {name: value for name, value in found.items() if not name.startswith("@")}
+
+
+# ---- iterables ---------------------------------------------------------------------------------
+
+
+def _sorted(meter: Meter, _function: Any, items: Any, /, key: Any = None, **named: Any) -> Any:
+    found = list(meter.walked(items))
+    meter.charge(12 + costs.sort(len(found)))
+    found.sort(key=meter.hooked(key), **named)
+    return meter.fresh(found)
+
+
+def _extreme(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+    meter.charge(5)
+    if "key" in named:
+        named["key"] = meter.hooked(named["key"])
+    if len(arguments) == 1:
+        arguments = (meter.walked(arguments[0], int("key" in named)),)
+    return function(*arguments, **named)
+
+
+def _sum(meter: Meter, _function: Any, items: Any, /, start: Any = 0) -> Any:
+    meter.charge(6)
+    if isinstance(start, (list, tuple)):  # each addition copies
+        return functools.reduce(meter.callee(operator.add), meter.walked(items), start)
+    return meter.made(sum(meter.walked(items), start))
+
+
+def _iter(meter: Meter, _function: Any, source: Any, /, *end: Any) -> Any:
+    meter.charge(2)
+    return meter.paced(iter(meter.hooked(source), *end), 2) if end else iter(source)
+
+
+def _zip(meter: Meter, _function: Any, /, *sources: Any, **named: Any) -> Any:
+    meter.charge(6)
+    rows = zip(*sources, **named)  # noqa: B905
+    return meter.paced(rows, len(sources) >> 1) if len(sources) > 4 else rows
+
+
+def mapping(meter: Meter, function: Any, each: Any, /, *sources: Any, **named: Any) -> Any:
+    """Calls its first argument for each item of the others."""
+    meter.charge(8)
+    return function(meter.hooked(each), *[meter.lazy(items, 2) for items in sources], **named)
+
+
+def _default_dict(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+    """The factory is hooked when it runs, since the state keeps it."""
+    meter.charge(8)
+    return function(*arguments[:1], *[meter.walked(each, 1) for each in arguments[1:]], **named)
+
+
+def _from_keys(meter: Meter, method: Any, iterable: Any, /, *more: Any, **named: Any) -> Any:
+    meter.charge(8)
+    return method(meter.walked(iterable, 1), *more, **named)
+
+
+def _copy(meter: Meter, method: Any, /) -> Any:
+    meter.charge(10 + costs.size(method.__self__))
+    return meter.fresh(method()) if type(method.__self__) in (list, dict) else method()
+
+
+def _set_algebra(meter: Meter, method: Any, /, *others: Any) -> Any:
+    it, is_test = method.__self__, method.__name__.startswith("is")
+    meter.charge(10 + (0 if is_test or method.__name__ == "intersection" else costs.length(it)))
+    return method(*[meter.walked(other, 1) for other in others])
+
+
+# ---- text --------------------------------------------------------------------------------------
+
+
+def _bytes(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+    source = arguments[0] if arguments else named.get("source")
+    if isinstance(source, int):
+        meter.charge(max(0, source) >> 6)
+    elif arguments and not isinstance(source, (str, bytes, bytearray)):
+        arguments = (meter.walked(source), *arguments[1:])
+    return linear(meter, function, *arguments, **named)
+
+
+def _join(meter: Meter, method: Any, items: Any, /) -> Any:
+    parts = list(meter.walked(items))
+    total = len(parts) * len(method.__self__)
+    if set(map(type, parts)) <= {str, bytes, bytearray}:
+        total += sum(map(len, parts))
+    else:
+        total += sum(max(0, costs.length(part)) for part in parts)
+    meter.charge(16 + (len(parts) >> 1) + (total >> 6))
+    return method(parts)
+
+
+def _format(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> Any:
+    """For ``str.format`` and ``str.format_map``."""
+    is_map = method.__name__ == "format_map"
+    meter.charge(15 + (len(method.__self__) >> 4))
+    given: Any = arguments[0] if is_map and arguments else named
+    values = given if isinstance(given, dict) else {}
+    position = 0
+    for _, field, specification, _ in string.Formatter().parse(method.__self__):
+        if field is None:
+            continue
+        meter.padded(specification or "")
+        if "[" in field or isinstance(given, defaultdict):
+            meter.is_opaque = True  # a lookup may add a key
+        name = field.partition(".")[0].partition("[")[0]
+        at = position if not name else int(name) if name.isdecimal() else len(arguments)
+        position += not name
+        meter.shown(arguments[at] if at < len(arguments) else dict.get(values, name))
+        if specification and "{" in specification:
+            position += specification.count("{}")
+            widths = [*arguments[at + 1 : position], *values.values()] if not name else arguments
+            for width in (*widths, *(v for k, v in values.items() if f"{{{k}}}" in specification)):
+                meter.padded(str(width) if type(width) in (int, str) else "")
+    return method(*arguments, **named)
+
+
+def _translate(meter: Meter, method: Any, table: Any, /, *more: Any, **named: Any) -> Any:
+    if isinstance(table, defaultdict):
+        meter.is_opaque = True
+    longest = max(map(costs.length, dict.values(table)), default=1) if type(table) is dict else 1
+    meter.charge(10 + costs.size(table) + (len(method.__self__) * max(8, longest) >> 6))
+    return method(table, *more, **named)
+
+
+def _replace(text: Any, old: Any, new: Any, count: int = -1) -> int:
+    found = text.count(old) if count < 0 else min(count, text.count(old))
+    return int(costs.size(text) + (found >> 2) + costs.product(new, found))
+
+
+def _split(text: Any, sep: Any = None, maxsplit: int = -1) -> int:
+    parts = len(text) >> 2 if sep is None else text.count(sep)
+    return int(costs.size(text) + (parts if maxsplit < 0 else min(parts, maxsplit)))
+
+
+def _round(number: Any, ndigits: Any = None) -> int:
+    scale = costs.power(10, abs(ndigits or 0)) if costs.bits(number) else 0
+    return scale + costs.square(costs.bits(number))
+
+
+def _number(value: Any = 0, *_: Any, **__: Any) -> int:
+    return costs.size(value) + (0 if type(value) is int else costs.square(costs.bits(value)))
+
+
+def _index(items: Any, wanted: Any, *_: Any) -> int:
+    is_quick = isinstance(items, range) and type(wanted) in (int, bool)
+    return 0 if is_quick else costs.search(items, wanted)
+
+
+# ---- tables ------------------------------------------------------------------------------------
+
+
+def named_rules(rule: Rule, names: str) -> dict[str, Rule]:
+    """One rule for several methods."""
+    return dict.fromkeys(names.split(), rule)
+
+
+_SEARCH: Final[dict[str, Rule]] = named_rules(priced(_index), "index count __contains__")
+_TEXT: Final[dict[str, Rule]] = {
+    **named_rules(free, "startswith endswith isascii"),
+    **named_rules(linear, "encode decode hex lower upper title capitalize casefold swapcase"),
+    **named_rules(linear, "strip lstrip rstrip removeprefix removesuffix partition rpartition"),
+    **named_rules(linear, "isalnum isalpha isdecimal isdigit isidentifier islower isnumeric"),
+    **named_rules(linear, "isprintable isspace istitle isupper copy"),
+    **named_rules(priced(_index), "find rfind index rindex count __contains__"),
+    **named_rules(priced(_split), "split rsplit"),
+    **named_rules(
+        priced(lambda text, width, fill=" ": costs.size(text) + costs.product(fill, width)),
+        "ljust rjust center zfill",
+    ),
+    **named_rules(_format, "format format_map"),
+    "splitlines": priced(lambda text, *_, **__: _split(text)),
+    "expandtabs": priced(lambda text, tabsize=8: len(text) * tabsize >> 6),
+    "replace": priced(_replace),
+    "join": _join,
+    "translate": _translate,
+}
+_SET: Final[dict[str, Rule]] = {
+    **named_rules(_set_algebra, "union intersection difference symmetric_difference"),
+    **named_rules(_set_algebra, "issubset issuperset isdisjoint"),
+    "copy": _copy,
+    "__contains__": free,
+}
+_DICT: Final[dict[str, Rule]] = {
+    **named_rules(free, "get keys values items __contains__"),
+    "copy": _copy,
+    "__missing__": lambda meter, method, key, /: _add_missing(meter, method.__self__, key),
+}
+METHODS: Final[dict[Any, dict[str, Rule]]] = {
+    object: {
+        **named_rules(free, "__len__ __iter__ __reversed__ __hash__ __bool__"),
+        **named_rules(linear, "__eq__ __ne__ __lt__ __le__ __gt__ __ge__"),
+        **named_rules(showing, "__repr__ __str__"),
+        **named_rules(_change_attribute, "__setattr__ __delattr__"),
+        **{f"__{v}__": _operator_method(k, is_reflected=False) for k, v in OPERATORS.items()},
+        **{f"__r{v}__": _operator_method(k, is_reflected=True) for k, v in OPERATORS.items()},
+        "__getattribute__": _get_attribute,
+        "__getitem__": _get_item,
+        "__init__": _initialize,
+    },
+    BaseException: named_rules(free, "__init__ with_traceback add_note"),
+    int: {
+        **named_rules(free, "bit_length"),
+        "to_bytes": priced(lambda _, length=1, *__, **___: length >> 6),
+    },
+    **dict.fromkeys((str, bytes, bytearray), _TEXT),
+    **dict.fromkeys((list, deque), _SEARCH | named_rules(_copy, "copy")),
+    **dict.fromkeys((tuple, range), _SEARCH),
+    **dict.fromkeys((set, frozenset, KEYS, ITEMS), _SET),
+    **dict.fromkeys((dict, OrderedDict), _DICT),
+}
+"""Methods in C, by the built-in class of their receiver."""
+
+CLASS_METHODS: Final[dict[str, Rule]] = {
+    "fromkeys": _from_keys,
+    "__new__": walking(1),
+    "from_bytes": walking(0),
+    "from_iterable": lambda meter, method, items, /: method(meter.lazy(items)),
+}
+
+FUNCTIONS: Final[dict[Any, Rule]] = {
+    **dict.fromkeys((len, isinstance, issubclass, callable, hasattr, id, hash, ord, chr), free),
+    **dict.fromkeys((bool, object, type, super, slice, range, next, enumerate, reversed), free),
+    **dict.fromkeys((dir, operator.not_, operator.truth, operator.is_, operator.is_not), free),
+    **dict.fromkeys((operator.eq, operator.ne, operator.lt, operator.le), linear),
+    **dict.fromkeys((operator.gt, operator.ge, operator.neg, operator.index), linear),
+    **dict.fromkeys((int, float, abs), priced(_number)),
+    **dict.fromkeys((str, repr, ascii, format), showing),
+    **dict.fromkeys((list, tuple, any, all), walking(0)),
+    **dict.fromkeys((set, frozenset, dict), walking(1)),
+    **dict.fromkeys((OrderedDict, Counter), walking(2, 25)),
+    **dict.fromkeys((bytes, bytearray), _bytes),
+    **dict.fromkeys((min, max), _extreme),
+    **dict.fromkeys((map, filter), mapping),
+    **dict.fromkeys((setattr, delattr), _change_attribute),
+    **{
+        getattr(operator, f"__{i}{word}__"): _operator_function(name, is_in_place=bool(i))
+        for name, word in OPERATORS.items()
+        for i in ("", "i")
+    },
+    deque: walking(0, 14),
+    defaultdict: _default_dict,
+    getattr: _get_attribute,
+    locals: _locals,
+    sorted: _sorted,
+    sum: _sum,
+    iter: _iter,
+    zip: _zip,
+    round: priced(_round),
+    divmod: priced(costs.product),
+    pow: priced(lambda base, exp, mod=None: costs.power(base, exp, mod)),
+    operator.concat: _operator_function("Add", is_in_place=False),
+    operator.getitem: lambda meter, _, it, key, /: meter.load(it, key),
+    operator.setitem: lambda meter, _, it, key, value, /: meter.__setitem__((it, key), value),
+    operator.delitem: lambda meter, _, it, key, /: meter.__delitem__((it, key)),
+    operator.contains: lambda meter, _, items, wanted, /: meter.contains(wanted, items),
+}
+
+REVEALING: Final = frozenset((vars, globals, eval, exec))
+"""These read the frame of their caller, so they cannot be wrapped. They make a call opaque."""

@@ -1,0 +1,463 @@
+"""Gives each function of a syntax tree a second body, which reports to the meter.
+
+    def add(self, n):
+        if HERE.meter is None:
+            self.total = self.total + size(n)
+        else:
+            meter = HERE.meter
+            meter.left -= 12
+            if meter.left < 0: meter.fail()
+            meter.attribute(self, "total").total = meter.made(self.total + meter.callee(size)(n))
+
+A block pays for all its syntax when it begins; hooks add what depends on values. ``HERE`` is a
+constant of the code object, and the added variables have names that no source can spell. The
+given tree is never changed.
+"""
+
+from __future__ import annotations
+
+import ast
+import copy
+import operator
+from collections.abc import Iterator
+from typing import Any, Final, TypeVar
+
+from quorate.objects.metering import costs
+
+N = TypeVar("N", bound=ast.AST)
+Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
+
+MARK: Final = "\0quorate:"
+"""Begins the string constant that stands for ``HERE``; the function's position follows."""
+
+_PARTS: Final = 8
+"""Syntax is weighed in eighths of a step. Step counts are replicated state; see costs.py."""
+
+_WEIGHTS: Final[dict[type, int]] = {
+    **dict.fromkeys((ast.Name, ast.Attribute, ast.Compare, ast.BoolOp, ast.IfExp), 1),
+    **dict.fromkeys((ast.BinOp, ast.UnaryOp, ast.keyword, ast.MatchValue), 2),
+    **dict.fromkeys((ast.Tuple, ast.Yield, ast.For), 6),
+    **dict.fromkeys((ast.List, ast.JoinedStr, ast.FormattedValue, ast.Slice), 10),
+    **dict.fromkeys((ast.Dict, ast.Set, ast.Lambda, ast.FunctionDef, ast.MatchClass), 28),
+    **dict.fromkeys((ast.ListComp, ast.SetComp, ast.DictComp, ast.GeneratorExp), 64),
+    **dict.fromkeys((ast.Raise, ast.With, ast.Import, ast.ImportFrom), 80),
+    ast.ClassDef: 40_000,
+}
+_HOOK_WEIGHTS: Final = {"callee": 28, "attribute": 40, "attribute_gone": 40, "walked": 32}
+_HOOK_WEIGHT: Final = 14
+
+_UNCOUNTED: Final = frozenset(
+    f"__{name}__" for name in ("hash", "eq", "ne", "lt", "le", "gt", "ge", "len", "bool")
+)
+"""Python calls these as often as its version and the hash seed have it."""
+
+_PAID_BEFORE: Final = (ast.Mult, ast.Pow, ast.LShift, ast.Mod, ast.FloorDiv)
+_LITERAL: Final[dict[type, Any]] = {
+    ast.Add: operator.add,
+    ast.Sub: operator.sub,
+    ast.Mult: operator.mul,
+    ast.Pow: operator.pow,
+    ast.LShift: operator.lshift,
+}
+_DISPLAYS: Final = (ast.Constant, ast.Tuple, ast.List, ast.Set, ast.Dict)
+_UNTOUCHED: Final = ("annotation", "returns", "type_params", "pattern")
+_METER: Final = "@meter"
+
+
+def mark_of(function: Function) -> str:
+    """The constant by which the code object of a rewritten function is found."""
+    return f"{MARK}{function.lineno}:{function.col_offset}"
+
+
+def rewritten(statement: ast.stmt) -> Any:
+    """A statement of a module, with all functions in it rewritten."""
+    return _Plain("", {}).visit(statement)
+
+
+def _with(node: N, **fields: Any) -> N:
+    new = copy.copy(node)
+    vars(new).update(fields)
+    return new
+
+
+def _at(new: Any, old: Any) -> Any:
+    """Give new nodes a place in the source."""
+    if not hasattr(new, "lineno"):
+        if "lineno" in new._attributes:  # noqa: SLF001 - documented by ast
+            ast.copy_location(new, old)
+        for child in ast.iter_child_nodes(new):
+            _at(child, old)
+    return new
+
+
+def _name(name: str) -> ast.Name:
+    return ast.Name(name, ast.Load())
+
+
+def _get(value: ast.expr, name: str) -> ast.Attribute:
+    return ast.Attribute(value, name, ast.Load())
+
+
+def _set(name: str, value: ast.expr) -> ast.Assign:
+    return ast.Assign([ast.Name(name, ast.Store())], value)
+
+
+def _in_scope(nodes: list[Any]) -> Iterator[ast.AST]:
+    for node in nodes:
+        yield node
+        if not isinstance(node, Function | ast.ClassDef):
+            yield from _in_scope(list(ast.iter_child_nodes(node)))
+
+
+def _has(nodes: list[Any], *kinds: type) -> bool:
+    return any(isinstance(node, kinds) for node in _in_scope(nodes))
+
+
+def _literal(node: ast.AST) -> int | None:
+    """The value of small arithmetic on integer literals, such as ``2**63 - 1``."""
+    if isinstance(node, ast.Constant):
+        return node.value if type(node.value) is int else None
+    if isinstance(node, ast.UnaryOp) and isinstance(node.op, ast.USub):
+        value = _literal(node.operand)
+        return None if value is None else -value
+    if not isinstance(node, ast.BinOp) or type(node.op) not in _LITERAL:
+        return None
+    left, right = _literal(node.left), _literal(node.right)
+    if left is None or right is None or max(abs(left), abs(right)) >> 128:
+        return None
+    if isinstance(node.op, (ast.Pow, ast.LShift)) and not 0 <= right <= 128:
+        return None
+    return int(_LITERAL[type(node.op)](left, right))
+
+
+class _Plain:
+    """Copies code as it is, except for the functions in it."""
+
+    def __init__(self, owner: str, done: dict[ast.AST, Any], *, is_function: bool = False) -> None:
+        self.owner, self.done, self.is_function = owner, done, is_function
+
+    def visit(self, node: Any) -> Any:
+        if isinstance(node, list):
+            return [self.visit(each) for each in node]
+        if not isinstance(node, ast.AST) or not node._fields:
+            return node
+        if isinstance(node, (ast.Global, ast.Nonlocal)) and self.is_function:
+            return _at(ast.Pass(), node)  # declared once, above both bodies
+        if isinstance(node, Function):
+            return self.function(node)
+        if isinstance(node, ast.ClassDef):
+            return self.cls(node)
+        return self.other(node)
+
+    def other(self, node: Any) -> Any:
+        return self.children(node)
+
+    def children(self, node: N, **given: Any) -> N:
+        for name, value in ast.iter_fields(node):
+            if name not in given and name not in _UNTOUCHED:
+                given[name] = self.visit(value)
+        return _with(node, **given)
+
+    def cls(self, node: ast.ClassDef) -> Any:
+        return self.children(node, body=_Plain(node.name, self.done).visit(node.body))
+
+    def function(self, node: Function, **given: Any) -> Any:
+        if node not in self.done:
+            self.done[node] = _both_bodies(node, self.owner, self.done)
+        return self.children(node, body=self.done[node], **given)
+
+
+def _both_bodies(node: Function, owner: str, done: dict[ast.AST, Any]) -> Any:
+    here = _get(ast.Constant(mark_of(node)), "meter")
+    is_plain = ast.Compare(here, [ast.Is()], [ast.Constant(None)])
+    plain = _Plain(owner, done, is_function=True)
+    if isinstance(node, ast.Lambda):
+        metered = _Metered(owner, done, here, may_assign=False)
+        value = metered.visit(node.body)
+        pay = metered.hook("charge", ast.Constant(2 + metered.weight // _PARTS))
+        paid = ast.BoolOp(ast.Or(), [pay, value])
+        return _at(ast.IfExp(is_plain, plain.visit(node.body), paid), node.body)
+    has_text = ast.get_docstring(node, clean=False) is not None
+    head, body = node.body[:has_text], node.body[has_text:] or [_at(ast.Pass(), node)]
+    head += [each for each in _in_scope(body) if isinstance(each, (ast.Global, ast.Nonlocal))]
+    metered = _Metered(owner, done, _name(_METER), may_assign=True)
+    overflow = ast.ExceptHandler(_get(_name(_METER), "TOO_DEEP"), None, [metered.do("overflow")])
+    second: list[Any] = [ast.Try(metered.block(body, 2 * _PARTS), [overflow], [], [])]
+    if node.name in _UNCOUNTED:
+        refund = metered.do("refund", _name("@left"))
+        second = [_set("@left", _get(_name(_METER), "left")), ast.Try(second, [], [], [refund])]
+    elif node.name == "__del__":
+        apart = ast.withitem(metered.hook("apart"), ast.Name(_METER, ast.Store()))
+        second = [ast.With([apart], second)]
+    choice = ast.If(is_plain, plain.visit(body), [_set(_METER, here), *second])
+    return [*head, _at(choice, _with(node, end_lineno=node.lineno, end_col_offset=node.col_offset))]
+
+
+class _Metered(_Plain):
+    """Copies the code of one function with hooks, and adds up its weight."""
+
+    def __init__(
+        self, owner: str, done: dict[ast.AST, Any], meter: ast.expr, *, may_assign: bool
+    ) -> None:
+        super().__init__(owner, done, is_function=True)
+        self.meter, self.may_assign = meter, may_assign
+        self.weight = 0
+        self.is_scan = False
+
+    def hook(self, name: str, *arguments: ast.expr) -> ast.Call:
+        self.weight += _HOOK_WEIGHTS.get(name, _HOOK_WEIGHT)
+        return ast.Call(_get(self.meter, name), list(arguments), [])
+
+    def do(self, name: str, *arguments: ast.expr) -> ast.stmt:
+        return ast.Expr(self.hook(name, *arguments))
+
+    def visit(self, node: Any) -> Any:
+        if isinstance(node, list) and node and isinstance(node[0], ast.stmt):
+            return self.block(node)
+        if not isinstance(node, ast.AST) or _literal(node) is not None:
+            return super().visit(node) if isinstance(node, list) else node
+        self.weight += _WEIGHTS.get(type(node), 0)
+        new = super().visit(node)
+        return [_at(each, node) for each in new] if isinstance(new, list) else _at(new, node)
+
+    def other(self, node: Any) -> Any:
+        return getattr(self, f"on_{type(node).__name__.lower()}", self.children)(node)
+
+    # ---- statements ----------------------------------------------------------------------------
+
+    def statements(self, body: list[ast.stmt]) -> list[ast.stmt]:
+        found = [self.visit(each) for each in body]
+        return [part for each in found for part in (each if isinstance(each, list) else [each])]
+
+    def block(self, body: list[ast.stmt], least: int = 0) -> list[ast.stmt]:
+        """A block that pays for itself. A light branch is paid for by the block around it."""
+        outer, self.weight = self.weight, least
+        new = self.statements(body)
+        weight, self.weight = self.weight, outer
+        if not least and weight < 2 * _PARTS:
+            self.weight += weight
+            return new
+        steps = ast.Constant(-(-weight // _PARTS))
+        pay = ast.AugAssign(ast.Attribute(self.meter, "left", ast.Store()), ast.Sub(), steps)
+        is_over = ast.Compare(_get(self.meter, "left"), [ast.Lt()], [ast.Constant(0)])
+        check = ast.If(is_over, [ast.Expr(ast.Call(_get(self.meter, "fail"), [], []))], [])
+        return [_at(pay, body[0]), _at(check, body[0]), *new]
+
+    def weighed(self, node: Any) -> tuple[Any, int]:
+        """Rewrite what runs once in each turn of a loop; also return its weight."""
+        outer, self.weight = self.weight, 0
+        new = self.visit(node)
+        weight, self.weight = self.weight, outer
+        self.weight += weight * isinstance(node, ast.expr)
+        return new, weight
+
+    def on_while(self, node: ast.While) -> Any:
+        test, weight = self.weighed(node.test)
+        return self.children(node, test=test, body=self.block(node.body, 4 + weight))
+
+    def on_for(self, node: ast.For | ast.AsyncFor) -> Any:
+        items = self.visit(node.iter)
+        if type(node) is ast.For and _has(node.body, ast.Break, ast.Return, ast.Yield):
+            items = self.hook("ordered", items)
+        target, weight = self.weighed(node.target)
+        body = self.block(node.body, 4 + weight)
+        return self.children(node, iter=items, target=target, body=body)
+
+    on_asyncfor = on_for
+
+    def on_excepthandler(self, node: ast.ExceptHandler) -> Any:
+        resume = _at(self.do("resume"), node)
+        return self.children(node, body=[resume, *self.block(node.body, 10 * _PARTS)])
+
+    def on_try(self, node: ast.Try) -> Any:
+        last = node.finalbody
+        if last:
+            last = [_at(self.do("resume"), last[0]), *self.block(last)]
+        return self.children(node, finalbody=last)
+
+    on_trystar = on_try
+
+    def on_with(self, node: ast.With) -> Any:
+        name = "entered_lazily" if _has(node.body, ast.Yield, ast.YieldFrom) else "entered"
+        items = [
+            self.children(item, context_expr=self.hook(name, self.visit(item.context_expr)))
+            for item in node.items
+        ]
+        guard = ast.Try(self.block(node.body), [], [], [self.do("resume")])
+        new = _with(node, items=[_at(item, node) for item in items], body=[_at(guard, node)])
+        return [new, self.do("charge", ast.Constant(0))]  # a manager may swallow OutOfSteps
+
+    def on_asyncwith(self, node: ast.AsyncWith) -> Any:
+        return [self.do("opaque"), self.children(node)]
+
+    def on_match(self, node: ast.Match) -> Any:
+        parts = [part for case in node.cases for part in ast.walk(case.pattern)]
+        self.weight += sum(_WEIGHTS.get(type(part), 0) for part in parts)
+        subject = self.visit(node.subject)
+        if any(isinstance(part, ast.MatchStar) or getattr(part, "rest", "") for part in parts):
+            subject = self.hook("made", subject)
+        return self.children(node, subject=subject)
+
+    def on_assign(self, node: ast.Assign) -> Any:
+        parts = getattr(node.targets[0], "elts", ())
+        if len(node.targets) == 1 and any(isinstance(part, ast.Starred) for part in parts):
+            return self.children(node, value=self.hook("walked", self.visit(node.value)))
+        return self.children(node)
+
+    def on_annassign(self, node: ast.AnnAssign) -> Any:
+        return self.children(node) if node.value else node
+
+    def on_typealias(self, node: Any) -> Any:
+        return node
+
+    def on_augassign(self, node: ast.AugAssign) -> Any:
+        target: Any = node.target
+        first: list[ast.stmt] = []
+        for field in ("value", "slice"):
+            if hasattr(target, field):  # evaluated once, and before the right side
+                first.append(_set(f"@{field}", self.visit(getattr(target, field))))
+                target = _with(target, **{field: _at(_name(f"@{field}"), target)})
+        old, operand = self.visit(_with(target, ctx=ast.Load())), self.visit(node.value)
+        new = self.hook("in_place", ast.Constant(type(node.op).__name__), old, operand)
+        last = [ast.Delete([ast.Name(each.targets[0].id, ast.Del())]) for each in first]  # type: ignore[attr-defined]
+        return [*first, ast.Assign([self.visit(target)], new), *last]
+
+    def function(self, node: Function, **given: Any) -> Any:
+        if not isinstance(node, ast.Lambda):
+            given["decorator_list"] = self.decorators(node.decorator_list)
+        return super().function(node, **given)
+
+    def decorators(self, found: list[ast.expr]) -> list[ast.expr]:
+        return [_at(self.hook("callee", self.visit(each)), each) for each in found]
+
+    def cls(self, node: ast.ClassDef) -> Any:
+        inner = _Metered(node.name, self.done, self.meter, may_assign=False)
+        inner.is_function = False
+        new = self.children(node, body=inner.statements(node.body))
+        self.weight += inner.weight
+        return [self.do("opaque"), new]  # metaclasses and decorators may do anything
+
+    # ---- expressions ---------------------------------------------------------------------------
+
+    def on_call(self, node: ast.Call) -> Any:
+        new = self.children(node, func=_at(self.hook("callee", self.visit(node.func)), node.func))
+        self.weight += len(node.args)
+        if isinstance(node.func, ast.Attribute) and node.func.end_lineno != node.lineno:
+            new.lineno, new.col_offset = node.func.end_lineno or 0, 0  # as Python reports it
+        return new
+
+    def on_keyword(self, node: ast.keyword) -> Any:
+        value = self.visit(node.value)
+        return _with(node, value=value if node.arg else _at(self.hook("walked", value), node))
+
+    def on_starred(self, node: ast.Starred) -> Any:
+        value = self.visit(node.value)
+        if isinstance(node.ctx, ast.Load):
+            value = _at(self.hook("walked", value), node)
+        return _with(node, value=value)
+
+    def on_list(self, node: Any) -> Any:
+        self.weight += len(node.elts) * (5 if isinstance(node, ast.Set) else 1)
+        return self.children(node)
+
+    on_tuple = on_set = on_list
+
+    def on_dict(self, node: ast.Dict) -> Any:
+        self.weight += 5 * len(node.keys)
+        values = [
+            self.visit(value) if key else _at(self.hook("walked", self.visit(value)), value)
+            for key, value in zip(node.keys, node.values, strict=True)
+        ]
+        return self.children(node, values=values)
+
+    def on_attribute(self, node: ast.Attribute) -> Any:
+        it, name = self.visit(node.value), node.attr
+        if not isinstance(node.ctx, ast.Load):
+            if name.startswith("__") and not name.endswith("__") and self.owner.strip("_"):
+                name = f"_{self.owner.lstrip('_')}{name}"
+            hook = "attribute" if isinstance(node.ctx, ast.Store) else "attribute_gone"
+            it = self.hook(hook, it, ast.Constant(name))
+        elif name == "__dict__":
+            it = self.hook("opaque", it)
+        return _with(node, value=_at(it, node))
+
+    def on_subscript(self, node: ast.Subscript) -> Any:
+        it, key = self.visit(node.value), self.visit(node.slice)
+        if isinstance(node.ctx, ast.Load):
+            return self.hook("load", it, key)
+        self.weight += _HOOK_WEIGHTS["attribute"] + _HOOK_WEIGHT
+        return ast.Subscript(self.meter, ast.Tuple([it, key], ast.Load()), node.ctx)
+
+    def on_binop(self, node: ast.BinOp) -> Any:
+        new = self.children(node)
+        if isinstance(node.op, _PAID_BEFORE):
+            self.weight += 6
+            return self.hook("binary", ast.Constant(type(node.op).__name__), new.left, new.right)
+        if not self.may_assign or not isinstance(node.op, (ast.Add, ast.Sub)):
+            return self.hook("made", new)
+        # Faster than the hook. Whatever is this small in some version of Python costs nothing.
+        result = ast.NamedExpr(ast.Name("@made", ast.Store()), new)
+        size = ast.Call(_get(result, "__sizeof__"), [], [])
+        self.weight -= 8
+        is_small = ast.Compare(size, [ast.Lt()], [ast.Constant(64)])
+        return ast.IfExp(is_small, _name("@made"), self.hook("made", _name("@made")))
+
+    def on_unaryop(self, node: ast.UnaryOp) -> Any:
+        new = self.children(node)
+        is_free = isinstance(node.op, ast.Not) or isinstance(node.operand, ast.Constant)
+        return new if is_free else self.hook("made", new)
+
+    def on_compare(self, node: ast.Compare) -> Any:
+        new, test = self.children(node), node.ops[0]
+        last = node.comparators[-1]
+        if len(node.ops) > 1 or (isinstance(last, _DISPLAYS) and not _has([last], ast.Starred)):
+            return new
+        if isinstance(test, (ast.In, ast.NotIn)):
+            found = self.hook("contains", new.left, new.comparators[0])
+            return found if isinstance(test, ast.In) else ast.UnaryOp(ast.Not(), found)
+        if isinstance(test, (ast.Is, ast.IsNot)) or self.is_scan or _literal(last) is not None:
+            return new
+        return _with(new, comparators=[_at(self.hook("compared", new.comparators[0]), last)])
+
+    def on_formattedvalue(self, node: ast.FormattedValue) -> Any:
+        value = _at(self.hook("shown", self.visit(node.value)), node)
+        specification: Any = node.format_spec
+        if specification and _has([specification], ast.FormattedValue):
+            padded = self.hook("padded", self.visit(specification))
+            specification = _at(ast.JoinedStr([ast.FormattedValue(padded, -1, None)]), node)
+        elif specification:
+            text = "".join(part.value for part in getattr(specification, "values", [specification]))
+            self.weight += _PARTS * (2 + costs.padding(text))
+        return _with(node, value=value, format_spec=specification)
+
+    def on_joinedstr(self, node: Any) -> Any:
+        self.weight += sum(len(p.value) for p in node.values if not hasattr(p, "conversion")) >> 3
+        return self.children(node)
+
+    def on_yieldfrom(self, node: ast.YieldFrom) -> Any:
+        return _with(node, value=_at(self.hook("delegated", self.visit(node.value)), node))
+
+    def on_listcomp(self, node: Any) -> Any:
+        """Each ``for`` pays for what runs in its turns, up to the next ``for``."""
+        outer, was_scan, could_assign = self.weight, self.is_scan, self.may_assign
+        is_lazy = isinstance(node, ast.GeneratorExp)
+        self.weight, self.is_scan = (
+            (12 if isinstance(node, (ast.SetComp, ast.DictComp)) else 2),
+            True,
+        )
+        new = self.children(node, generators=[])
+        for loop in reversed(node.generators):
+            target, tests = self.visit(loop.target), self.visit(loop.ifs)
+            steps = ast.Constant(-(-self.weight // _PARTS))
+            self.weight, self.may_assign = 0, False  # Python allows no := in the iterable
+            items = self.visit(loop.iter)
+            self.may_assign = could_assign
+            if loop.is_async:
+                tests.insert(0, _at(ast.UnaryOp(ast.Not(), self.hook("charge", steps)), node))
+            else:
+                items = _at(self.hook("lazy" if is_lazy else "turns", items, steps), loop.iter)
+            new.generators.insert(0, _with(loop, target=target, iter=items, ifs=tests))
+        self.weight, self.is_scan = self.weight + outer, was_scan
+        return self.hook("fresh", new) if isinstance(node, (ast.ListComp, ast.DictComp)) else new
+
+    on_setcomp = on_dictcomp = on_generatorexp = on_listcomp
