@@ -38,8 +38,15 @@ FIRST_LEAF: Final = 11
 FIRST_FORM: Final = 40
 NARROW_FORMS: Final = 128 - FIRST_FORM
 TAGS: Final[dict[type, int]] = {
-    list: LIST, tuple: TUPLE, set: SET, frozenset: FROZENSET, deque: DEQUE,
-    dict: DICT, defaultdict: DEFAULTDICT, Counter: COUNTER, OrderedDict: ORDERED,
+    list: LIST,
+    tuple: TUPLE,
+    set: SET,
+    frozenset: FROZENSET,
+    deque: DEQUE,
+    dict: DICT,
+    defaultdict: DEFAULTDICT,
+    Counter: COUNTER,
+    OrderedDict: ORDERED,
 }
 
 RECORD, NAMED_TUPLE, MEMBER = range(3)

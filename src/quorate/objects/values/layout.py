@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from enum import Enum
+from functools import cached_property
 from hashlib import blake2b
 from types import ModuleType
 from typing import Any, Final
@@ -11,7 +12,10 @@ from typing import Any, Final
 from quorate.errors import InvalidClass
 from quorate.objects.declare import version_of
 from quorate.objects.values import format as f
+from quorate.objects.values.conversion import Converter
 from quorate.objects.values.format import SCALARS, Unfit, encode
+from quorate.objects.values.given import Given
+from quorate.objects.values.lineage import Facts, Lineage, facts_of, upgrade_hash
 from quorate.objects.values.reader import Reader
 from quorate.objects.values.records import Catalog, Record, is_standard, kind_of
 from quorate.objects.values.shown import EXACT, Entangled, Shower
@@ -138,6 +142,85 @@ class Layout:
             return encode(Shower(self.catalog, is_untyped=self.record.is_plain).show(it, self.spec))
         except Entangled:
             return encode({EXACT: self.save(it, _BYTES_MAX)[0]})
+
+    def from_shown(self, data: bytes) -> Any:
+        """A new object for plain msgpack. Missing fields get their defaults, which may run code.
+
+        Raises:
+            Unfit: a field is unknown, or a value does not fit.
+        """
+        tree = f.parsed(data, self.name)
+        if type(tree) is dict and type(tree.get(EXACT)) is bytes:
+            return self.load(tree[EXACT])[0]
+        try:
+            it = Given(self.catalog).root(tree, self.record, self.spec)
+        except Unfit as error:
+            raise error.under(self.name) from None
+        except Exception as error:
+            raise Unfit("cannot be built from these values", self.name) from error
+        self.save(it, _BYTES_MAX)
+        return it
+
+    # ---- other code ----------------------------------------------------------------------------
+
+    @cached_property
+    def _facts(self) -> Facts:
+        return facts_of(self.catalog)
+
+    @cached_property
+    def _upgrade(self) -> bytes:
+        return upgrade_hash(self.cls)
+
+    def follow(self, lineage: bytes) -> bytes:
+        """The lineage after a switch to this layout; empty ``lineage`` is a first activation."""
+        facts = {name: dict(fields) for name, fields in self._facts.items()}
+        return Lineage.read(lineage).follow(self.shape, self.version, facts, self._upgrade)
+
+    def convert(self, base: bytes, shape: int, version: int, lineage: bytes) -> Any:
+        """A new object for a base that was saved under this shape and declared version.
+
+        Defaults and ``upgrade`` are run, and what they raise is passed on.
+
+        Raises:
+            Unfit: something would be lost, or does not fit.
+        """
+        if shape == self.shape:
+            return self.load(base)[0]
+        previous, known = self.previous, Lineage.read(lineage)
+        if previous is not None and version <= previous.version:
+            it = self._after(previous, previous.convert(base, shape, version, lineage))
+        else:
+            old, orders = self._views(base)
+            facts = known.facts.get(shape), self._facts
+            may_run = self._upgrade and previous is None
+            if may_run and known.runs(self._upgrade, shape, version, self.version):
+                lenient = Converter(self.catalog, facts, orders, is_lenient=True)
+                old = lenient.root(old, self.spec, self.name)
+                converter = Converter(self.catalog, facts, {})
+                it = converter.root(self._upgraded(old), self.spec, self.name, old)
+            else:
+                it = Converter(self.catalog, facts, orders).root(old, self.spec, self.name)
+        self.save(it, _BYTES_MAX)
+        return it
+
+    def _views(self, base: bytes) -> tuple[Any, dict[int, list[Any]]]:
+        reader = Reader(self.catalog, as_views=True)
+        return reader.base(f.parsed(base, self.name), None, self.name), reader.orders
+
+    def _upgraded(self, old: Any) -> Any:
+        cls: Any = self.cls
+        new = cls.upgrade(old)
+        if type(new) is not cls:
+            raise TypeError(f"upgrade returned a {type(new).__name__}")
+        return new
+
+    def _after(self, previous: Layout, old: Any) -> Any:
+        """The object of this version for one of the previous version."""
+        owner = next((base for base in self.cls.__mro__ if "upgrade" in vars(base)), object)
+        is_own = self._upgrade and owner not in previous.cls.__mro__  # else it is for older data
+        facts = previous._facts, self._facts
+        converter = Converter(self.catalog, facts, {}, previous.catalog)
+        return converter.root(self._upgraded(old) if is_own else old, self.spec, self.name, old)
 
 
 def plain(base: bytes) -> bytes:

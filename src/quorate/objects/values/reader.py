@@ -74,6 +74,10 @@ class Reader:
         catalog: the classes that may be constructed.
         as_views: construct none, but give stand-ins.
         is_argument: refuse loggers, since naming one creates it for ever.
+
+    Attributes:
+        forms: as in the writer.
+        orders: with views, the members of each set in their stored order, by its id.
     """
 
     def __init__(self, catalog: Catalog, *, as_views: bool = False, is_argument: bool = False):
@@ -82,6 +86,7 @@ class Reader:
         self._forms: list[tuple[Any, Any, Any]] = []
         self._unfilled: list[tuple[Any, list[Any]]] = []
         self._depth = 1
+        self.orders: dict[int, list[Any]] = {}
         self.forms: list[Any] = []
         self.is_untyped = self.has_keyed_records = False
 
@@ -195,20 +200,28 @@ class Reader:
         if tag == f.FROZENSET:
             items = self._all(rest, depth)
             self._note_keys(items)
-            return frozenset(items)
+            return self._note_order(frozenset(items), items)
         if tag not in (f.LIST, f.SET, f.DEQUE):
             raise ValueError
         it: Any = [] if tag == f.LIST else set() if tag == f.SET else deque(maxlen=rest.pop(0))
         self._numbered.append(it)
         items = self._all(rest, depth)
-        self._unfilled.append((it, items)) if tag == f.SET else it.extend(items)
+        if tag == f.SET:
+            self._unfilled.append((self._note_order(it, items), items))
+        else:
+            it.extend(items)
         return it
+
+    def _note_order(self, members: Any, items: list[Any]) -> Any:
+        if self._as_views:
+            self.orders[id(members)] = items
+        return members
 
     def _mapping(self, tag: int, rest: list[Any], depth: int) -> Any:
         it = _MAPPINGS[tag]()
         self._numbered.append(it)
         if tag == f.DEFAULTDICT:
-            it.default_factory = self._factory(rest.pop(0), depth)
+            it.default_factory = self.factory(rest.pop(0), depth)
         if len(rest) == 1:
             return self._fill_map(it, rest[0], depth)
         self._unfilled.append((it, self._all(rest, depth)))
@@ -224,7 +237,8 @@ class Reader:
             update(it, zip(list(tree), found, strict=True))
         return it
 
-    def _factory(self, written: Any, depth: int) -> Any:
+    def factory(self, written: Any, depth: int) -> Any:
+        """Inverse of ``Writer.factory``."""
         if written is None or type(written) is str:
             return written and BUILT_IN[written]
         if type(written) is list:

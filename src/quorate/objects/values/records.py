@@ -33,7 +33,7 @@ def kind_of(cls: type) -> int | None:
         return NAMED_TUPLE if hasattr(cls, "_fields") else None
     for base in cls.__mro__[:-1]:
         is_built_in = isinstance(vars(base).get("__new__"), BuiltinFunctionType)
-        if (is_built_in or not base.__flags__ & 1 << 9) and base is not Generic:  # type: ignore[comparison-overlap]
+        if (is_built_in or not base.__flags__ & 1 << 9) and base is not Generic:
             return None
     return None if hasattr(cls, "__struct_fields__") or is_typeddict(cls) else RECORD
 
@@ -91,6 +91,7 @@ class Record:
             name: partial(_same, it) for name, it in self.constants.items()
         }
         self.specs: dict[str, Spec] = {}
+        self._set_in: dict[str, frozenset[str]] = {}
         self.is_plain = self.kind == RECORD and not is_declared(cls)
         self.has_dict = bool(cls.__dictoffset__)
         self.slots = {
@@ -120,6 +121,14 @@ class Record:
             for base in self.cls.__mro__:
                 found.update(k for k, v in vars(base).items() if isinstance(v, cached_property))
         return frozenset(map(self.mangled, found))
+
+    def set_in(self, method: str) -> frozenset[str]:
+        """The attributes that a method sets, or the same method of a base."""
+        if method not in self._set_in:
+            trees = [each for each in self.methods if each.name == method]
+            names = {name for each in trees for name in syntax.assigned_to_self(each)}
+            self._set_in[method] = frozenset(map(self.mangled, names - {"*"}))
+        return self._set_in[method]
 
     def mangled(self, name: str) -> str:
         """The attribute that this name in a method stands for."""
@@ -189,7 +198,7 @@ class Record:
         deque(steps, maxlen=0)
 
     def member(self, names: Sequence[str], value: Any) -> Any:
-        """The enum member with these names, or else with this plain value; ABSENT if none."""
+        """The enum member that was stored with these names and this value; ABSENT if none."""
         members = self.cls.__members__
         if issubclass(self.cls, Flag):
             try:
@@ -201,6 +210,8 @@ class Record:
                 return self.cls(sum({members[name].value for name in names}))
         elif len(names) == 1 and names[0] in members:
             return members[names[0]]
+        elif is_standard(self.cls):  # Python renames them
+            return next((each for each in self.cls if each.value == value), ABSENT)
         return ABSENT
 
 
@@ -242,6 +253,11 @@ class Catalog:
                 record.name = f"{name}#{number}"
             self.by_name[record.name] = record
         return self.by_class[cls]
+
+    def in_order(self) -> list[Record]:
+        """The first record, and then the others by name."""
+        first, *others = self.by_class.values()
+        return [first, *sorted(others, key=lambda each: each.name)]
 
     def own_classes(self) -> list[type]:
         """All classes in the own files whose instances could be held."""

@@ -236,9 +236,9 @@ class Shower:
 
     def _instance(self, value: Any, record: Record | None, spec: Spec | None, model: Any) -> Any:
         if record is None or spec is None:
-            state = vars(value)
+            state = record.state(value) if record else vars(value)
             items = self._all(list(state.values()), None)
-            is_tuple = value.__quorate_form__[0] == f.NAMED_TUPLE
+            is_tuple = (record.kind if record else value.__quorate_form__[0]) == f.NAMED_TUPLE
             return items if is_tuple else dict(zip(state, items, strict=True))
         state, is_root = record.state(value), len(self._above) == 1
         if len(state) < len(record.fields):

@@ -52,7 +52,9 @@ _ACCEPTED: Final[dict[Any, tuple[type, ...]]] = {
 }
 _ABSTRACT_COLLECTIONS: Final = {
     **dict.fromkeys((abc.Sequence, abc.MutableSequence, abc.Iterable, abc.Collection), list),
-    abc.Reversible: list, abc.Set: set, abc.MutableSet: set,
+    abc.Reversible: list,
+    abc.Set: set,
+    abc.MutableSet: set,
 }
 _ABSTRACT_MAPPINGS: Final = (abc.Mapping, abc.MutableMapping)
 _WRAPPERS: Final = ("Final", "Required", "NotRequired", "ReadOnly")

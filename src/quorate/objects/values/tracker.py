@@ -104,7 +104,7 @@ class Tracker:
                 total += self._any(hard.values(), touched)
         except Exception:
             return self._give_up()
-        if self._is_blind or (self._required and not self._has_required()):
+        if self._required and not self._has_required():
             return self._give_up()
         self._owed_bytes = 0
         return total
@@ -163,7 +163,7 @@ class Tracker:
         return -1
 
     def _any(self, pairs: Iterable[tuple[Any, Any]], touched: Iterable[tuple[Any, Any]]) -> int:
-        """The growth by any changes. Raises, or turns blind, if it is not sure."""
+        """The growth by any changes. Raises if it is not sure."""
         writer = Writer(self._catalog, _GROWTH_BYTES_MAX, self._seats)
         pending: Pending = deque()
         values: list[Any] = []
@@ -201,8 +201,9 @@ class Tracker:
         if writer.has_keyed_records:  # one of them may have changed after it was put in
             records = (self._catalog.by_class.get(type(it)) for it, _ in touched)
             self._is_blind |= any(record and record.is_value for record in records)
-        if not self._is_blind:
-            self._admit(pending)
+        self._admit(pending)
+        if self._is_blind:
+            raise Unfit("")
         return total
 
     def _add_forms(self, forms: Iterable[Any]) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Collection, Container, Sequence
+from collections.abc import Collection, Sequence
 from enum import Enum
 from hashlib import blake2b
 from itertools import chain, count, repeat
@@ -41,7 +41,7 @@ class Writer:
         is_delicate: a key or a member of a set is compared by more than immutable contents.
     """
 
-    def __init__(self, catalog: Catalog, size_max: int, known: Container[int] = ()) -> None:
+    def __init__(self, catalog: Catalog, size_max: int, known: Collection[int] = ()) -> None:
         self._catalog, self._size_max, self._known = catalog, size_max, known
         self._numbers: dict[int, int] = {}
         self._signatures: dict[int, tuple[bytes, bool]] = {}
@@ -177,7 +177,7 @@ class Writer:
         self._has_tuples |= kind is not list
         if kind is deque:
             return [f.DEQUE, value.maxlen, *self._all(value, depth + 1)]
-        items = self._sorted(value) if kind is set or kind is frozenset else value
+        items = self.in_order(value) if kind is set or kind is frozenset else value
         return [f.TAGS[kind], *self._all(items, depth + 1)]
 
     def _mapping(self, value: Any, depth: int) -> Any:
@@ -283,7 +283,8 @@ class Writer:
             return False
         is_risky = False
         for key in keys:
-            if type(key).__hash__ is not object.__hash__ or type(key).__eq__ is not object.__eq__:
+            kind: Any = type(key)
+            if kind.__hash__ is not object.__hash__ or kind.__eq__ is not object.__eq__:
                 self.is_delicate |= not self._signature(key, 0)[1]
                 is_risky = True
         return is_risky and self.has_keyed_records
@@ -298,7 +299,8 @@ class Writer:
         """Note whether values that were put into a set are delicate."""
         self.is_delicate |= not all(self._signature(each, 0)[1] for each in members)
 
-    def _sorted(self, members: Collection[Any]) -> list[Any]:
+    def in_order(self, members: Collection[Any]) -> list[Any]:
+        """The members of a set, in an order that is the same on every node."""
         kinds = set(map(type, members))
         if len(members) > self._size_max:
             self._spend(len(members))
@@ -322,7 +324,7 @@ class Writer:
 
         Never raises for a type: which member comes first in a set differs by node.
         """
-        kind = type(value)
+        kind: Any = type(value)
         if kind in _FLAT:
             try:
                 parts = (LEAVES[kind].tag, *LEAVES[kind].parts(value)) if kind in LEAVES else value

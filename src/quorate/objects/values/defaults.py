@@ -1,0 +1,71 @@
+"""Gives an instance the attributes that a stored or given state lacks."""
+
+from __future__ import annotations
+
+import copy
+import inspect
+from collections.abc import Container
+from typing import Any
+
+from quorate.objects.values import format as f
+from quorate.objects.values.factories import models_of
+from quorate.objects.values.format import Unfit
+from quorate.objects.values.records import Catalog, Record
+
+
+def needed(record: Record, catalog: Catalog) -> set[str]:
+    """The attributes that nothing but a stored value can give."""
+    if record.is_plain:
+        if _takes_nothing(record.cls):
+            return set()
+        return set(record.set_in("__init__")) - models_of(record, catalog).keys()
+    derived = record.set_in("__post_init__") if _hook(record) else ()
+    return set(record.fields) - record.defaults.keys() - set(derived)
+
+
+def complete(
+    it: Any, record: Record, state: dict[str, Any], catalog: Catalog, optional: Container[str] = ()
+) -> Any:
+    """Fill an empty instance (None for a NamedTuple) with a state and defaults; return it.
+
+    Attributes of a plain class that are in ``optional`` stay absent.
+
+    Raises:
+        Unfit: an attribute has no default.
+    """
+    if not record.is_plain:
+        state |= {k: make() for k, make in record.defaults.items() if k not in state}
+    missing = sorted(name for name in record.attributes if name not in state)
+    missing = [name for name in missing if not (record.is_plain and name in optional)]
+    for name in sorted(needed(record, catalog).intersection(missing)) if missing else ():
+        raise Unfit("has no value and no default", f".{name}")
+    if record.kind == f.NAMED_TUPLE:
+        return tuple.__new__(record.cls, [state[name] for name in record.fields])
+    if record.is_plain and missing and _takes_nothing(record.cls):
+        record.cls.__init__(it)  # on the instance itself, to which its parts may refer
+        made = dict(record.state(it))
+        for name in made:
+            object.__delattr__(it, name)
+        state |= {k: each for k, each in made.items() if k not in state and k not in optional}
+    elif record.is_plain:
+        models = models_of(record, catalog)
+        state |= {name: copy.deepcopy(models[name]) for name in missing if name in models}
+    elif _hook(record) and not set(record.set_in("__post_init__")).isdisjoint(missing):
+        record.fill(it, state.items())
+        record.cls.__post_init__(it)
+    record.fill(it, state.items())
+    return it
+
+
+def _hook(record: Record) -> bool:
+    """Whether there is a ``__post_init__`` that needs no arguments."""
+    return _takes_nothing(record.cls, "__post_init__")
+
+
+def _takes_nothing(cls: Any, method: str = "__init__") -> bool:
+    function = getattr(cls, method, None)
+    if not inspect.isfunction(function):
+        return False
+    code, keywords = function.__code__, function.__kwdefaults__ or ()
+    positional = code.co_argcount - len(function.__defaults__ or ())
+    return positional <= 1 and code.co_kwonlyargcount <= len(keywords)

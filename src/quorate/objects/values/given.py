@@ -1,0 +1,240 @@
+"""Builds a state from the plain msgpack of ``shown.py``, for ``set``.
+
+What the annotations do not explain is kept as it is given, and left to the check of ``save``.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Collection
+from datetime import date, datetime, time, timedelta, timezone
+from decimal import Decimal
+from enum import Enum, Flag
+from fractions import Fraction
+from typing import Any, Final
+from uuid import UUID
+
+import msgspec
+from msgspec.msgpack import Ext
+
+from quorate.objects.values import format as f
+from quorate.objects.values.defaults import complete
+from quorate.objects.values.factories import BUILT_IN, models_of
+from quorate.objects.values.format import MISFIT, SCALARS, Unfit, encode
+from quorate.objects.values.leaves import LEAVES
+from quorate.objects.values.reader import Reader
+from quorate.objects.values.records import ABSENT, Catalog, Record
+from quorate.objects.values.shown import CLASS, EXTENSIONS, MAP, TYPE, UP, chosen, guided
+from quorate.objects.values.specs import ANY, Spec
+from quorate.objects.values.writer import plain_value
+
+_BY_MSGSPEC: Final = (datetime, date, time, timedelta, UUID, Decimal, bytearray)
+_LOGGERS: Final = {"Logger": logging.Logger, "RootLogger": logging.Logger}
+
+
+def atom(kind: type, data: Any, catalog: Catalog) -> Any:
+    """Inverse of ``shown.natural``; ABSENT if the data is no such value."""
+    with contextlib.suppress(Exception):
+        if issubclass(kind, Enum):
+            data = tuple(data) if type(data) is list else data
+            found = [it for it in kind if encode(plain_value(it)) == encode(data)]
+            return kind(data) if issubclass(kind, Flag) or not found else found[0]
+        if issubclass(kind, logging.Logger):
+            stem, dot, rest = data.partition(".")
+            return logging.getLogger(catalog.logger_name(dot + rest, stem))
+        if kind in _BY_MSGSPEC:
+            return msgspec.msgpack.decode(encode(data), type=kind)
+        if kind is Fraction:
+            return Fraction(*map(int, data.split("/")))
+        if kind is timezone:
+            return timezone(timedelta(seconds=data))
+        return LEAVES[kind].build(*(data if type(data) in (list, tuple) else [data]))
+    return ABSENT
+
+
+def annotated_atom(data: Any, spec: Spec, catalog: Catalog) -> Any:
+    """The value of an annotated type that plain data stands for; else the data."""
+    kind = type(data)
+    if kind in spec.atoms or any(type(it) is kind and it == data for it in spec.literals):
+        return data
+    if kind is int and float in spec.atoms:
+        return data
+    kinds = {*spec.atoms, *spec.records, *map(type, spec.literals)} - SCALARS
+    for each in sorted(kinds, key=lambda it: it.__name__):
+        if (found := atom(each, data, catalog)) is not ABSENT:
+            return found
+    return data
+
+
+def new_mapping(spec: Spec, model: Any) -> Any:
+    """An empty mapping of the kind that a place has by its default or its annotation."""
+    kind = type(model) if type(model) in f.MAPPINGS - {dict} else spec.mapping or dict
+    if kind is not defaultdict:
+        return kind()
+    if type(model) is defaultdict:
+        return defaultdict(model.default_factory)
+    values = spec.values or ANY
+    kinds = [it for it in (*values.atoms, values.collection, values.mapping) if it]
+    is_clear = len(kinds) == 1 and kinds[0] is not defaultdict and kinds[0].__name__ in BUILT_IN
+    return defaultdict(kinds[0] if is_clear else None)
+
+
+def model_below(mapping: Any) -> Any:
+    """What the factory of a defaultdict says about its values; else ABSENT."""
+    factory = getattr(mapping, "default_factory", None)
+    if factory is None or (isinstance(factory, type) and factory not in f.MAPPINGS):
+        return ABSENT
+    return factory()
+
+
+class Given:
+    """Builds one state."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._catalog = catalog
+        self._above: list[Any] = []
+
+    def root(self, data: Any, record: Record, spec: Spec) -> Any:
+        """The object for a parsed map."""
+        if type(data) is not dict:
+            raise Unfit("must be given as a map of its fields")
+        return self._instance(data, record, spec)
+
+    def _value(self, data: Any, spec: Spec, model: Any = ABSENT) -> Any:
+        kind, catalog = type(data), self._catalog
+        if kind is tuple and data[:1] == (MAP,):
+            data, kind = dict(zip(data[1::2], data[2::2], strict=False)), dict
+        if len(self._above) >= f.DEPTH_MAX and kind in (dict, list, tuple, Ext):
+            if kind is not dict or data.keys().isdisjoint((UP, TYPE)):
+                raise Unfit(f.TOO_DEEP)
+        if kind is dict:
+            return self._map(data, spec, model)
+        if kind is Ext:
+            if not 0 <= data.code < len(EXTENSIONS):
+                raise Unfit("has an unknown extension of msgpack")
+            return self._collection(EXTENSIONS[data.code], spec, *f.parsed(data.data, ""))
+        record = catalog.by_class.get(type(model))
+        if guided(spec, model, catalog) and (record is None or record.kind == f.MEMBER):
+            found = atom(type(model), data, catalog) if data is not None else ABSENT
+            if found is not ABSENT:
+                return found
+        if kind in (list, tuple):
+            return self._array(data, spec, model)
+        return data if spec.is_any or data is None else annotated_atom(data, spec, catalog)
+
+    def _all(self, items: Collection[Any], spec: Spec, model: Any = ABSENT) -> list[Any]:
+        kinds = set(map(type, items))
+        if model is ABSENT and kinds <= SCALARS and (spec.is_any or kinds <= set(spec.atoms)):
+            return list(items)
+        try:
+            return [self._value(each, spec, model) for each in items]
+        except Unfit as error:
+            raise error.under("[]") from None
+
+    def _array(self, data: Any, spec: Spec, model: Any) -> Any:
+        classes = [type(model)] if spec.is_any else list(spec.records) * (not spec.collection)
+        for record in filter(None, map(self._catalog.by_class.get, classes)):
+            if record.kind == f.NAMED_TUPLE and len(data) <= len(record.fields):
+                return self._instance(dict(zip(record.fields, data, strict=False)), record, spec)
+        if spec.is_any:
+            return self._collection(type(data), spec, data)
+        if spec.collection is None:
+            return annotated_atom(data, spec, self._catalog)
+        kind = deque if type(model) is deque and spec.is_abstract else spec.collection
+        if type(data) is tuple:  # in a key
+            kind = frozenset if kind in (set, frozenset) else tuple
+        return self._collection(kind, spec, data, getattr(model, "maxlen", None))
+
+    def _collection(self, kind: type, spec: Spec, items: Any, maxlen: Any = None) -> Any:
+        it: Any = deque(maxlen=maxlen) if kind is deque else [] if kind is list else None
+        self._above.append(it)
+        if spec.positions is not None and len(items) <= len(spec.positions):
+            found = list(map(self._value, items, spec.positions))
+        else:
+            found = self._all(items, spec.items or ANY)
+        self._above.pop()
+        if it is None:
+            return kind(found)
+        if kind is deque and maxlen is not None and len(found) > maxlen:
+            raise Unfit("has more items than its maxlen")
+        it.extend(found)
+        return it
+
+    def _map(self, data: dict[Any, Any], spec: Spec, model: Any) -> Any:
+        catalog = self._catalog
+        if UP in data:
+            levels = data[UP]
+            if not 0 < levels <= len(self._above) or self._above[-levels] is None:
+                raise Unfit(f"has an {UP} that leads to no list, dict or instance")
+            return self._above[-levels]
+        if TYPE in data:
+            return self._typed(data[TYPE], data["value"], data, spec)
+        if CLASS in data:
+            record = catalog.by_name.get(data[CLASS])
+            if record is None or record.kind == f.MEMBER:
+                raise Unfit(f"has a {CLASS} that this code lacks")
+            return self._instance({k: it for k, it in data.items() if k != CLASS}, record, spec)
+        record = catalog.by_class.get(type(model)) if spec.is_any else chosen(spec, data, catalog)
+        if record is not None and record.kind == f.RECORD:
+            return self._instance(data, record, spec)
+        return self._mapping(new_mapping(spec, model), data, spec)
+
+    def _typed(self, name: str, value: Any, data: dict[Any, Any], spec: Spec) -> Any:
+        record = self._catalog.by_name.get(name)
+        kind = record.cls if record else (BUILT_IN | _LOGGERS).get(name)
+        if type(value) is tuple and value[:1] == (MAP,):
+            raise Unfit(MISFIT)
+        if kind in SCALARS:
+            return value
+        if (kind in f.MAPPINGS or kind in EXTENSIONS) and len(self._above) >= f.DEPTH_MAX:
+            raise Unfit(f.TOO_DEEP)
+        if kind is defaultdict:
+            factory = Reader(self._catalog, is_argument=True).factory(data["factory"], 1)
+            return self._mapping(defaultdict(factory), value, spec)
+        if kind in (dict, Counter, OrderedDict):
+            return self._mapping(kind(), value, spec)
+        if kind in EXTENSIONS:
+            return self._collection(kind, spec, *value)
+        found = ABSENT if kind is None else atom(kind, value, self._catalog)
+        if found is ABSENT:
+            raise Unfit(f"has a value that is not of its {TYPE}")
+        return found
+
+    def _mapping(self, it: Any, data: dict[Any, Any], spec: Spec) -> Any:
+        self._above.append(it)
+        keys = self._all(data, spec.keys or ANY)
+        if spec.named:
+            values = [self._field(key, each, spec.named, {}) for key, each in data.items()]
+        else:
+            values = self._all(data.values(), spec.values or ANY, model_below(it))
+        self._above.pop()
+        for key, value in zip(keys, values, strict=True):
+            it[key] = value
+        return it
+
+    def _field(self, name: Any, data: Any, specs: dict[str, Spec], models: dict[str, Any]) -> Any:
+        try:
+            return self._value(data, specs.get(name, ANY), models.get(name, ABSENT))
+        except Unfit as error:
+            raise error.under(f".{name}") from None
+
+    def _instance(self, data: dict[Any, Any], record: Record, spec: Spec) -> Any:
+        for name in data:
+            if type(name) is not str:
+                raise Unfit("has a field whose name is not a str")
+            if name not in record.attributes and not self._may_have(record, name):
+                raise Unfit("is not a field of the class", f".{name[:100]}")
+        specs, models = spec.fields_of(record) or record.specs, models_of(record, self._catalog)
+        it = object.__new__(record.cls) if record.kind == f.RECORD else None
+        self._above.append(it)
+        state = {name: self._field(name, each, specs, models) for name, each in data.items()}
+        self._above.pop()
+        return complete(it, record, state, self._catalog)
+
+    def _may_have(self, record: Record, name: str) -> bool:
+        """Whether code that is not a method of the class could have set this attribute."""
+        if record.is_plain and record.has_dict:
+            return not self._catalog.assigned.isdisjoint((name, "*")) or "*" in record.attributes
+        return "*" in record.attributes

@@ -1,0 +1,261 @@
+"""A stored state under other code: nothing is lost in silence, and no upgrade runs twice."""
+
+from __future__ import annotations
+
+from collections import defaultdict, deque
+from decimal import Decimal
+from typing import Any
+
+import pytest
+
+from quorate.objects.values import Layout, Unfit
+from quorate.objects.values.lineage import FACTS_BYTES_MAX, SHAPES_MAX, Lineage
+from support.value_layouts import Load, box, load
+
+__all__ = ["load"]
+
+
+class Stored:
+    """One object through switches of its class."""
+
+    def __init__(self, layout: Layout, **values: Any) -> None:
+        self.lineage = layout.follow(b"")
+        self.it = layout.cls()
+        vars(self.it).update(values)
+        self.save(layout)
+
+    def save(self, layout: Layout) -> None:
+        self.base = layout.save(self.it, 1 << 20)[0]
+        self.shape, self.version = layout.shape, layout.version
+
+    def switch(self, layout: Layout) -> Any:
+        lineage = layout.follow(self.lineage)
+        self.it = layout.convert(self.base, self.shape, self.version, lineage)
+        self.lineage = lineage
+        self.save(layout)
+        return self.it
+
+
+ACCOUNT = "@dataclass\nclass Account:\n    owner: str = ''\n    cents: int = 0\n"
+BANK = box("accounts: dict[str, list[Account]] = field(default_factory=dict)")
+
+
+def bank(load: Load, cents: int) -> Stored:
+    layout = load(ACCOUNT + BANK)
+    return Stored(layout, accounts={"a": [load.module.Account("ann", cents)]})
+
+
+def test_fields_keep_their_values_and_new_ones_get_defaults(load: Load) -> None:
+    """At every depth, and shared values stay shared."""
+    stored = bank(load, 5)
+    stored.it.accounts["b"] = stored.it.accounts["a"]
+    stored.save(load.layout)
+    more = "    tags: list[str] = field(default_factory=list)\n"
+    it = stored.switch(load(ACCOUNT + more + BANK + "    n: int = 7\n"))
+    assert it == load.module.Box({key: [load.module.Account("ann", 5, [])] for key in "ab"}, 7)
+    assert it.accounts["a"] is it.accounts["b"]
+
+
+def test_a_nested_field_is_never_dropped_in_silence(load: Load) -> None:
+    """Unless the class says so, or it still has its default."""
+    without = ACCOUNT.replace("    cents: int = 0\n", "") + BANK
+    with pytest.raises(Unfit) as caught:
+        bank(load, 5).switch(load(without))
+    assert str(caught.value) == (
+        "the field Account.cents would be lost; "
+        "write a class method upgrade, or name it in @quorate.drops"
+    )
+    assert vars(bank(load, 0).switch(load(without)).accounts["a"][0]) == {"owner": "ann"}
+    assert bank(load, 5).switch(load("@drops('cents')\n" + without)).accounts["a"][0].owner == "ann"
+
+
+@pytest.mark.parametrize(
+    "added",
+    [
+        "more: int = 7",
+        "more: list[int] = field(default_factory=list)",
+        "more: Account = field(default_factory=Account)",
+        "more: dict = field(default_factory=lambda: defaultdict(lambda: 1))",
+    ],
+)
+def test_a_new_field_can_be_rolled_back(load: Load, added: str) -> None:
+    """While it has its default."""
+    stored, first = bank(load, 5), load.layout
+    before = stored.base
+    stored.switch(load(f"{ACCOUNT}{BANK}    {added}\n"))
+    stored.switch(first)
+    assert stored.base == before
+
+
+COLOR = "class Color(enum.Enum):\n    RED = 1\n    BLUE = 2\n"
+COLORS = box("one: Color = Color.RED", "many: list[Color] = field(default_factory=list)")
+
+
+def test_members_of_enums_are_kept_by_name(load: Load) -> None:
+    """One that is dropped takes its item along, and its field gets the default."""
+    layout, color = load(COLOR + COLORS), load.module.Color
+    stored = Stored(layout, one=color.BLUE, many=[color.BLUE, color.RED])
+    assert stored.switch(load(COLOR.replace("2", "5") + COLORS)).one.value == 5
+    without = COLOR.replace("BLUE", "GREEN") + COLORS
+    with pytest.raises(Unfit, match=r"^the member Color\.BLUE would be lost"):
+        stored.switch(load(without))
+    it = stored.switch(load("@drops('BLUE')\n" + without))
+    assert (it.one, it.many) == (load.module.Color.RED, [load.module.Color.RED])
+
+
+def test_a_class_that_is_gone_is_named(load: Load) -> None:
+    """Even if another member of the union has the same fields."""
+    other = ACCOUNT.replace("Account", "Card")
+    layout = load(ACCOUNT + other + box("it: Account | Card | None = None"))
+    stored = Stored(layout, it=load.module.Card())
+    with pytest.raises(Unfit, match=r"^the class Card would be lost"):
+        stored.switch(load(ACCOUNT + box("it: Account | None = None")))
+    assert stored.switch(load(ACCOUNT + "@drops('Card')\n" + box("it: Account | None = None"))).it is None
+
+
+@pytest.mark.parametrize(
+    ("old", "value", "new", "expected"),
+    [
+        ("list[int]", [1, 2], "deque[int] = made(lambda: deque(maxlen=3))", deque([1, 2], 3)),
+        ("list[int]", [2, 1], "set[int] = made(set)", {1, 2}),
+        ("set[str]", {*"cab"}, "list[str] = made(list)", [*"abc"]),
+        ("dict[str, int]", {"a": 1}, "defaultdict[str, int] = None", defaultdict(int, a=1)),
+        ("dict", {"a": [1]}, "dict = made(lambda: defaultdict(list))", defaultdict(list, a=[1])),
+        ("list[list[int]]", [[1]], "list[tuple[int, ...]] = None", [(1,)]),
+        ("str", "1.50", "Decimal = Decimal(0)", Decimal("1.50")),
+        ("list[int]", (1, 2), "list[int] = None\n    more: int = 0", (1, 2)),
+        ("dict", defaultdict(int), "dict[str, int] = None", defaultdict(int)),
+        ("list[int]", [1, 1], "set[int] = None", "would lose keys or members"),
+        ("list[int]", [1, 2], "deque[int] = made(lambda: deque(maxlen=1))", "more items than"),
+        ("list[str]", ["a"], "list[int] = None", r"Box.it\[\] has a value that does not fit"),
+        ("int", 1, "int = 0\n    more: int = field(kw_only=True)", "Box.more has no value"),
+    ],
+)
+def test_a_container_takes_the_newly_annotated_kind(
+    load: Load, old: str, value: Any, new: str, expected: Any
+) -> None:
+    """Where nothing is lost, and only if the annotation has changed."""
+    stored = Stored(load(box(f"it: {old} = None")), it=value)
+    if isinstance(expected, str):
+        with pytest.raises(Unfit, match=expected):
+            stored.switch(load(box(f"it: {new}")))
+    else:
+        assert repr(stored.switch(load(box(f"it: {new}"))).it) == repr(expected)
+
+
+PLAIN = """
+class Entry:
+    def __init__(self, name):
+        self.name = name
+        #entry
+class Box:
+    def __init__(self):
+        self.entries = [Entry("first")]
+        #box
+    def tag(self):
+        self.entries[0].tag = "set from outside"
+"""
+
+
+def test_plain_classes_follow_their_constructors(load: Load) -> None:
+    """New attributes get what ``__init__`` gives them; those that it no longer sets are missed."""
+    first = load(PLAIN)
+    stored = Stored(first)
+    stored.it.tag()
+    stored.save(first)
+    text = PLAIN.replace("#entry", "self.hits = []").replace("#box", "self.me = [self, len('ab')]")
+    it = stored.switch(second := load(text.replace("first", "other")))
+    assert vars(it.entries[0]) == {"name": "first", "tag": "set from outside", "hits": []}
+    assert it.me == [it, 2]
+    with pytest.raises(Unfit, match=r"^the field Box\.me would be lost"):
+        stored.switch(first)
+    it.entries[0].hits.append(1)
+    stored.save(second)
+    with pytest.raises(Unfit, match=r"^the field Entry\.hits would be lost"):
+        stored.switch(load(text.replace("self.hits = []", "")))
+    with pytest.raises(Unfit, match=r"\[\]\.size has no value and no default"):
+        stored.switch(load(text.replace("self.hits = []", "self.hits, self.size = [], len(name)")))
+
+
+def test_a_new_derived_attribute_is_computed(load: Load) -> None:
+    """``__post_init__`` runs for it, and changes no stored field."""
+    stored = Stored(load(box("n: int = 0")), n=4)
+    hook = "def __post_init__(self): self.twice = 2 * self.n; self.n = 0"
+    it = stored.switch(load(box("n: int = 0", "twice: int = field(init=False)", hook)))
+    assert (it.n, it.twice) == (4, 8)
+
+
+def test_upgrade_gets_a_view_of_what_does_not_fit(load: Load) -> None:
+    """And instances of what does. A view that it passes on must fit."""
+    stored = bank(load, 250)
+    text = ACCOUNT.replace("cents: int", "euros: float") + BANK
+    upgrade = "    @classmethod\n    def upgrade(cls, old):\n        return cls({})\n"
+    with pytest.raises(Unfit, match=r"Account\.cents would be lost"):
+        stored.switch(load(text + upgrade.format("old.accounts")))
+    made = "{k: [Account(a.owner, a.cents / 100) for a in v] for k, v in old.accounts.items()}"
+    assert stored.switch(load(text + upgrade.format(made))).accounts["a"][0].euros == 2.5
+    seen = "old.accounts, type(old.accounts['a'][0]) is Account"
+    assert stored.switch(load(text + "    seen: bool = False\n" + upgrade.format(seen))).seen
+
+
+DOUBLE = "    @classmethod\n    def upgrade(cls, old):\n        return cls(old.n * 2)\n"
+
+
+def test_an_upgrade_that_is_left_in_the_source_never_runs_again(load: Load) -> None:
+    """Not for a later field, a rollback, another layout of its text, or a return to its shape."""
+    one, two, three = "n: int = 0", "a: int = 0", "b: int = 0"
+    stored = Stored(load(box(one)), n=1)
+    assert stored.switch(second := load(box(one, two) + DOUBLE)).n == 2
+    assert stored.switch(load(box(one, two, three) + DOUBLE)).n == 2
+    assert stored.switch(second).n == 2
+    commented = DOUBLE.replace("return", "'Doc.'\n        return  ")
+    assert stored.switch(load("@version(2)\n" + box(one, three) + commented)).n == 2
+    assert stored.switch(load(box(one) + DOUBLE)).n == 2
+    assert stored.switch(second).n == 2
+
+
+def test_an_upgrade_without_a_change_of_shape_waits_for_a_version(load: Load) -> None:
+    """And runs for that one only, also for an object that is several switches behind."""
+    stored = Stored(load(box("n: int = 0") + DOUBLE), n=1)
+    base, shape = stored.base, stored.shape
+    text = box("n: int = 0", "a: int = 0") + DOUBLE
+    assert stored.switch(load(text)).n == 1
+    assert stored.switch(load("@version(2)\n" + text)).n == 2
+    assert stored.switch(last := load("@version(3)\n" + text)).n == 2
+    assert last.convert(base, shape, 1, stored.lineage).n == 2
+
+
+def test_declared_versions_pass_through_each_upgrade(load: Load) -> None:
+    """``AccountV1`` becomes ``Account``, and an inherited ``upgrade`` is not run twice."""
+    stored = bank(load, 5)
+    old = (ACCOUNT + BANK).replace("Account", "AccountV1").replace("Box", "BoxV1")
+    layout = load(
+        f"""{old}{ACCOUNT}    limit: int = 9
+@upgrades(BoxV1)
+{BANK.replace("Box", "BoxV2")}    total: int = 0
+    @classmethod
+    def upgrade(cls, old):
+        assert type(old) is BoxV1 and type(old.accounts["a"][0]) is AccountV1
+        return cls(old.accounts, old.accounts["a"][0].cents)
+@upgrades(BoxV2)
+@dataclass
+class Box(BoxV2):
+    more: int = 1
+"""
+    )
+    expected = load.module.Box({"a": [load.module.Account("ann", 5, 9)]}, 5, 1)
+    assert stored.switch(layout) == expected
+
+
+def test_the_lineage_is_bounded_and_forgetting_is_safe(load: Load) -> None:
+    """Without the facts of a shape, a field that is gone is missed whatever its value."""
+    first = load(box("n: int = 0", "gone: int = 0"))
+    stored = Stored(first)
+    lineage = stored.lineage
+    for number in range(SHAPES_MAX):
+        lineage = load(box("n: int = 0", f"f{number}: int = 0")).follow(lineage)
+    assert len(Lineage.read(lineage).facts) == SHAPES_MAX
+    with pytest.raises(Unfit, match="gone would be lost"):
+        load.layout.convert(stored.base, stored.shape, 1, lineage)
+    wide = load(box(*(f"field_{number}: int = 0" for number in range(1_100))))
+    assert 0 < len(wide.follow(lineage)) <= FACTS_BYTES_MAX
