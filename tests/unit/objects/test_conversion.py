@@ -110,7 +110,10 @@ def test_a_class_that_is_gone_is_named(load: Load) -> None:
     stored = Stored(layout, it=load.module.Card())
     with pytest.raises(Unfit, match=r"^the class Card would be lost"):
         stored.switch(load(ACCOUNT + box("it: Account | None = None")))
-    assert stored.switch(load(ACCOUNT + "@drops('Card')\n" + box("it: Account | None = None"))).it is None
+    assert (
+        stored.switch(load(ACCOUNT + "@drops('Card')\n" + box("it: Account | None = None"))).it
+        is None
+    )
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable
 from enum import Enum, IntEnum
 from typing import Any, Final
 
+from quorate.objects.declare import DROPS
 from quorate.objects.values import format as f
 from quorate.objects.values.defaults import complete, needed
 from quorate.objects.values.factories import Template, models_of
@@ -19,8 +20,6 @@ from quorate.objects.values.records import ABSENT, Catalog, Record, member_names
 from quorate.objects.values.shown import chosen, natural
 from quorate.objects.values.specs import ANY, Spec
 from quorate.objects.values.writer import Writer, plain_value
-
-DROPS: Final = "__quorate_drops__"
 
 _BYTES_MAX: Final = 1 << 24
 _ADVICE: Final = "write a class method upgrade"

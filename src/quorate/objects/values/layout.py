@@ -15,11 +15,11 @@ from quorate.objects.values import format as f
 from quorate.objects.values.conversion import Converter
 from quorate.objects.values.format import SCALARS, Unfit, encode
 from quorate.objects.values.given import Given
-from quorate.objects.values.lineage import Facts, Lineage, facts_of, upgrade_hash
+from quorate.objects.values.lineage import Lineage, facts_of, upgrade_hash
 from quorate.objects.values.reader import Reader
 from quorate.objects.values.records import Catalog, Record, is_standard, kind_of
 from quorate.objects.values.shown import EXACT, Entangled, Shower
-from quorate.objects.values.specs import ANY, Builder
+from quorate.objects.values.specs import Builder
 from quorate.objects.values.tracker import Seat, Tracker
 from quorate.objects.values.writer import Writer, plain_value
 
@@ -54,6 +54,7 @@ class Layout:
         self.record = self.catalog.add(cls)
         self.spec = Builder(self.catalog).root(cls, name, cls.__name__)
         self._seat = Seat(self.spec, 1, self.record, None)
+        self._facts = facts_of(self.catalog)
         every = self.catalog.by_class
         self.records: Sequence[type] = [it for it in every if not issubclass(it, Enum)]
         described = [self._described(it) for _, it in sorted(self.catalog.by_name.items())]
@@ -67,11 +68,9 @@ class Layout:
             members = {} if is_standard(record.cls) else record.cls.__members__
             return [record.name, [[k, plain_value(it)] for k, it in sorted(members.items())]]
         bases = [self.catalog.by_class.get(base) for base in record.cls.__mro__[1:]]
-        return [
-            *(record.name, record.kind, [base.name for base in bases if base]),
-            [[name, record.specs.get(name, ANY).words(self.catalog)] for name in record.fields],
-            sorted(record.attributes.difference(record.fields)),
-        ]
+        kinds = [[name, kind] for name, (_, kind) in self._facts[record.name].items()]
+        names = [base.name for base in bases if base and base.name.partition("#")[0] != record.name]
+        return [record.name, record.kind, names, record.fields, kinds]
 
     def _has_only_scalars(self, state: dict[Any, Any]) -> bool:
         """Whether these attributes are a base as they are."""
@@ -162,10 +161,6 @@ class Layout:
         return it
 
     # ---- other code ----------------------------------------------------------------------------
-
-    @cached_property
-    def _facts(self) -> Facts:
-        return facts_of(self.catalog)
 
     @cached_property
     def _upgrade(self) -> bytes:
