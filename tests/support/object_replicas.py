@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from copy import copy
 from itertools import count
 from typing import Any, NamedTuple
 
 from quorate.client.core import calls, requests
 from quorate.client.core.requests import Request
+from quorate.errors import OutcomeUnknown
 from quorate.objects.classes import register
 from quorate.objects.host import Host
-from quorate.objects.wire import PARKED
+from quorate.objects.wire import LATER, PARKED, UNSURE
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import REPLY_HEADER
-from quorate.tree.classes import Switch
+from quorate.tree.audits import MARK, Audit, hash_of
+from quorate.tree.classes import Switch, switch_to
 from quorate.tree.sessions import Owner
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
@@ -22,29 +25,60 @@ OWNER = Owner(1, 1, 1)
 DATE_MS = 1_700_000_000_000
 
 
+class Later(NamedTuple):
+    reason: str
+
+
 class Parked(NamedTuple):
     path: str
     token: int
 
 
-def switch_to(cls: type, previous: int = 0) -> Switch:
-    kind = register(cls)
+def _peek(tree: Tree, path: bytes) -> bytes:
+    """The hash of an object, taken from a copy so that the replica keeps its calls."""
+    znode = tree.state.objects[path]
+    instance, znode.instance = znode.instance, copy(znode.instance)
+    try:
+        return hash_of(tree.state, path)
+    finally:
+        znode.instance = instance
+
+
+def level_1_switch(cls: type, previous: int = 0) -> Switch:
+    kind = register(cls).level1
     conversion = previous and kind.conversion
     return Switch(1, previous, kind.version, kind.fingerprint, conversion, kind.name.encode())
 
 
-class Replicas:
-    """Starts with the oldest version of a class; replies and digests must agree at every step."""
+def host_with(*classes: type, skipped: tuple[str, ...] = ()) -> Host:
+    """Offers the last of these texts of one class, and has kept the others."""
+    kinds = [register(cls, is_checked=False) for cls in classes]
 
-    def __init__(self, cls: type, skipped: tuple[str, ...] = ()) -> None:
-        self.kind = register(cls)
-        self.trees = [Tree(host=Host([self.kind], skipped)) for _ in range(2)]
+    def find_kept(_name: bytes, fingerprint: int) -> Any:
+        return next((kind for kind in kinds if fingerprint in kind.fingerprints()), None)
+
+    return Host(kinds[-1:], skipped, find_kept)
+
+
+class Replicas:
+    """Replies, digests and the hashes of objects must agree at every step.
+
+    They start with the oldest version of the first class; ``switch`` goes on to another.
+    """
+
+    def __init__(self, *classes: type, skipped: tuple[str, ...] = (), level: int = 2) -> None:
+        self.trees = self.make_trees(classes, skipped)
         self.tree = self.trees[0]
+        self.kind = register(classes[0], is_checked=False)
         self.time_ms = 1_000
         self.tokens = count(1)
         self.session = self.open()
-        first = switch_to(self.kind.versions()[-1].cls)
+        oldest = self.kind.versions()[-1]
+        first = switch_to(self.tree.state, oldest, 1) if level > 1 else level_1_switch(oldest.cls)
         self.both(lambda tree: tree.switch(first, 1, DATE_MS))
+
+    def make_trees(self, classes: tuple[type, ...], skipped: tuple[str, ...]) -> list[Tree]:
+        return [Tree(host=host_with(*classes, skipped=skipped)) for _ in range(2)]
 
     def both(self, step: Callable[[Tree], Any]) -> Any:
         self.trees[1].restore(list(self.trees[1].snapshot()))
@@ -53,11 +87,21 @@ class Replicas:
         for tree in self.trees:
             tree.begin_batch(self.time_ms)
             outcome = step(tree)
-            check_state(tree._state)
-            states = {path: each.data() for path, each in tree.host.instances.items()}
-            seen.append((outcome, tree.digest(), states))
+            check_state(tree.state)
+            seen.append((outcome, tree.digest(), {p: _peek(tree, p) for p in tree.state.objects}))
         assert seen[0] == seen[1]
         return seen[0][0]
+
+    def switch(self, cls: type, epoch: int = 1) -> None:
+        self.kind = register(cls, is_checked=False)
+        run = switch_to(self.tree.state, self.kind, 1)
+        self.both(lambda tree: tree.switch(run, epoch, DATE_MS))
+
+    def mark(self, path: str = "/o") -> None:
+        self.both(lambda tree: tree.audit(Audit(MARK, 0, (path.encode(),)), DATE_MS))
+
+    def instance(self, path: str = "/o") -> Any:
+        return self.tree.host.instances.get(path.encode())
 
     def open(self, *identities: tuple[str, str]) -> int:
         return self.both(lambda t: t.open_session(bytes(16), 9_000, OWNER, identities).session_id)
@@ -87,6 +131,10 @@ class Replicas:
         where = (path.encode(), path, self.kind.name.encode(), method.encode(args, {}))
         request = calls.query(*where) if method.is_query else calls.command(*where, token, acl)
         answer = self.send(request, serial)
+        if answer.startswith(LATER):
+            return Later(answer[len(LATER) :].decode())
+        if answer[:1] == UNSURE:
+            raise OutcomeUnknown(answer[1:].decode())
         if answer[:1] == PARKED:
             return Parked(f"{path}/{answer[1:].decode()}", token)
         return method.read(answer)

@@ -15,9 +15,10 @@ from typing import Any, Final, TypeVar
 from quorate.client.address import encode_path
 from quorate.embedded.node_thread import NodeThread
 from quorate.errors import UsageError
-from quorate.objects import codec
 from quorate.objects.classes import ObjectClass, register
-from quorate.objects.instance import Copy, Instance
+from quorate.objects.running import Copy, History
+from quorate.objects.values import Unfit
+from quorate.objects.wire import BASE_BYTES_MAX
 from quorate.tree.znode import ObjectZnode
 
 T = TypeVar("T")
@@ -52,8 +53,8 @@ class LocalCopies:
             wire_path, known_cls, copy, it = known
             instance = tree.host.instances.get(wire_path)
             if instance is not None and known_cls is cls:
-                pair = instance.pair
-                if pair is copy.pair and len(pair[2]) == copy.at:
+                history: History = instance.history
+                if history is copy.history and len(history.calls) == copy.at:
                     return it
         it = self._renew(path, cls)
         return it
@@ -70,24 +71,29 @@ class LocalCopies:
             if not isinstance(tree.znodes.get(wire_path), ObjectZnode | None):
                 raise UsageError(f"{path} is not an object; read it with member.client.get")
             return wanted.cls()
-        versions = wanted.versions()
-        if instance.pair[0] not in versions:
-            raise UsageError(f"{path} is a {instance.pair[0]}, not this {wanted}")
+        if instance.name != wanted.name.encode():
+            raise UsageError(f"{path} is a {instance.name.decode()}, not a {wanted.name}")
         copy = Copy() if known is None else known[2]
-        it = _detached(copy, instance)
-        for newer in reversed(versions[: versions.index(instance.pair[0])]):
-            it = newer.convert(it)  # the cluster has not switched yet
+        history = instance.history
+        try:
+            it = _detached(copy, history, instance.active.lineage, wanted)
+        except Unfit as error:
+            raise UsageError(f"this program's {wanted.name} cannot hold {path}: {error}") from None
         if len(copies) >= PATHS_MAX:
             del copies[next(iter(copies))]
         copies[path] = (wire_path, cls, copy, it)
         return it
 
 
-def _detached(copy: Copy, instance: Instance) -> Any:
-    """Update the private copy; return an equal object that shares nothing with it."""
-    kind: ObjectClass = instance.pair[0]
-    current = copy.of(instance)
-    try:
-        return kind.decode(kind.encode(current))
-    except codec.UNFIT:  # a field has a wrong value, which the next base will refuse
-        return Copy().of(instance)
+def _detached(copy: Copy, history: History, lineage: bytes, wanted: ObjectClass) -> Any:
+    """Update the private copy; return an equal object of the wanted class that shares nothing."""
+    kind, base, calls, shape, version = history
+    if calls or not shape:
+        owner = kind if shape else kind.owner
+        base = owner.layout.save(copy.of(history), BASE_BYTES_MAX)[0]
+        shape, version = owner.layout.shape, owner.version
+    else:
+        copy.begin(history)
+    if shape == wanted.layout.shape:
+        return wanted.load(base)
+    return wanted.layout.convert(base, shape, version, wanted.layout.follow(lineage))

@@ -346,6 +346,20 @@ CALL_LATE = Event(
     "{remedy}",
     "a method of a replicated class is slow or does not return",
 )
+OBJECT_REPAIRED = Event(
+    "object_repaired",
+    WARNING,
+    "this node's copy of {path} differed, and was replaced by another member's; if that happens "
+    "again, its class is not deterministic (docs/objects.md#when-copies-differ)",
+    "an audit has repaired a replicated object",
+)
+OBJECT_FROZEN = Event(
+    "object_frozen",
+    ERROR,
+    "{path} is frozen: its copies differ, and no majority agrees. Start the members that are down, "
+    "or set or delete it (docs/objects.md#when-copies-differ)",
+    "a replicated object takes no calls; everything else is served",
+)
 CALL_SKIPPED = Event(
     "call_skipped", WARNING, "skipped call {id}: {method} on {path}", "`--skip-calls` took effect"
 )

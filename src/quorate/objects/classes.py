@@ -5,35 +5,36 @@ An ``ObjectClass`` is immutable, and shared by all nodes and threads of a proces
 
 from __future__ import annotations
 
-import dataclasses
-import inspect
-import sys
-from collections.abc import Set as AbstractSet
-from functools import lru_cache
-from opcode import opmap
-from typing import Any, Final, get_origin
+from functools import cached_property, lru_cache
+from hashlib import blake2b
+from typing import Any, Final
 
-from quorate.errors import InvalidClass, Refused
-from quorate.objects import codec
+from quorate.errors import InvalidClass
 from quorate.objects.declare import PREVIOUS, version_of
 from quorate.objects.determinism import findings
-from quorate.objects.effects import Effects
 from quorate.objects.interface import Method, interface_of, unresolved
-from quorate.objects.source import CONVERSION, Source
-from quorate.objects.wire import ANSWER_BYTES_MAX, CALL_HEAD, RAISED, RESULT
+from quorate.objects.level1.classes import Level1Class, is_deliberate
+from quorate.objects.metering import STEPS_MAX, Meter, OutOfSteps, instrument, is_transparent
+from quorate.objects.own_files import code_of
+from quorate.objects.running import within
+from quorate.objects.source import Source
+from quorate.objects.values import Layout, Unfit
+from quorate.objects.wire import CALL_HEAD, NO_CALL, STATE_BYTES_MAX
 
 _ASKED_AT: Final = CALL_HEAD.size
-_RAISE: Final = opmap["RAISE_VARARGS"]
 
 
-def register(cls: type) -> ObjectClass:
-    """Check a class and its earlier versions.
+def register(cls: type, *, is_checked: bool = True) -> ObjectClass:
+    """Prepare a class and its earlier versions; ``is_checked``: refuse it if it has findings.
 
     Raises:
         InvalidClass: it cannot be replicated; the message says where and why.
     """
     interface = interface_of(cls)
-    return _register(interface.cls, interface.name)
+    kind = _register(interface.cls, interface.name)
+    if is_checked:
+        kind.check_source()
+    return kind
 
 
 @lru_cache(maxsize=1024)
@@ -45,14 +46,14 @@ def _register(cls: Any, name: str) -> ObjectClass:
 
 
 class ObjectClass:
-    """One version of a replicated class.
+    """One text of a replicated class.
 
     Attributes:
         name: on the wire; the same for all versions.
-        fingerprint: of the code that calls run.
-        conversion: fingerprint that also covers ``upgrade``; 0 without a previous version.
-        clean_lines: by method, the lines before its first change.
-        reading: the methods that certainly change nothing.
+        version: as declared.
+        fingerprint: of the bytes of its own files.
+        findings: what the source check advises against.
+        is_transparent: the journal sees all that happens to its objects outside opaque calls.
     """
 
     def __init__(self, cls: type, name: str) -> None:
@@ -63,158 +64,76 @@ class ObjectClass:
         self.previous: ObjectClass | None = previous and _register(previous, name)
         if self.previous is not None and self.previous.version >= self.version:
             raise InvalidClass(f"{name}: version {self.version} cannot follow {self.previous}")
-        self._is_typed = dataclasses.is_dataclass(cls)
-        parts = self._check_fields()
-        self._has_sets = any(issubclass(part, AbstractSet) for part in parts)
-        self._may_nest = not self._is_typed or codec.is_recursive(cls)
-        self._decode = codec.decoder(cls if self._is_typed else dict[str, Any]).decode
+        self.code = code_of(cls)
+        identity = f"{self.code.fingerprint} {cls.__qualname__} {self.version}".encode()
+        self.fingerprint = int.from_bytes(blake2b(identity, digest_size=8).digest()) >> 1
+        self.layout: Layout = Layout(
+            cls, name, self.code.modules, self.previous.layout if self.previous else None
+        )
         methods = self.interface.methods
         self._methods = {key.encode(): each for key, each in methods.items()}
-        source = Source(cls, with_conversion=False)
-        whole = Source(cls, with_conversion=True) if previous else source
-        if found := findings(whole, {key for key, each in methods.items() if each.is_query}):
-            raise InvalidClass("\n  ".join([f"{cls.__name__} cannot be replicated:", *found]))
-        self._files = frozenset(unit.file for unit in source.units)
-        self.fingerprint = source.fingerprint()
-        self.conversion = whole.fingerprint() if previous else 0
-        effects = Effects(source, [part for part in parts if _is_record(part)])
-        self.clean_lines = {k: effects.clean_lines(m.function.__code__) for k, m in methods.items()}
-        self.reading = frozenset(filter(effects.only_reads, methods))
+        queries = {key for key, each in methods.items() if each.is_query}
+        own = findings(Source(cls, with_conversion=previous is not None), queries)
+        earlier = self.previous.findings if self.previous else []
+        self.findings: list[str] = list(dict.fromkeys([*earlier, *own]))
+        instrument(cls, self.code.texts, self.layout.records)
+        self.is_transparent = all(map(is_transparent, self.layout.records))
         self._check_new()
 
     def __str__(self) -> str:
         return f"{self.name} version {self.version}"
 
-    def _check_fields(self) -> list[type]:
-        """Return the classes of all values in the fields."""
-        if not self._is_typed:
-            bases = self.cls.__mro__[:-1]
-            if any(vars(base).get("__slots__") or base.__module__ == "builtins" for base in bases):
-                raise InvalidClass(f"{self.name} has state outside __dict__; make it a dataclass")
-            return []
-        if reason := codec.why_unfit(self.cls, self.name, may_be_any=False):
-            raise InvalidClass(reason)
-        origins = [get_origin(hint) or hint for _, hint in codec.leaves(self.cls, "")]
-        return [origin for origin in origins if isinstance(origin, type)]
+    def check_source(self) -> None:
+        """Raise ``InvalidClass`` if the source check has findings."""
+        if self.findings:
+            lines = [f"{self.cls.__name__} cannot be replicated:", *self.findings]
+            raise InvalidClass("\n  ".join(lines))
 
     def _check_new(self) -> None:
         try:
-            it = self.cls()
-        except Exception as error:
+            it = within(NO_CALL, Meter(STEPS_MAX, is_replay=True), self.cls)
+        except (Exception, OutOfSteps) as error:
             reason = "the first command creates the object, so give every field a default"
             raise InvalidClass(f"{self.cls.__name__}() raised {error!r}; {reason}") from error
         try:
-            self.decode(self.encode(it))
-        except codec.UNFIT as error:
-            raise InvalidClass(f"{self.why_unfit(it)}: {error}") from None
+            self.load(self.layout.save(it, STATE_BYTES_MAX)[0])
+        except Unfit as error:
+            self.check_source()  # a finding says better what to do
+            raise InvalidClass(str(error)) from None
 
     def versions(self) -> list[ObjectClass]:
-        """This version and the earlier ones, newest first."""
+        """This version and those that ``@upgrades`` names, newest first."""
         return [self, *(self.previous.versions() if self.previous else ())]
 
-    # ---- state ---------------------------------------------------------------------------------
-
-    def encode(self, it: Any) -> bytes:
-        """An object's fields as a msgpack map."""
-        if not self._is_typed:
-            return codec.encode(codec.tagged(vars(it)))
-        return codec.encode(codec.ordered(it) if self._has_sets else it)
-
-    def decode(self, data: bytes) -> Any:
-        """A new object; raises if a field does not match its annotation."""
-        if self._is_typed:
-            return self._decode(data)
-        it = object.__new__(self.cls)
-        vars(it).update(self._decode(data))
-        return it
-
-    def check_depth(self, data: bytes, *, is_foreign: bool = False) -> None:
-        """Raise if a state is nested too deeply; ``is_foreign``: a client has encoded it."""
-        if self._may_nest or is_foreign:
-            codec.check_depth(data)
-
-    def why_unfit(self, it: Any) -> str:
-        """Name the field that cannot be saved, in words that no library version changes."""
-        hints = codec.field_hints(self.cls) if self._is_typed else dict.fromkeys(vars(it), Any)
-        for name, hint in hints.items():
-            try:
-                value = getattr(it, name)
-                data = codec.encode(codec.tagged(value) if hint is Any else value)
-                self.check_depth(b"\x91" + data)  # one level down, as in the object
-                codec.decoder(hint).decode(data)
-            except Exception:
-                why = "cannot be encoded" if hint is Any else "does not fit its annotation"
-                return (
-                    f"{self.name}.{name} has a value that {why}"
-                    + " or is nested too deeply" * self._may_nest
-                )
-        return f"{self.name} cannot be encoded and decoded"
-
-    def convert(self, old: Any) -> Any:
-        """The object of this version for one of the previous version."""
-        assert self.previous is not None
-        if isinstance(inspect.getattr_static(self.cls, CONVERSION, 0), (classmethod, staticmethod)):
-            owner = next(base for base in self.cls.__mro__ if CONVERSION in vars(base))
-            if owner not in self.previous.cls.__mro__:  # that one converts an older version
-                new = self.cls.upgrade(old)
-                if type(new) is not self.cls:
-                    raise TypeError(f"upgrade returned a {type(new).__name__}")
-                return new
-        fields = codec.decode(self.previous.encode(old))
-        if not self._is_typed:
-            return self.decode(codec.encode(codec.tagged(vars(self.cls()) | fields)))
-        if lost := sorted(fields.keys() - codec.field_hints(self.cls).keys()):
-            raise TypeError(f"the field {lost[0]} would be lost; write a class method upgrade")
-        return self.decode(codec.encode(codec.ordered(fields)))
-
-    # ---- calls ---------------------------------------------------------------------------------
-
-    def parse(self, call: bytes) -> tuple[Method, dict[str, Any]]:
-        """The method and the arguments of a call.
-
-        Raises:
-            ValueError: this version cannot take the call; the text is for the caller.
-        """
-        name, _, body = call[_ASKED_AT:].partition(b" ")
-        method = self._methods.get(name)
-        if method is None:
-            known = ", ".join(self.interface.methods)
-            raise ValueError(f"the cluster runs {self}, which has only these methods: {known}")
+    @cached_property
+    def level1(self) -> Level1Class | None:
+        """The class at feature level 1; None if it needs level 2."""
         try:
-            return method, method.arguments(body)
-        except Exception as error:
-            usage = f"{method.name}({', '.join(method.signature.parameters)})"
-            raise ValueError(f"the arguments do not fit {usage} of {self}") from error
+            return Level1Class(self)
+        except InvalidClass:
+            return None
 
-    def returned(self, method: Method, value: Any) -> bytes:
-        """The answer for a result."""
-        return RESULT + codec.encode(method.prepare("return", value))
+    def fingerprints(self) -> list[int]:
+        """All numbers under which a cluster may ask for this class or an earlier version."""
+        kinds = [kind for each in self.versions() for kind in (each, each.level1) if kind]
+        return [kind.fingerprint for kind in kinds]
 
-    def raised(self, error: BaseException) -> bytes:
-        """The answer for an exception. Python's own messages are left out: they vary by version."""
-        name = type(error).__name__
-        if self.is_deliberate(error) or type(error) is KeyError:
-            for prepare in (codec.tagged, codec.ordered):
-                try:
-                    body = codec.encode(prepare([name, list(error.args), vars(error)]))
-                except (*codec.UNFIT, AttributeError):
-                    continue
-                if len(body) < ANSWER_BYTES_MAX:
-                    return RAISED + body
-        return RAISED + codec.encode([name, None, {}])
+    def method_of(self, call: bytes) -> tuple[Method | None, bytes]:
+        """The method of a call, and its encoded arguments."""
+        name, _, body = call[_ASKED_AT:].partition(b" ")
+        return self._methods.get(name), body
 
     def is_deliberate(self, error: BaseException) -> bool:
-        """Whether the error is a refusal, or comes from a ``raise`` in the class's own source."""
-        last = error.__traceback__
-        if isinstance(error, Refused) or last is None:
-            return True
-        while last.tb_next is not None:
-            last = last.tb_next
-        code = last.tb_frame.f_code
-        return code.co_filename in self._files and code.co_code[last.tb_lasti] == _RAISE
+        """Whether the error is a refusal, or comes from a ``raise`` in the class's own files."""
+        return is_deliberate(error, self.code.texts)
 
+    def load(self, base: bytes) -> Any:
+        """The object that a base of this shape holds."""
+        return self.layout.load(base)[0]
 
-def _is_record(cls: type) -> bool:
-    """Whether its values may have mutable parts and methods that a user wrote."""
-    is_users = cls.__module__.partition(".")[0] not in sys.stdlib_module_names
-    return dataclasses.is_dataclass(cls) or (is_users and issubclass(cls, tuple))
+    def replay(self, it: Any, call: bytes) -> None:
+        """Run a command again that has succeeded on an equal object."""
+        method, body = self.method_of(call)
+        assert method is not None
+        meter = Meter(2 * STEPS_MAX, is_replay=True)
+        within(call, meter, lambda: method.function(it, **method.take(body)))

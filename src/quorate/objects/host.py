@@ -1,4 +1,4 @@
-"""What one node knows about objects beyond the replicated state: code, timers and reports."""
+"""What one node knows about objects beyond the replicated state: code, timers, doubts, reports."""
 
 from __future__ import annotations
 
@@ -6,16 +6,20 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from hashlib import blake2b
 from traceback import format_exception
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from quorate.errors import ClassMissing, InvalidClass
-from quorate.objects.instance import Instance
+from quorate.objects.active import ActiveClass
+from quorate.objects.rests import Rests
+from quorate.objects.timers import Timers
 from quorate.objects.wire import PARKED, failed, method_of
 
 if TYPE_CHECKING:
     from quorate.objects.classes import ObjectClass
+    from quorate.objects.level1.classes import Level1Class
 
 REPORTS_MAX: Final = 20
+STEPS_PER_LOG_BYTE: Final = 4
 
 
 def call_id(path: bytes, call: bytes) -> str:
@@ -23,102 +27,170 @@ def call_id(path: bytes, call: bytes) -> str:
     return blake2b(path + call, digest_size=6).hexdigest()
 
 
+class Marked(NamedTuple):
+    """This node's hashes of the objects of the audit that began at ``zxid``."""
+
+    zxid: int
+    paths: tuple[bytes, ...]
+    hashes: list[bytes]
+
+
 class Host:
     """Runs users' code for one replica.
 
+    Args:
+        classes: what the node offers.
+        skipped: ids of commands that are not run.
+        find_kept: a class from the node's earlier offers, by name and fingerprint.
+
     Attributes:
-        classes: the code that this node has, by name and version.
+        classes: the offered code, by name.
         instances: the objects as of the last whole transaction; other threads may read it.
-        due_ms: by path, the log time at which parked calls should be tried again.
+        timers: when parked calls should be tried again.
+        query_rests: like ``State.rests``, for this node's queries.
+        unsealed: by path, the zxid of the last call that no audit has confirmed.
+        outdated: paths of the objects that await their conversion.
+        doubts: by path, since which zxid this node's copy may be wrong.
+        foreign_until_ms: calls up to this log time first ran under another Python or library.
+        marked: the audit that is not sealed yet.
         running: what runs now (command, query or upgrade), class, path and call; for a watchdog.
         reports: events and their fields, for the node's log.
-        waiting_for: by class, why it is not active, or not at its newest version.
+        waiting_for: by class, why it is not active, or not at the offered code.
         time_ms, date_ms: this node's estimate of the log's clock, for queries.
-        wants_snapshot: a restart should not have to replay what was just applied.
+        wants_snapshot: neither a restart nor a new member should replay what was just applied.
+        replay_bytes: the work since this was last reset, as bytes of log that take as long.
         observer: gets path, call, answer, session and token of every command; for tests.
     """
 
-    def __init__(self, classes: Iterable[ObjectClass] = (), skipped: Iterable[str] = ()) -> None:
-        self.classes: dict[bytes, dict[int, ObjectClass]] = {}
+    def __init__(
+        self,
+        classes: Iterable[ObjectClass] = (),
+        skipped: Iterable[str] = (),
+        find_kept: Callable[[bytes, int], ObjectClass | None] | None = None,
+    ) -> None:
+        self.classes: dict[bytes, ObjectClass] = {}
         for kind in classes:
-            versions = {each.version: each for each in kind.versions()}
-            if self.classes.setdefault(kind.name.encode(), versions) != versions:
+            if self.classes.setdefault(kind.name.encode(), kind) is not kind:
                 raise InvalidClass(
                     f"two classes are named {kind.name}; rename one, or give only the newest"
                 )
-        self.instances: dict[bytes, Instance] = {}
-        self.due_ms: dict[bytes, int] = {}
+        self.instances: dict[bytes, Any] = {}
+        self.timers = Timers()
+        self.query_rests = Rests()
+        self.unsealed: dict[bytes, int] = {}
+        self.outdated: dict[bytes, None] = {}
+        self.doubts: dict[bytes, int] = {}
+        self.foreign_until_ms = -1
+        self.marked: Marked | None = None
         self.running: tuple[str, bytes, bytes, bytes] | None = None
         self.reports: deque[tuple[str, dict[str, object]]] = deque(maxlen=REPORTS_MAX)
         self.waiting_for: dict[bytes, str] = {}
-        self.time_ms = self.date_ms = 0
+        self.time_ms = self.date_ms = self.replay_bytes = 0
         self.wants_snapshot = False
         self.observer: Callable[[bytes, bytes, bytes, int, int], None] | None = None
+        self.find_kept = find_kept
         self._skipped = tuple(skipped)
 
-    def require(self, name: bytes, version: int, fingerprint: int, conversion: int = 0) -> None:
-        """Check that this node has exactly the code that the cluster runs.
+    def forget_objects(self) -> None:
+        """Drop what is known about the objects of a tree that is being replaced."""
+        self.timers, self.marked = Timers(), None
+        self.unsealed, self.outdated, self.doubts = {}, {}, {}
+
+    # ---- code ----------------------------------------------------------------------------------
+
+    def _find(self, name: bytes, fingerprint: int, pick: Callable[[ObjectClass], Any]) -> Any:
+        """What ``pick`` makes of a version, if that has the fingerprint; offered code first."""
+
+        def among(newest: ObjectClass | None) -> Any:
+            kinds = map(pick, newest.versions() if newest else ())
+            return next((each for each in kinds if each and each.fingerprint == fingerprint), None)
+
+        found = among(self.classes.get(name))
+        if found is None and self.find_kept is not None:
+            return among(self.find_kept(name, fingerprint))
+        return found
+
+    def bind(self, active: ActiveClass) -> None:
+        """Give a class its code. At level 2 a node can wait for a switch to code that it has.
 
         Raises:
-            ClassMissing: it has not, and must stop.
+            ClassMissing: it cannot.
         """
-        versions = self.classes.get(name, {})
-        kind = versions.get(version)
-        if kind is not None:
-            if kind.fingerprint == fingerprint and conversion in (0, kind.conversion):
-                return
-            remedy = (
-                "and this node has different code under that version. Restore the code, and make "
-                "the change a new version with @quorate.upgrades; in development, delete the data"
-            )
-        elif not versions:
-            remedy = "which this node does not have. Add the class to --objects"
-        elif max(versions) < version:
-            remedy = (
-                f"and this node has only version {max(versions)}. A class cannot be downgraded: "
-                "install the newer code"
-            )
-        else:
-            remedy = "which this node no longer has. Put it back, named in @quorate.upgrades"
+        if not active.lineage:
+            active.kind = self.level1(active.name, active.version, active.fingerprint).owner
+            return
+        active.kind = self._find(active.name, active.fingerprint, lambda kind: kind)
+        if active.kind is None and active.name not in self.classes:
+            raise _not_given(active.name, active.version)
+
+    def level1(
+        self, name: bytes, version: int, fingerprint: int, conversion: int = 0
+    ) -> Level1Class:
+        """The code that a cluster runs at feature level 1.
+
+        Raises:
+            ClassMissing: this node does not have it, and must stop.
+        """
+
+        def pick(kind: ObjectClass) -> Level1Class | None:
+            old = kind.level1 if kind.version == version else None
+            return old if old is not None and conversion in (0, old.conversion) else None
+
+        found: Level1Class | None = self._find(name, fingerprint, pick)
+        if found is not None:
+            return found
+        if name not in self.classes:
+            raise _not_given(name, version)
         raise ClassMissing(
-            f"the cluster's data needs {name.decode()} version {version}, {remedy} "
-            "(docs/objects.md#upgrades)"
+            f"the cluster's data needs {name.decode()} version {version} as release 7f81bcd ran "
+            "it, and this node has other code. Upgrade quorate on all nodes first, with the class "
+            "as it was; then edit it (docs/compatibility.md#upgrading)"
         )
 
-    def command(self, instance: Instance, path: bytes, call: bytes, size_max: int) -> bytes:
+    # ---- calls ---------------------------------------------------------------------------------
+
+    def command(
+        self, instance: Any, path: bytes, call: bytes, size_max: int, steps_used: int
+    ) -> bytes:
         """Run a command, unless the operator has said to skip it."""
         if self._skipped and call_id(path, call) in self._skipped:
             self.wants_snapshot = True
-            instance.refused_bytes = 0
-            self._report("call_skipped", instance, path, call, id=call_id(path, call))
+            instance.refused_bytes = instance.steps = 0
+            self.report("call_skipped", instance, path, call, id=call_id(path, call))
             return failed("it did not return, and an operator has skipped it; nothing changed")
         self.running = ("command", instance.name, path, call)
-        answer = instance.command(call, size_max)
+        answer: bytes = instance.command(call, size_max, steps_used)
         self.running = None
+        self.replay_bytes += 1 + instance.steps // STEPS_PER_LOG_BYTE
         if instance.error is not None:
             self._note_error(instance, path, call, answer)
         return answer
 
-    def query(self, instance: Instance, path: bytes, call: bytes) -> bytes:
+    def query(self, instance: Any, path: bytes, call: bytes) -> bytes:
         """Run a query."""
         self.running = ("query", instance.name, path, call)
-        answer = instance.query(call)
+        answer: bytes = instance.query(call)
         self.running = None
         if instance.error is not None:
             self._note_error(instance, path, call, answer)
         return answer
 
-    def _note_error(self, instance: Instance, path: bytes, call: bytes, answer: bytes) -> None:
+    def _note_error(self, instance: Any, path: bytes, call: bytes, answer: bytes) -> None:
         error, instance.error = instance.error, None  # its traceback would form a cycle
-        assert error is not None
-        is_bug = answer != PARKED and not instance.pair[0].is_deliberate(error)
+        is_bug = answer != PARKED and not instance.history.kind.is_deliberate(error)
         if is_bug and len(self.reports) < REPORTS_MAX // 2:
             frames = error.__traceback__.tb_next if error.__traceback__ is not None else None
             text = "".join(format_exception(type(error), error, frames, limit=-5))
-            self._report("call_failed", instance, path, call, error=text[-4_000:].rstrip())
+            self.report("call_failed", instance, path, call, error=text[-4_000:].rstrip())
 
-    def _report(
-        self, event: str, instance: Instance, path: bytes, call: bytes, **more: str
-    ) -> None:
+    def report(self, event: str, instance: Any, path: bytes, call: bytes, **more: str) -> None:
+        """Have an event about a call logged."""
         method = f"{instance.name.decode()}.{method_of(call)}"
         self.reports.append((event, {"method": method, "path": path.decode(), **more}))
+
+
+def _not_given(name: bytes, version: int) -> ClassMissing:
+    return ClassMissing(
+        f"the cluster's data needs {name.decode()} version {version}, which this node does not "
+        "have. Add the class to --objects (docs/objects.md#edits)"
+    )

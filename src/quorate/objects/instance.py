@@ -1,322 +1,382 @@
-"""One replicated object: its last encoded state (the *base*) and the calls since.
+"""One replicated object on one node.
 
-The fields alone would not do as a snapshot: decoding separates shared references, so a restored
-replica would behave unlike one that never stopped. Instead every replica decodes the same base at
-the same call. The living object is only a cache, rebuilt after a command that failed halfway.
+Its state is the living object. Saving that takes time, so it is done when a snapshot, an audit or
+a limit needs it, and the calls since the last *base* are kept for a rebuild. When a node saves is
+its own affair, because a base is exact.
 
-    record   answers' CRC u32 | calls per base u32 | sized name | sized base | sized calls
+    record   RECORD_MARK | shape i64 | version u32 | counted u32 | name size u16 | name | base
 
 Invariants:
-    * the living object equals ``decode(base)`` after the calls
-    * a command that does not answer RESULT leaves the record as it was
-    * every way out of a user's code is an answer, except MemoryError, which is local to a machine
+    * the living object equals the base after the calls, and can be saved
+    * a call that does not answer RESULT, and any query, leaves the state as it was
+    * every way out of a user's code is an answer
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from struct import Struct
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
-from quorate.errors import InvariantBroken, NotYet, RemoteProtocolError
+from quorate.errors import ClassMissing, NotYet
 from quorate.fast_zlib import crc32
-from quorate.objects.context import HERE
+from quorate.objects.active import ActiveClass
+from quorate.objects.classes import ObjectClass
+from quorate.objects.interface import Method, raised
+from quorate.objects.metering import STEPS_MAX, Meter
+from quorate.objects.running import History, Unusable, retry_ms_of, within
+from quorate.objects.values import Tracker, Unfit, plain
 from quorate.objects.wire import (
     ANSWER_BYTES_MAX,
+    BASE_BYTES_MAX,
+    OUT_OF_STEPS,
     PARKED,
+    RECORD_MARK,
     RESULT,
     STATE_BYTES_MAX,
     failed,
-    method_of,
     pack_call,
     unpack_call,
 )
 
-if TYPE_CHECKING:
-    from quorate.objects.classes import ObjectClass
-    from quorate.objects.interface import Method
+CONVERSION_STEPS: Final = 4 * STEPS_MAX
+QUERY_BYTES_MAX: Final = 16 << 20
 
-__all__ = ["Copy", "Instance", "pack_call", "unpack_call"]
+CALL_STEPS: Final = 80
+"""What a call costs beside its own steps, as steps."""
 
-SMALL_BYTES: Final = 512
-"""A smaller object gets a new base after every command, so the one that spoils it is refused."""
+BYTES_PER_STEP: Final = 4
+"""Saving or loading this many bytes takes about as long as a step."""
 
-BYTES_PER_CALL: Final = 64
-"""One call is kept for this many bytes of base; new bases then cost about 2 us a call."""
-
-BASE_BYTES_MAX: Final = 8 * STATE_BYTES_MAX
-"""An object that passed its limit between two bases may shrink in steps, from this size."""
-
-CLOCK_RETRY_MS: Final = 1_000
-"""For a parked call that has read the time, but has not said when to try again."""
-
-_HEAD: Final = Struct(">II")
-_SIZE: Final = Struct(">I")
+_TOO_LARGE: Final = "the object would have more than 1 MiB; use several objects"
+_HEAD: Final = Struct(">8sqIIH")
+_CALLS_MIN: Final = 32
 
 
 class Instance:
-    """An object on one replica.
+    """An object of a class that runs at feature level 2.
 
     Attributes:
-        pair: class, base and calls. Replaced as a whole, and the list only grows, so that other
-            threads can read it. The class is None between ``load`` and ``bind``.
+        counted: the size that quotas count: that of the base at the last ``recount``.
+        is_lost: the living object could not be saved or rebuilt, so this copy is wrong.
         error: the exception behind the latest answer that had one.
         retry_ms: after PARKED, when to try again without a change; None: never.
         refused_bytes: the size for which the latest command was refused; else 0.
+        steps, making_steps: what the latest call and ``made`` have cost; equal on all nodes.
+        has_changed: whether the latest command may have changed anything.
     """
 
-    def __init__(self, name: bytes, kind: ObjectClass | None, base: bytes) -> None:
-        self.name = name
-        self.pair: tuple[Any, bytes, list[bytes]] = (kind, base, [])
+    is_audited: Final = True
+
+    def __init__(self, active: ActiveClass, path: bytes, history: History) -> None:
+        self.active, self.name, self.path = active, active.name, path
+        self.history = history
+        self.counted = len(history.base)
+        self.is_lost = self.has_changed = False
         self.error: BaseException | None = None
         self.retry_ms: int | None = None
-        self.refused_bytes = 0
-        self._checksum = self._calls_bytes = 0
-        self._calls_max = 1
+        self.refused_bytes = self.steps = self.making_steps = 0
         self._it: Any = None
-        self._data: bytes | None = base
-        self._copy = Copy()
+        self._tracker: Any = None
+        self._size_bound = self._replay_steps = 0
+        self._shown: bytes | None = None
+        self._next: tuple[bytes, Instance | str] | None = None  # by the switch that it follows
 
     @classmethod
-    def new(cls, kind: ObjectClass, call: bytes = pack_call(b"", 0, 0, 0)) -> Instance:
-        """The object before its first call."""
-        asked, time_ms, date_ms, seed = unpack_call(call)
-        with HERE.of(pack_call(asked, time_ms, date_ms, seed ^ 1 << 63)):
-            return cls.of(kind, kind.cls())
+    def made(
+        cls,
+        active: ActiveClass,
+        path: bytes,
+        call: bytes,
+        make: Callable[[], Any],
+        size_max: int = STATE_BYTES_MAX,
+    ) -> Instance:
+        """The object that ``make`` returns within a call.
 
-    @classmethod
-    def of(cls, kind: ObjectClass, it: Any) -> Instance:
-        """An object with this state; raises if the state cannot be saved."""
-        instance = cls(kind.name.encode(), kind, kind.encode(it))
-        if len(instance.pair[1]) > STATE_BYTES_MAX:
-            raise ValueError(_too_large(len(instance.pair[1])))
-        kind.check_depth(instance.pair[1])
-        instance.living()
+        Raises:
+            Unusable: that failed, or its result cannot be saved.
+        """
+        kind: ObjectClass = active.code()
+        meter = Meter(CONVERSION_STEPS)
+        try:
+            base, _ = kind.layout.save(within(call, meter, make), size_max)
+        except Unfit as error:
+            raise Unusable(_TOO_LARGE if error.size_bytes else str(error)) from None
+        except BaseException as error:
+            if not meter.is_spent:
+                said = repr(error)[:300] if kind.is_deliberate(error) else type(error).__name__
+                raise Unusable(said) from error
+        if meter.is_spent:
+            raise Unusable(f"it needs more than {CONVERSION_STEPS:,} steps")
+        # The first call loads the base: what ``make`` returned may share values with its module.
+        instance = cls(active, path, History(None, base, [], kind.layout.shape, kind.version))
+        instance.making_steps = meter.used
         return instance
 
-    def replaced(self, data: bytes, call: bytes) -> Instance:
-        """The object that setData makes of this one. Missing fields get their defaults now."""
-        self.pair[0].check_depth(data, is_foreign=True)
-        with HERE.of(call):
-            return self.of(self.pair[0], self.pair[0].decode(data))
+    @classmethod
+    def new(cls, active: ActiveClass, path: bytes, call: bytes) -> Instance:
+        """The object before its first call; raises ``Unusable``."""
+        _, time_ms, date_ms, seed = unpack_call(call)
+        call = pack_call(b"", time_ms, date_ms, seed ^ 1 << 63)
+        return cls.made(active, path, call, active.code().cls)
 
-    def converted(self, kind: ObjectClass, call: bytes) -> Instance:
-        """This object in the next version. The conversion gets a copy, since it may fail."""
-        old = Copy().of(self)
-        with HERE.of(call):
-            return self.of(kind, kind.convert(old))
+    @classmethod
+    def of_data(cls, active: ActiveClass, path: bytes, data: bytes, call: bytes) -> Instance:
+        """The object that setData makes; raises ``Unusable``."""
+        layout = active.code().layout
+        return cls.made(active, path, call, lambda: layout.from_shown(data))
 
     # ---- bytes ---------------------------------------------------------------------------------
 
+    def base(self) -> bytes:
+        """The present state, saved."""
+        kind, base, calls, *_ = self.history
+        if calls:
+            it = self._it if self._it is not None else self._rebuild()
+            try:
+                self._keep_base(*kind.layout.save(it, BASE_BYTES_MAX))
+            except (
+                BaseException
+            ):  # changed behind the journal, through a global variable for instance
+                self._lose()
+            base = self.history.base
+        return base
+
+    def recount(self) -> bytes:
+        """Set ``counted``; return the base."""
+        base = self.base()
+        self.counted = len(base)
+        return base
+
     def record(self) -> bytes:
-        """All replicated state, for snapshots and digests; runs no user code."""
-        _, base, calls = self.pair
-        parts = [_SIZE.pack(len(part)) + part for part in (self.name, base, *calls)]
-        return _HEAD.pack(self._checksum, self._calls_max) + b"".join(parts)
+        """All replicated state, for snapshots and audits."""
+        base, history = self.base(), self.history
+        sizes = (history.shape, history.version, self.counted, len(self.name))
+        return _HEAD.pack(RECORD_MARK, *sizes) + self.name + base
 
     @classmethod
-    def load(cls, record: bytes, kind: ObjectClass | None = None) -> Instance:
+    def load(cls, record: bytes, path: bytes, classes: dict[bytes, ActiveClass]) -> Instance:
         """Inverse of ``record``.
 
         Raises:
-            struct.error, RemoteProtocolError: the record is malformed.
+            struct.error, KeyError: the record is malformed, or its class is not active.
         """
-        parts, at = [], _HEAD.size
-        while at < len(record):
-            start = at + _SIZE.size
-            at = start + _SIZE.unpack_from(record, at)[0]
-            parts.append(record[start:at])
-        if at != len(record) or len(parts) < 2:
-            raise RemoteProtocolError("the record of an object is cut off")
-        instance = cls(parts[0], kind, parts[1])
-        instance._checksum, instance._calls_max = _HEAD.unpack_from(record)
-        for call in parts[2:]:
-            instance._keep(call)
+        _, shape, version, counted, size = _HEAD.unpack_from(record)
+        name, base = record[_HEAD.size : _HEAD.size + size], record[_HEAD.size + size :]
+        instance = cls(classes[name], path, History(None, base, [], shape, version))
+        instance.counted = counted
         return instance
 
-    def bind(self, kind: ObjectClass) -> None:
-        """Give a loaded object its class."""
-        self.pair = (kind, self.pair[1], self.pair[2])
+    def data(self) -> bytes | None:
+        """The present state as clients read it."""
+        try:
+            current = self.current()
+            if current is not self:
+                return current.data()
+            if self._shown is None:
+                self._shown = self.active.code().layout.shown(self.living())
+        except (Unusable, ClassMissing):
+            return plain(self.base())
+        return self._shown
+
+    # ---- the active code -----------------------------------------------------------------------
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether the state has another shape than the active code saves."""
+        return self.history.shape != self.active.shape
+
+    def current(self) -> Instance:
+        """This object, or what it is converted to; the same whenever it is asked for.
+
+        Raises:
+            Unusable: it cannot be converted.
+        """
+        if not self.is_outdated:
+            return self
+        if self._next is None or self._next[0] != self.active.since:
+            try:
+                self._next = (self.active.since, self.converted(self.active))
+            except Unusable as error:
+                self._next = (self.active.since, str(error))
+        if isinstance(self._next[1], str):
+            raise Unusable(self._next[1])
+        return self._next[1]
+
+    def converted(self, active: ActiveClass) -> Instance:
+        """A copy for other code. Time and seed are those of its switch; raises ``Unusable``."""
+        layout, base = active.code().layout, self.base()
+        *_, shape, version = self.history
+        _, time_ms, date_ms, seed = unpack_call(active.since)
+        call = pack_call(b"", time_ms, date_ms, (seed << 32 ^ crc32(self.path)) & (2**64 - 1))
+
+        def convert() -> Any:
+            if shape == active.shape:
+                return layout.load(base)[0]
+            return layout.convert(base, shape, version, active.lineage)
+
+        return self.made(active, self.path, call, convert, max(STATE_BYTES_MAX, len(base)))
 
     def living(self) -> Any:
-        """The object itself; do not change it."""
-        if self._it is None:
-            self._it = Copy().of(self)
-        return self._it
+        """The object itself, unless it is outdated; do not change it.
 
-    def data(self) -> bytes | None:
-        """The present state, encoded; None if a value in it cannot be."""
-        if self._data is None:
-            it = self.living()
-            try:
-                self._data = self.pair[0].encode(it)
-            except MemoryError:
-                raise
-            except Exception:
-                return None
-        return self._data
+        Raises:
+            Unusable: the active code cannot load it.
+        """
+        if self.history.kind is not self.active.kind or self.history.kind is None:
+            base, kind = self.base(), self.active.code()
+            self.history = self.history._replace(kind=kind, base=base, calls=[])
+            self._it = self._shown = None
+        return self._it if self._it is not None else self._rebuild()
+
+    def _rebuild(self) -> Any:
+        kind, base, calls, *_ = self.history
+        try:
+            it, tracker = kind.layout.load(base)
+        except Unfit as error:
+            raise Unusable(str(error)) from None
+        self._it = it
+        try:
+            for call in calls:
+                kind.replay(it, call)
+            if calls:
+                base, tracker = kind.layout.save(it, BASE_BYTES_MAX)
+        except BaseException:  # it has succeeded before, so the class is not deterministic
+            self._lose()
+            return self._rebuild()
+        self._keep_base(base, tracker)
+        return it
+
+    def _lose(self) -> None:
+        self.history = self.history._replace(calls=[])
+        self.is_lost, self._it, self._shown = True, None, None
+
+    def _keep_base(self, base: bytes, tracker: Tracker) -> None:
+        kind, _, _, shape, version = self.history
+        self.history = History(kind, base, [], shape, version)
+        self._tracker, self._size_bound, self._replay_steps = tracker, len(base), 0
 
     # ---- calls ---------------------------------------------------------------------------------
 
-    def command(self, call: bytes, size_max: int = STATE_BYTES_MAX) -> bytes:
-        """Run a command, which may not make the state larger than ``size_max``."""
+    def command(self, call: bytes, size_max: int = STATE_BYTES_MAX, steps_used: int = 0) -> bytes:
+        """Run a command with the rest of a budget; the state may not grow beyond ``size_max``."""
         self.refused_bytes = 0
-        try:
-            method, arguments = self.pair[0].parse(call)
-        except ValueError as error:
-            return failed(str(error))
-        if method.is_query:
-            return failed("it is a query in the cluster's version of the class")
-        answer = self._run(method, self.living(), arguments, call)
+        meter = Meter(max(0, STEPS_MAX - steps_used))
+        answer = self._run(call, meter, False)
         if answer[:1] != RESULT:
-            if not self._is_untouched(method):
-                self._roll_back()
-            return answer
-        reason = ""
-        if len(answer) > ANSWER_BYTES_MAX:
-            reason = f"the result has {len(answer)} bytes, and may have 64 KiB; use a query"
-        elif self._is_base_due(call, size_max):
-            reason = self._rebase(size_max)
-        else:
-            self._keep(call)
-        if reason:
-            self._roll_back()
+            self._undo(meter)
+        elif self.has_changed and (reason := self._keep(call, meter, size_max)):
+            self._undo(meter)
+            self.steps += max(self.counted, self.refused_bytes) // BYTES_PER_STEP
             return failed(f"{reason}; nothing changed")
-        self._checksum = crc32(answer, self._checksum)
         return answer
 
     def query(self, call: bytes) -> bytes:
-        """Run a query."""
-        try:
-            method, arguments = self.pair[0].parse(call)
-        except ValueError as error:
-            return failed(str(error))
-        if not method.is_query:
-            return failed("it is a command in the cluster's version of the class")
-        answer = self._run(method, self._for_query(method), arguments, call)
+        """Run a query, and undo whatever it has changed."""
+        meter = Meter(STEPS_MAX)
+        answer = self._run(call, meter, True)
+        self._undo(meter)
         return failed("a query cannot wait; make it a command") if answer == PARKED else answer
 
-    def _for_query(self, method: Method) -> Any:
-        """A query runs on one node, so one that might change the object gets a copy."""
-        if method.name in self.pair[0].reading:
-            return self.living()
-        if len(self.pair[1]) < SMALL_BYTES:
-            return Copy().of(self)
+    def _run(self, call: bytes, meter: Meter, is_query: bool) -> bytes:
+        kind: ObjectClass = self.active.code()
+        method, body = kind.method_of(call)
+        self.steps, self.has_changed = CALL_STEPS, False
+        if method is None:
+            known = ", ".join(kind.interface.methods)
+            return failed(f"the cluster's {kind.name} has only these methods: {known}")
+        if method.is_query is not is_query:
+            what = "query" if method.is_query else "command"
+            return failed(f"it is a {what} in the cluster's version of the class")
         try:
-            return self._copy.of(self)
-        except InvariantBroken:  # an earlier query did change it
-            self._copy = Copy()
-            return self._copy.of(self)
-
-    def _run(self, method: Method, it: Any, arguments: dict[str, Any], call: bytes) -> bytes:
-        kind: ObjectClass = self.pair[0]
-        HERE.of(call)
+            it = self.living()
+        except Unusable as error:
+            return failed(f"the cluster's {kind.name} cannot load the object: {error}")
+        if not kind.is_transparent:
+            meter.is_opaque = True
+        value, answer = within(call, meter, self._perform, method, it, body, meter)
+        self.has_changed = meter.has_changed
+        self.steps += meter.used + len(body) // BYTES_PER_STEP
+        if meter.is_opaque:
+            self.steps += self.counted // BYTES_PER_STEP
+        if meter.is_spent:
+            self.error = None
+            return OUT_OF_STEPS
+        if answer or self.error is not None:
+            return answer or self._answer_error(kind)
         try:
-            value = method.function(it, **arguments)
-        except MemoryError:
-            raise
-        except (Exception, SystemExit, GeneratorExit) as error:
+            answer = method.answer(value, QUERY_BYTES_MAX if is_query else ANSWER_BYTES_MAX)
+        except Unfit as error:
+            if not error.size_bytes:
+                return failed(f"the result cannot be sent: {error}. Nothing changed")
+            limit = "16 MiB" if is_query else "64 KiB; use a query"
+            return failed(f"the result may have {limit}; nothing changed")
+        except BaseException as error:  # from a method of the value
             self.error = error
-            if not isinstance(error, NotYet):
-                return kind.raised(error)
-            default_ms = CLOCK_RETRY_MS if HERE.has_read_time else None
-            self.retry_ms = error.retry_ms if type(error.retry_ms) is int else default_ms
-            return PARKED
-        finally:
-            HERE.call = b""
+            return failed("the result cannot be encoded; nothing changed")
+        self.steps += len(answer) // BYTES_PER_STEP
+        return answer
+
+    def _perform(self, method: Method, it: Any, body: bytes, meter: Meter) -> tuple[Any, bytes]:
+        """The method's result; else an answer, or ``error`` is set."""
+        self.error = None
         try:
-            return kind.returned(method, value)
-        except MemoryError:
-            raise
-        except Exception as error:
-            self.error = error
-            return failed("the result cannot be encoded; check its annotation. Nothing changed")
-
-    def _is_untouched(self, method: Method) -> bool:
-        """Whether ``error`` left the method before its first change."""
-        outer = self.error.__traceback__ if self.error is not None else None
-        inner = outer.tb_next if outer is not None else None
-        if inner is None or inner.tb_frame.f_code is not method.function.__code__:
-            return False
-        return inner.tb_lineno in self.pair[0].clean_lines[method.name]
-
-    def _roll_back(self) -> None:
-        self._it = None
-
-    def _keep(self, call: bytes) -> None:
-        self.pair[2].append(call)
-        self._calls_bytes += len(call)
-        self._data = None
-
-    def _is_base_due(self, call: bytes, size_max: int) -> bool:
-        _, base, calls = self.pair
-        return (
-            len(calls) + 1 >= self._calls_max
-            or len(base) + self._calls_bytes + len(call) > size_max
-        )
-
-    def _rebase(self, size_max: int) -> str:
-        """Go on from the encoded state; return why that is impossible, if it is."""
-        kind, old, calls = self.pair
-        it = self._it
+            arguments = method.take(body)
+        except BaseException:
+            return None, failed(f"the arguments do not fit the cluster's {method.usage}")
         try:
-            base = kind.encode(it)
-            kind.check_depth(base)
-            decoded = kind.decode(base) if len(base) <= BASE_BYTES_MAX else None
-        except MemoryError:
-            raise
-        except Exception as error:
+            return meter.callee(method.function)(it, **arguments), b""
+        except NotYet as error:
+            self.retry_ms = retry_ms_of(error)
+            return None, PARKED
+        except BaseException as error:
             self.error = error
-            return str(kind.why_unfit(it))
-        size = len(base)
-        if size > size_max:
-            self._roll_back()
-            if decoded is None or size > len(self.data() or base):
-                self.refused_bytes = size
-                return _too_large(size)
-        self._calls_max = 1
-        if size >= SMALL_BYTES:
-            # Check again before growth at the recent rate could use half of the remaining space.
-            done = len(calls) + 1
-            until_full = (size_max - size) * done // max(1, 2 * (size - len(old)))
-            self._calls_max = max(1, min(2 * done, until_full, size // BYTES_PER_CALL))
-        self.pair, self._it, self._data, self._calls_bytes = (kind, base, []), decoded, base, 0
+            return None, b""
+
+    def _answer_error(self, kind: ObjectClass) -> bytes:
+        assert self.error is not None
+        return raised(self.error, kind.is_deliberate(self.error))
+
+    def _undo(self, meter: Meter) -> None:
+        if not self.has_changed:
+            return
+        if meter.can_undo and not meter.is_opaque:
+            meter.undo()
+        else:
+            self._it = None
+            self.steps += 2 * self.counted // BYTES_PER_STEP
+
+    def _keep(self, call: bytes, meter: Meter, size_max: int) -> str:
+        """Make a command part of the state; return why that is impossible, if it is."""
+        self._shown = None
+        growth = -1 if meter.is_opaque else self._tracker.growth(meter.touched)
+        if growth < 0 or self._size_bound + growth > size_max:
+            return self._save(size_max)
+        _, base, calls, _, _ = self.history
+        calls.append(call)
+        self._size_bound += growth
+        self._replay_steps += self.steps
+        if self._replay_steps > _CALLS_MIN * CALL_STEPS + len(base) // 2:  # bounds a rebuild
+            self.base()
         return ""
 
-
-def _too_large(size: int) -> str:
-    return f"the object would have {size} bytes, and may have 1 MiB; use several objects"
-
-
-class Copy:
-    """A reader's own copy of an object, kept current by replaying calls. For one thread."""
-
-    def __init__(self) -> None:
-        self.pair: object = None
-        self.at = 0
-        self.it: Any = None
-
-    def of(self, instance: Instance) -> Any:
-        """Bring the copy up to date and return it.
-
-        Raises:
-            InvariantBroken: a command that once succeeded fails now.
-        """
-        kind, base, calls = pair = instance.pair
-        if pair is not self.pair:
-            self.pair, self.at, self.it = pair, 0, kind.decode(base)
-        for call in calls[self.at :]:
-            self._replay(kind, call)
-            self.at += 1
-        return self.it
-
-    def _replay(self, kind: ObjectClass, call: bytes) -> None:
-        method, arguments = kind.parse(call)
+    def _save(self, size_max: int) -> str:
+        layout = self.history.kind.layout
         try:
-            with HERE.of(call):
-                method.function(self.it, **arguments)
-        except Exception as error:
-            self.pair = None
-            raise InvariantBroken(
-                f"{kind.name}.{method_of(call)} is not deterministic: a call that succeeded "
-                f"raised {error!r} when it was replayed (docs/objects.md)"
-            ) from error
+            base, tracker = layout.save(self._it, max(STATE_BYTES_MAX, self._size_bound))
+        except Unfit as error:
+            self.refused_bytes = error.size_bytes and STATE_BYTES_MAX + 1
+            return _TOO_LARGE if error.size_bytes else str(error)
+        except BaseException as error:  # from a key's ``__hash__`` or ``__eq__``
+            self.error = error
+            return "the object cannot be saved"
+        if len(base) > size_max:  # an object that is too large may still shrink
+            it = self._it
+            if self.history.calls:
+                self._rebuild()  # for the size before this command
+            if len(base) > len(self.history.base):
+                self.refused_bytes = min(len(base), STATE_BYTES_MAX + 1)
+                return _TOO_LARGE
+            self._it = it
+        self._keep_base(base, tracker)
+        return ""

@@ -26,6 +26,10 @@ WITHDRAWN: Final = b"w"
 LATER: Final = INACTIVE + b"~"  # text: why nothing happened; send the call again after a pause
 UNSURE: Final = b"u"  # text: the command was applied, but this node cannot vouch for its answer
 
+OUT_OF_STEPS: Final = (
+    FAILED + b"it needs more steps or memory than one call may have; do less in it. Nothing changed"
+)
+
 WITHDRAW: Final = b".withdraw"
 """In place of ``asked``: remove the token's call if it is still parked, else return its answer."""
 FORGET: Final = b".forget"
@@ -33,7 +37,12 @@ FORGET: Final = b".forget"
 DESCRIBE: Final = b".describe"
 """An ASK for whether the class is active; with no class, for the class of the object."""
 
+RECORD_MARK: Final = b"\xff\xff\xff\xff\0\0\0\0"
+"""Begins the record of an object at feature level 2; none of level 1 can."""
+
 STATE_BYTES_MAX: Final = 1 << 20
+BASE_BYTES_MAX: Final = 8 * STATE_BYTES_MAX
+"""At level 1 an object can pass its limit between two bases; it may shrink from this size."""
 ANSWER_BYTES_MAX: Final = 64 << 10
 PARKED_BYTES_MAX: Final = 64 << 10
 PARKED_CALLS_MAX: Final = 1_000
@@ -48,6 +57,9 @@ def failed(reason: str) -> bytes:
 def pack_call(asked: bytes, time_ms: int, date_ms: int, seed: int) -> bytes:
     """A call with everything that it needs to be repeated exactly."""
     return CALL_HEAD.pack(time_ms, date_ms, seed) + asked
+
+
+NO_CALL: Final = pack_call(b"", 0, 0, 0)
 
 
 def unpack_call(call: bytes) -> tuple[bytes, int, int, int]:

@@ -87,6 +87,7 @@ class Replica(Replicated):
         settings: bounds and intervals.
         new_turn: factory for an empty Turn or a subclass of it.
         may_compare: whether the machine's digest is cheap now; else a comparison is left out.
+        may_snapshot: whether a snapshot that is due may be taken now.
     """
 
     def __init__(
@@ -99,6 +100,7 @@ class Replica(Replicated):
         settings: ReplicaSettings,
         new_turn: Callable[[], Turn] = Turn,
         may_compare: Callable[[], bool] = lambda: True,
+        may_snapshot: Callable[[], bool] | None = None,
     ) -> None:
         assert incarnation > 0
         super().__init__(machine, settings.level_max)
@@ -130,6 +132,8 @@ class Replica(Replicated):
         self._fatal: str | None = None
         self._is_disk_full = self._is_witness = False  # a witness keeps no state
         self._snapshot_not_before_ms = 0  # retry time after a failed snapshot
+        self._keep_from = 0
+        self._may_snapshot = may_snapshot
         self._new_turn = new_turn
         self._out = new_turn()
 
@@ -237,11 +241,19 @@ class Replica(Replicated):
             self._snapshot_not_before_ms = 0
             self.engine.step(DiskSpace(is_full))
 
-    def ask_for_snapshot(self) -> int:
-        """Take a snapshot soon; returns the index that it will have at least."""
+    def ask_for_snapshot(self, keep_from: int = 0) -> int:
+        """Take a snapshot soon; returns the index that it will have at least.
+
+        Once it is saved, members that lack entries before ``keep_from`` get it instead of them.
+        """
         if self.applied_index:
             self._snapshots.ask()
+        self._keep_from = max(self._keep_from, keep_from)
         return self.applied_index
+
+    def weigh(self, size_bytes: int) -> None:
+        """Count work that a replay would repeat, as this much log, towards the next snapshot."""
+        self._snapshots.bytes_since_last += size_bytes
 
     def change_membership(self, token: Hashable, change: Change) -> None:
         """Request a membership change; ``Turn.membership`` answers under ``token``.
@@ -265,7 +277,7 @@ class Replica(Replicated):
         """The running SnapshotJob is durable."""
         self._counters.snapshots_saved += 1
         self._snapshots.end()
-        self.engine.step(SnapshotSaved(meta, size_bytes))
+        self.engine.step(SnapshotSaved(meta, size_bytes, min(self._keep_from, meta.index + 1)))
 
     def snapshot_failed(self) -> None:
         """The running SnapshotJob failed for lack of space; schedule a retry."""
@@ -615,6 +627,8 @@ class Replica(Replicated):
         if self._installing is not None or is_held_up or not self._snapshots.is_due():
             return
         if self._committed:  # snapshot only at the last delivered entry: the log may start there
+            return
+        if self._may_snapshot is not None and not self._may_snapshot():
             return
         meta = self.engine.snapshot_meta(self.applied_index)
         if not Configuration.decode(meta.configuration).members:

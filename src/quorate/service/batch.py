@@ -13,6 +13,8 @@ connection as the client sent them; they are not re-encoded for the leader, the 
     SWITCH    kind u8 | epoch u64 | previous u32 | version u32 | fingerprint i64 | conversion i64
               | length u32 | class
     WAKE      kind u8 | length u32 | path
+    SWITCH_2  as SWITCH, with the shape for the conversion | length u32 | lineage
+    AUDIT     kind u8 | step u8 | zxid i64 | two lengths u32 | paths, with zero bytes between | data
 
     identities    count u8 | count * (scheme: length u16, UTF-8 | id: length u16, UTF-8)
 
@@ -37,6 +39,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.handshake import PASSWORD_BYTES
+from quorate.tree.audits import Audit
 from quorate.tree.classes import Switch
 
 FRAMES: Final = 1
@@ -47,6 +50,8 @@ EXPIRE: Final = 5
 REAP: Final = 6
 SWITCH: Final = 7
 WAKE: Final = 8
+SWITCH_2: Final = 9
+AUDIT: Final = 10
 
 DISCONNECT_ONLY: Final = -(1 << 60)
 
@@ -63,6 +68,7 @@ _SILENT_SESSION: Final = Struct(">qIQQ")
 _REAP_HEAD: Final = Struct(">BI")
 _SWITCH_HEAD: Final = Struct(">BQIIqqI")
 _WAKE_HEAD: Final = Struct(">BI")
+_AUDIT_HEAD: Final = Struct(">BBqII")
 _PATH_LENGTH: Final = Struct(">I")
 _COUNT: Final = Struct(">B")
 _LENGTH: Final = Struct(">H")
@@ -134,7 +140,7 @@ class Wake(NamedTuple):
     path: bytes
 
 
-Run: TypeAlias = Frames | Open | Attach | AddIdentities | Expire | Reap | Switch | Wake
+Run: TypeAlias = Frames | Open | Attach | AddIdentities | Expire | Reap | Switch | Wake | Audit
 
 
 def encode_frames_head(session_id: int, connection: int, length: int) -> bytes:
@@ -161,13 +167,13 @@ def encode_run(run: Run) -> bytes:
             assert len(sessions) <= _EXPIRE_MAX
             head = _EXPIRE_HEAD.pack(EXPIRE, as_of_ms, epoch, len(sessions))
             return head + b"".join(_SILENT_SESSION.pack(*session) for session in sessions)
-        case Switch(epoch, previous, version, fingerprint, conversion, name):
-            return (
-                _SWITCH_HEAD.pack(
-                    SWITCH, epoch, previous, version, fingerprint, conversion, len(name)
-                )
-                + name
-            )
+        case Switch(epoch, previous, version, fingerprint, conversion, name, lineage):
+            numbers = (epoch, previous, version, fingerprint, conversion, len(name))
+            head = _SWITCH_HEAD.pack(SWITCH_2 if lineage else SWITCH, *numbers) + name
+            return head + _PATH_LENGTH.pack(len(lineage)) + lineage if lineage else head
+        case Audit(step, zxid, paths, data):
+            joined = b"\0".join(paths)
+            return _AUDIT_HEAD.pack(AUDIT, step, zxid, len(joined), len(data)) + joined + data
         case Wake(path):
             return _WAKE_HEAD.pack(WAKE, len(path)) + path
         case Reap(paths):
@@ -285,12 +291,25 @@ def _read_reap(payload: bytes, position: int) -> tuple[Run, int]:
 
 
 def _read_switch(payload: bytes, position: int) -> tuple[Run, int]:
-    _kind, epoch, previous, version, fingerprint, conversion, length = _SWITCH_HEAD.unpack_from(
+    kind, epoch, previous, version, fingerprint, conversion, length = _SWITCH_HEAD.unpack_from(
         payload, position
     )
     start = position + _SWITCH_HEAD.size
     end = start + length
-    return Switch(epoch, previous, version, fingerprint, conversion, payload[start:end]), end
+    name, lineage = payload[start:end], b""
+    if kind == SWITCH_2:
+        start = end + _PATH_LENGTH.size
+        end = start + _PATH_LENGTH.unpack_from(payload, end)[0]
+        lineage = payload[start:end]
+    return Switch(epoch, previous, version, fingerprint, conversion, name, lineage), end
+
+
+def _read_audit(payload: bytes, position: int) -> tuple[Run, int]:
+    _kind, step, zxid, paths_size, data_size = _AUDIT_HEAD.unpack_from(payload, position)
+    data_at = position + _AUDIT_HEAD.size + paths_size
+    paths = payload[data_at - paths_size : data_at].split(b"\0") if paths_size else []
+    end = data_at + data_size
+    return Audit(step, zxid, tuple(paths), payload[data_at:end]), end
 
 
 def _read_wake(payload: bytes, position: int) -> tuple[Run, int]:
@@ -308,4 +327,6 @@ _READERS: Final = {
     REAP: _read_reap,
     SWITCH: _read_switch,
     WAKE: _read_wake,
+    SWITCH_2: _read_switch,
+    AUDIT: _read_audit,
 }

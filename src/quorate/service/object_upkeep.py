@@ -1,174 +1,173 @@
-"""What the leader proposes for replicated objects: switches of classes, and timed retries.
+"""What a node does for replicated objects between calls: switches, audits, retries, snapshots.
 
-A node with classes sends its *offers* to all members twice a second:
-
-    notice   ~3 | offers           offer   ~name's hash | ~version | ~fingerprint | ~conversion
-
-All numbers have 64 bits and are negative, so other releases ignore them (``timekeeper.py``). An
-offer of version 0 asks to retire the class. This is soft state: stale offers can only stop a node
-that lacks the code, never make it apply an entry differently.
-
-Invariant: a switch is proposed only after every member with data has offered the same code, and
-after the conversion has succeeded here, so that a faulty one stays out of the log.
+Exists only on nodes that have classes.
 """
 
 from __future__ import annotations
 
-from struct import Struct
-from typing import Any, Final, TypeAlias
+from typing import Final
 
-from quorate.errors import RemoteProtocolError
+from quorate.replication.log_state import LEVEL_WITH_OBJECTS
+from quorate.replication.replica import Replica
+from quorate.service.auditor import DOUBTS, HASHES, VOTES, Auditor
 from quorate.service.batch import Run, Wake
-from quorate.tree.classes import Switch
-from quorate.tree.tree import Tree
-from quorate.tree.znode import hash_record
+from quorate.service.class_switches import OFFERS, ClassSwitches
+from quorate.service.settings import ServiceSettings
+from quorate.tree.object_calls import FROZEN_PATIENCE_MS
+from quorate.tree.state import State
 
-OFFER_EVERY_MS: Final = 500
-FRESH_MS: Final = 3_000
+NOTICES: Final = (OFFERS, HASHES, DOUBTS, VOTES)
+"""How the notices for ``receive`` begin."""
+
 RETRY_MS: Final = 1_000
-CONVERT_EVERY_MS: Final = 5_000
 WAKES_MAX: Final = 100
+STARTING_MS: Final = 2_000
+"""How long a node that has found its leader waits for a switch or a repair before it serves."""
 
-OFFERS: Final = (~3).to_bytes(8, signed=True)
-_OFFER: Final = Struct(">qqqq")
-
-_Offers: TypeAlias = dict[tuple[int, int], tuple[int, int]]
-
-
-def _key(name: bytes, version: int) -> tuple[int, int]:
-    return hash_record(name) >> 1, version
+FROZEN_SHOWN_MAX: Final = 20
 
 
 class ObjectUpkeep:
-    """Exists only on nodes that have classes.
+    """Connects switches, audits and timers to one replica.
 
-    Args:
-        node_id: this node.
-        tree: with its classes and timers.
-        retired: names of the classes to retire.
+    Attributes:
+        is_starting: the node should not serve yet, unless ``why_not_serving`` is empty.
     """
 
-    def __init__(self, node_id: int, tree: Tree, retired: tuple[str, ...]) -> None:
-        self._node_id = node_id
-        self._tree = tree
-        self._own: _Offers = {}
-        for name, versions in tree.host.classes.items():
-            if name.decode() in retired:
-                self._own[_key(name, 0)] = (0, 0)
-                continue
-            for version, kind in versions.items():
-                self._own[_key(name, version)] = (kind.fingerprint, kind.conversion)
-        self._heard: dict[int, tuple[int, _Offers]] = {}
-        self._offer_due_ms = self._check_due_ms = self._epoch = 0
-        self._retry_ms: dict[Switch, int] = {}
+    def __init__(self, node_id: int, state: State, settings: ServiceSettings) -> None:
+        self.is_starting = True
+        self.switches = ClassSwitches(node_id, state, settings.retired_classes)
+        self.auditor = Auditor(node_id, state, settings.earlier_environment)
+        self._state = state
+        self._serve_at_ms: int | None = None
+        self._foreign_index = self._called_index = self._saved_index = 0
+        self._is_snapshot_asked = False
+        self._named: dict[bytes, None] = {}
 
-    # ---- offers --------------------------------------------------------------------------------
+    def doubt_replay(self, index: int, time_ms: int) -> None:
+        """The log up to this entry was applied under ``earlier_environment``."""
+        self._foreign_index, self._state.host.foreign_until_ms = index, time_ms
 
-    def take_notice(self, now_ms: int) -> bytes:
-        """The notice for all members; empty if none is due."""
-        if now_ms < self._offer_due_ms:
-            return b""
-        self._offer_due_ms = now_ms + OFFER_EVERY_MS
-        offers = [_OFFER.pack(~a, ~b, ~c, ~d) for (a, b), (c, d) in self._own.items()]
-        return OFFERS + b"".join(offers)
+    # ---- peers ---------------------------------------------------------------------------------
 
     def receive(self, peer: int, notice: bytes, now_ms: int) -> None:
-        """Note a member's offers.
-
-        Raises:
-            RemoteProtocolError: malformed; nothing happened.
-        """
-        if (len(notice) - len(OFFERS)) % _OFFER.size:
-            raise RemoteProtocolError(f"a notice of {len(notice)} bytes is not a list of classes")
-        offers = {(~a, ~b): (~c, ~d) for a, b, c, d in _OFFER.iter_unpack(notice[len(OFFERS) :])}
-        self._heard[peer] = (now_ms, {key: offers[key] for key in self._own if key in offers})
-        self._check_due_ms = 0
+        """Note a member's offers or report; raises ``RemoteProtocolError`` if it is malformed."""
+        if notice.startswith(OFFERS):
+            self.switches.receive(peer, notice, now_ms)
+        else:
+            self.auditor.receive(peer, notice)
 
     def forget(self, peer: int) -> None:
-        """Discard a peer's offers when its link opens or closes: its code may change."""
-        self._heard.pop(peer, None)
-        self._offer_due_ms = 0
+        """The link to a peer has opened or closed."""
+        self.switches.forget(peer)
+        self.auditor.forget(peer)
 
-    def lacking(self, run: Switch, members: list[int], now_ms: int) -> list[int]:
-        """The members that have not recently offered this code."""
-        key = _key(run.name, run.version)
-        having = [
-            node
-            for node, (at_ms, offers) in self._heard.items()
-            if now_ms - at_ms <= FRESH_MS
-            and key in offers
-            and offers[key][0] == run.fingerprint
-            and run.conversion in (0, offers[key][1])
-        ]
-        return [node for node in members if node != self._node_id and node not in having]
+    def take_notices(self, leader: int, others: list[int], now_ms: int) -> list[tuple[int, bytes]]:
+        """What to send to whom."""
+        notices = self.auditor.take_notices(leader, others, now_ms)
+        if offers := self.switches.take_notice(now_ms):
+            notices += [(node, offers) for node in others]
+        return notices
 
-    # ---- proposals -----------------------------------------------------------------------------
+    # ---- ticks ---------------------------------------------------------------------------------
 
-    def proposals(self, members: list[int], epoch: int, now_ms: int) -> list[Run]:
-        """The runs to submit now; ``epoch`` is 0 unless this node may propose."""
+    def tick(self, replica: Replica, now_ms: int, is_disk_full: bool) -> list[Run]:
+        """The runs to submit now."""
+        state, host, level = self._state, self._state.host, replica.log_state.level
+        host.time_ms = replica.timekeeper.clock.time_ms
+        host.date_ms = replica.log_state.date_ms(host.time_ms)
+        self._keep_snapshots(replica)
+        if self.is_starting and replica.leadership.leader:
+            if self._serve_at_ms is None:
+                self._serve_at_ms = now_ms + STARTING_MS
+            self.is_starting = now_ms < self._serve_at_ms
+        may_propose = replica.leadership.established and level >= LEVEL_WITH_OBJECTS
+        epoch = replica.leadership.epoch if may_propose and not is_disk_full else 0
+        configuration = replica.engine.configuration()
+        members = [node for node in configuration.members if node not in configuration.witnesses]
         runs: list[Run] = []
-        if now_ms >= self._check_due_ms or epoch != self._epoch:
-            self._check_due_ms, self._epoch = now_ms + OFFER_EVERY_MS, epoch
-            self._retry_ms = {run: ms for run, ms in self._retry_ms.items() if ms > now_ms}
-            for name in self._tree.host.classes:
-                runs += self._switches(name, members, now_ms)
-        if epoch:
+        runs += self.switches.proposals(members, epoch, level, now_ms)
+        if state.is_audited:
+            voters = [node for node in configuration.voters if node in members]
+            runs += self.auditor.proposals(voters, epoch, now_ms)
+            if state.frozen or self._named:
+                self._name_frozen()
+        if epoch and not self._missing():
             runs += self.wakes()
         return runs
 
     def wakes(self) -> list[Wake]:
         """Retries for the objects whose timers are due."""
-        host = self._tree.host
-        paths = [path for path, due_ms in host.due_ms.items() if due_ms <= host.time_ms][:WAKES_MAX]
+        host = self._state.host
+        paths = host.timers.take(host.time_ms, WAKES_MAX)
         for path in paths:
-            host.due_ms[path] = host.time_ms + RETRY_MS  # until the run is applied
+            host.timers.set(path, host.time_ms + RETRY_MS)  # until the run is applied
         return [Wake(path) for path in paths]
 
-    def _candidates(self, name: bytes) -> list[Switch]:
-        """What this node could switch a class to, best first."""
-        active = self._tree.class_version(name)
-        if _key(name, 0) in self._own:
-            return [Switch(self._epoch, active, 0, 0, 0, name)] if active else []
-        return [
-            Switch(self._epoch, active, version, kind.fingerprint, active and kind.conversion, name)
-            for version, kind in self._tree.host.classes[name].items()
-            if not active or (kind.previous is not None and kind.previous.version == active)
-        ]
+    def _name_frozen(self) -> None:
+        """Report each object once that has stayed frozen."""
+        state = self._state
+        named = dict.fromkeys(self.frozen())
+        for path in named:
+            if path not in self._named:
+                state.host.reports.append(("object_frozen", {"path": path.decode()}))
+        self._named = named
 
-    def _switches(self, name: bytes, members: list[int], now_ms: int) -> list[Switch]:
-        host = self._tree.host
-        reason = ""
-        for run in self._candidates(name):
-            change = f"version {run.version}" if run.version else "retiring"
-            lacking = self.lacking(run, members, now_ms)
-            if lacking:
-                nodes = ", ".join([f"node {node}" for node in lacking])
-                reason = f"{change} waits for {nodes}: down, or started with other classes or code"
-                continue
-            if run in self._retry_ms:
-                return []
-            if not self._epoch:
-                reason = f"{change} waits for the leader"
+    def frozen(self) -> list[bytes]:
+        """The first objects that no repair has thawed in time."""
+        state = self._state
+        paths: list[bytes] = []
+        for path, frozen in state.frozen.items():
+            if len(paths) == FROZEN_SHOWN_MAX:
                 break
-            reason = self._tree.why_not_switch(run)
-            self._retry_ms[run] = now_ms + (CONVERT_EVERY_MS if reason else RETRY_MS)
-            if not reason:
-                host.waiting_for[name] = ""
-                return [run]
-            reason = f"{change} is held back: {reason}"
-            break
-        host.waiting_for[name] = reason
-        return []
+            if state.host.time_ms - frozen.since_ms > FROZEN_PATIENCE_MS:
+                paths.append(path)
+        return paths
 
-    def status(self) -> list[dict[str, Any]]:
-        """Each class of this node: the cluster's version, its own, and what holds a switch back."""
-        host = self._tree.host
-        return [
-            {
-                "name": name.decode(),
-                "version": self._tree.class_version(name),
-                "versions_here": sorted(versions),
-                "waiting": host.waiting_for.get(name, "") if self._candidates(name) else "",
-            }
-            for name, versions in host.classes.items()
-        ]
+    # ---- serving -------------------------------------------------------------------------------
+
+    def _missing(self) -> str:
+        for active in self._state.classes.values():
+            if active.kind is None:
+                return active.why_missing()
+        return ""
+
+    def why_not_serving(self) -> str:
+        """Why this node should take no clients because of its classes; empty if it may."""
+        if missing := self._missing():
+            return missing
+        if self.is_starting and self.switches.is_imminent():
+            return "the cluster is about to switch to the code of this node"
+        if self.is_starting and self._state.host.doubts:
+            return "the replay of some objects is being compared with the other members"
+        return ""
+
+    # ---- snapshots -----------------------------------------------------------------------------
+
+    def _keep_snapshots(self, replica: Replica) -> None:
+        host, index = self._state.host, replica.applied_index
+        if host.replay_bytes:
+            replica.weigh(host.replay_bytes)
+            host.replay_bytes, self._called_index = 0, index
+        if host.wants_snapshot:
+            host.wants_snapshot = False
+            replica.ask_for_snapshot(keep_from=index + 1)
+        if self.auditor.earlier_environment and index >= self._foreign_index and not host.doubts:
+            if self._saved_index >= self._foreign_index or not self._called_index:
+                self.auditor.earlier_environment = ""
+            elif not self._is_snapshot_asked:
+                self._is_snapshot_asked = True
+                replica.ask_for_snapshot()
+
+    def may_snapshot(self) -> bool:
+        """False while only the log can give a doubted object back, under the earlier Python."""
+        return not (self.auditor.earlier_environment and self._state.host.doubts)
+
+    def snapshot_saved(self, index: int) -> None:
+        """A snapshot at this index is durable."""
+        self._saved_index = index
+
+    def has_calls_to_replay(self) -> bool:
+        """Whether a restart would run calls that a snapshot now would spare it."""
+        is_called = self._state.host.replay_bytes > 0 or self._called_index > self._saved_index
+        return is_called and self.may_snapshot()

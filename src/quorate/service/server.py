@@ -29,20 +29,21 @@ from quorate.consensus.engine import (
     LogRead,
     SnapshotRead,
 )
-from quorate.consensus.entry import Recovered, SnapshotMeta
+from quorate.consensus.entry import EntryKind, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
 from quorate.protocol.extensions import SocketAddress
 from quorate.protocol.members_text import ServerLine
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.replication.log_state import LEVEL_WITH_OBJECTS, refuse_later_levels
+from quorate.replication.batch import decode_entry
+from quorate.replication.log_state import refuse_later_levels
 from quorate.replication.replica import Replica
 from quorate.replication.timekeeper import is_for_timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, Turn
 from quorate.service.config_znode import Member, members_znode
 from quorate.service.counters import ChangedTimeout, ClosedConnection
-from quorate.service.object_upkeep import OFFERS, ObjectUpkeep
+from quorate.service.object_upkeep import NOTICES, ObjectUpkeep
 from quorate.service.read_only_mode import READ_ONLY_MODE
 from quorate.service.reconfigurations import ReconfigRequest
 from quorate.service.service import ClientService
@@ -136,10 +137,12 @@ class CoordinationServer:
             random_bytes=random_bytes,
         )
         self._objects: ObjectUpkeep | None = None
-        if settings.service.objects:
-            self._objects = ObjectUpkeep(
-                node_id, self.service.tree, settings.service.retired_classes
-            )
+        self._why_not_objects = ""
+        if settings.service.objects or settings.service.kept_names:
+            self._objects = ObjectUpkeep(node_id, self.service.tree.state, settings.service)
+            batches = [entry for entry in recovered.entries if entry.kind == EntryKind.BATCH]
+            if settings.service.earlier_environment and batches:
+                self._objects.doubt_replay(batches[-1].index, decode_entry(batches[-1].payload)[0])
         self._excesses = self.service.tree.excesses
         self._reconfigurations = self.service.reconfigurations
         refuse_later_levels(recovered.entries, settings.replica.level_max)
@@ -161,6 +164,7 @@ class CoordinationServer:
             settings=settings.replica,
             new_turn=ServerTurn,
             may_compare=self._may_compare_digests,
+            may_snapshot=self._objects.may_snapshot if self._objects is not None else None,
         )
         if recovered.snapshot is not None:
             self.replica.restore(recovered.snapshot, restore(recovered.snapshot))
@@ -185,18 +189,22 @@ class CoordinationServer:
             self._keep_objects(self._objects)
 
     def _keep_objects(self, upkeep: ObjectUpkeep) -> None:
-        replica, host, configuration = self.replica, self.service.tree.host, self.configuration()
-        host.time_ms = replica.timekeeper.clock.time_ms
-        host.date_ms = replica.log_state.date_ms(host.time_ms)
-        if host.wants_snapshot:
-            host.wants_snapshot = False
-            replica.ask_for_snapshot()
-        may_propose = (
-            replica.leadership.established and replica.log_state.level >= LEVEL_WITH_OBJECTS
-        )
-        epoch = replica.leadership.epoch if may_propose and not self._is_disk_full else 0
-        members = [node for node in configuration.members if node not in configuration.witnesses]
-        self.service.propose(upkeep.proposals(members, epoch, self._now_ms))
+        self.service.propose(upkeep.tick(self.replica, self._now_ms, self._is_disk_full))
+        self._ask_objects(upkeep)
+
+    def _ask_objects(self, upkeep: ObjectUpkeep) -> None:
+        reason = upkeep.why_not_serving()
+        if reason != self._why_not_objects:
+            self._why_not_objects = reason
+            self._update_serving()
+
+    def has_calls_to_replay(self) -> bool:
+        """Whether a snapshot now would spare a restart from running users' code."""
+        return self._objects is not None and self._objects.has_calls_to_replay()
+
+    def has_left_environment(self) -> bool:
+        """Whether nothing depends on ``ServiceSettings.earlier_environment`` any more."""
+        return self._objects is None or not self._objects.auditor.earlier_environment
 
     def observe_clock(self, now_ms: int) -> None:
         """Report the time right before ``take``, after all input.
@@ -260,7 +268,7 @@ class CoordinationServer:
         """
         if channel == _NOTICE and not is_for_timekeeper(payload):
             self.service.receive_notice(peer, payload, self._now_ms)
-        elif self._objects is not None and channel == Channel.NOTICE and payload.startswith(OFFERS):
+        elif self._objects is not None and channel == _NOTICE and payload.startswith(NOTICES):
             self._objects.receive(peer, payload, self._now_ms)
         else:
             self.replica.peer_received(peer, channel, payload)
@@ -291,6 +299,8 @@ class CoordinationServer:
     def snapshot_saved(self, meta: SnapshotMeta, size_bytes: int) -> None:
         """The snapshot of ``Turn.save_snapshot`` is durable."""
         self.replica.snapshot_saved(meta, size_bytes)
+        if self._objects is not None:
+            self._objects.snapshot_saved(meta.index)
 
     def was_read(self, answer: SnapshotRead | LogRead) -> None:
         """Answer a ``Turn.read_snapshot`` or a ``Turn.read_log``."""
@@ -376,6 +386,8 @@ class CoordinationServer:
         for released in turn.released:
             assert isinstance(released, int)
             service.barrier_released(released)
+        if self._objects is not None and self._objects.is_starting:
+            self._ask_objects(self._objects)
         if turn.leadership is not None:
             self._on_leadership(turn.leadership)
         elif turn.configuration is not None:
@@ -406,16 +418,18 @@ class CoordinationServer:
 
     def is_idle(self) -> bool:
         """Whether a turn after a tick would most likely do nothing; take one now and then."""
+        if self._objects is not None and self._objects.auditor.has_report():
+            return False
         return self.is_quiet() and not self.service.has_output and not self.service.has_notice
 
     def _notify_leader(self, turn: ServerTurn) -> None:
         """Tell the leader which sessions were heard from; at most once a tick."""
         self._notice_due = False
-        if self._objects is not None and (offers := self._objects.take_notice(self._now_ms)):
-            for node in self.configuration().members:
-                if node != self.node_id:
-                    turn.sends.append((node, Channel.NOTICE, offers))
         leader = self.replica.leadership.leader
+        if self._objects is not None:
+            others = [node for node in self.configuration().members if node != self.node_id]
+            for node, data in self._objects.take_notices(leader, others, self._now_ms):
+                turn.sends.append((node, Channel.NOTICE, data))
         if leader not in (NO_LEADER, self.node_id):
             notice = self.service.take_notice(self._now_ms)
             if notice is not None:
@@ -441,7 +455,7 @@ class CoordinationServer:
         or is not yet a member, receives no commits.
         """
         role = self.configuration().role(self.node_id)
-        if role in ("none", "witness"):
+        if role in ("none", "witness") or self._why_not_objects:
             return False
         leadership = self.replica.leadership
         if leadership.leader == self.node_id:
@@ -458,6 +472,8 @@ class CoordinationServer:
         """Why this node does not serve clients; empty if it does."""
         if self.is_serving():
             return ""
+        if self._why_not_objects:
+            return self._why_not_objects
         leadership = self.replica.leadership
         if leadership.leader == self.node_id:
             return (
@@ -538,6 +554,7 @@ class CoordinationServer:
         halves = [half for half in (voters, configuration.outgoing) if half]
         leads = self.replica.leadership.established
         behind = engine.commit_heard - self.replica.applied_index
+        frozen = self._objects.frozen() if self._objects is not None else []
         return {
             "node_id": self.node_id,
             "mode": self.mode(),
@@ -550,7 +567,8 @@ class CoordinationServer:
             "leader": engine.leader,
             "behind_entries": max(0, behind),
             "voters": list(voters),
-            "objects": self._objects.status() if self._objects is not None else [],
+            "objects": self._objects.switches.status() if self._objects is not None else [],
+            "objects_frozen": [path.decode() for path in frozen],
             **self._clocks(),
             **self._membership(engine, configuration),
             "failures_tolerated": min(_failures_tolerated(half, alive) for half in halves)

@@ -90,6 +90,7 @@ from quorate.service.reconfigurations import Reconfigurations
 from quorate.service.session_tracker import SessionTracker
 from quorate.service.settings import ServiceSettings
 from quorate.service.watch_requests import answer_watch_request, tell_withheld_events
+from quorate.tree.audits import Audit
 from quorate.tree.classes import Switch
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Owner, Session
@@ -177,7 +178,7 @@ class ClientService(RequestHandler):
         self.tree = Tree(
             self.watches,
             exists_needs_read=settings.exists_needs_read,
-            host=Host(settings.objects, settings.skipped_calls),
+            host=Host(settings.objects, settings.skipped_calls, settings.find_class),
         )
         self.authenticator = Authenticator(settings, random_bytes)
         self.read_only = ReadOnlyMode(
@@ -546,6 +547,8 @@ class ClientService(RequestHandler):
                 self._apply_expire(run, context)
             case Switch():
                 self.tree.switch(run, context.epoch, context.date_ms)
+            case Audit():
+                self.tree.audit(run, context.date_ms)
             case Wake():
                 self.tree.wake(run.path, context.date_ms)
             case Reap(paths):

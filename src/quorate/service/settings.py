@@ -58,6 +58,9 @@ class ServiceSettings:
         objects: the replicated classes, from ``objects.classes.register``.
         retired_classes: names of those that the cluster should stop using.
         skipped_calls: ids of commands that never return.
+        find_class: a class from the code that the node has kept, by name and fingerprint.
+        kept_names: the classes that ``find_class`` has some code of.
+        earlier_environment: what the calls in the log first ran under, if that has changed.
     """
 
     session_timeout_min_ms: int = 4_000
@@ -92,6 +95,9 @@ class ServiceSettings:
     objects: tuple[Any, ...] = ()
     retired_classes: tuple[str, ...] = ()
     skipped_calls: tuple[str, ...] = ()
+    find_class: Any = None
+    kept_names: tuple[str, ...] = ()
+    earlier_environment: str = ""
 
     def __post_init__(self) -> None:
         if not 0 < self.session_timeout_min_ms <= self.session_timeout_max_ms:

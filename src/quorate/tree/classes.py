@@ -1,21 +1,22 @@
-"""Which version of each replicated class the cluster runs, and the switch to another.
+"""Which code of each replicated class the cluster runs, and the switch to other code.
 
-Version 0 means that the class is not active. What a call does depends on this table and never on
-the code that a node happens to have; a node without the listed code stops.
+What a call does depends on this table, and never on the code that a node is offered.
 
 Invariants:
-    * every object's class is in ``State.classes``, and the object has that version
-    * a switch converts all objects of the class, or changes nothing
+    * every object's class is in ``State.classes``
+    * at feature level 2 a switch converts nothing: an object is converted by its next command or
+      audit, and is read as if it had been
+    * at level 1 a switch converts all objects of the class, or changes nothing
 """
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from quorate.errors import InvariantBroken
-from quorate.objects.instance import Instance
+from quorate.objects.active import ActiveClass
 from quorate.objects.wire import pack_call
-from quorate.tree import objects
+from quorate.tree import objects, parked_calls
 from quorate.tree.state import State
 from quorate.tree.watching import EventSink
 
@@ -26,7 +27,9 @@ class Switch(NamedTuple):
     Attributes:
         epoch: of the leader that saw the code on every member; a later one checks again.
         previous: the version that it replaces.
-        conversion: the fingerprint of the conversion; 0 if there is none.
+        version: 0 retires the class.
+        conversion: the shape of the new state; at level 1 the fingerprint of the conversion.
+        lineage: for conversions; empty at level 1.
     """
 
     epoch: int
@@ -35,28 +38,92 @@ class Switch(NamedTuple):
     fingerprint: int
     conversion: int
     name: bytes
+    lineage: bytes = b""
 
 
 def active_version(state: State, name: bytes) -> int:
     """The version that the cluster runs; 0: none."""
-    return state.classes[name][0] if name in state.classes else 0
+    return state.classes[name].version if name in state.classes else 0
 
 
-def convert_all(state: State, run: Switch, date_ms: int) -> dict[bytes, Instance] | str:
-    """The converted objects by path, or why one cannot be converted. Changes nothing."""
+def switch_to(state: State, kind: Any, epoch: int) -> Switch:
+    """The level 2 switch to an ``ObjectClass``. Leaving level 1 keeps code and version."""
+    name = kind.name.encode()
+    active = state.classes.get(name) or ActiveClass(name)
+    version = max(active.version + bool(active.lineage), kind.version)
+    lineage = kind.layout.follow(active.lineage)
+    return Switch(
+        epoch, active.version, version, kind.fingerprint, kind.layout.shape, name, lineage
+    )
+
+
+def take_over(active: ActiveClass, run: Switch, since: bytes) -> None:
+    """Set a row of the table."""
+    active.version, active.fingerprint = run.version, run.fingerprint
+    if run.lineage:
+        active.shape, active.lineage, active.since = run.conversion, run.lineage, since
+
+
+def is_current(state: State, run: Switch, epoch: int) -> bool:
+    """Whether what the proposer saw still holds."""
+    active = state.classes.get(run.name) or ActiveClass(run.name)
+    if active.lineage and run.version and (not run.lineage or run.version == active.version):
+        return False
+    return run.epoch == epoch and run.previous == active.version
+
+
+def switch(state: State, watches: EventSink, run: Switch, epoch: int, date_ms: int) -> None:
+    """Apply a switch.
+
+    Raises:
+        ClassMissing: this node lacks the code.
+    """
+    if not is_current(state, run, epoch):
+        return
     host = state.host
-    converted: dict[bytes, Instance] = {}
-    for path in sorted(state.objects):
-        instance = state.objects[path].instance
-        if instance.name != run.name:
-            continue
-        if not run.version:
-            return f"{path.decode()} still exists; delete it"
+    host.wants_snapshot |= run.previous != 0
+    converted = {} if run.lineage else convert_all(state, run, date_ms)
+    if isinstance(converted, str):
+        return
+    state.zxid += 1
+    if run.version:
+        active = state.classes.setdefault(run.name, ActiveClass(run.name))
+        take_over(active, run, pack_call(b"", state.time_ms, date_ms, state.zxid))
+        host.bind(active)
+    else:
+        del state.classes[run.name]
+    state.note_classes()
+    for path, instance in converted.items():
+        znode = state.objects[path]
+        state.touch(path, znode)
+        znode.instance = host.instances[path] = instance
+        objects.changed(state, watches, path, znode, instance.history.base, state.zxid, date_ms)
+        parked_calls.wake(state, watches, path, state.zxid, date_ms)
+    if run.lineage:
+        _note_work(state, run.name)
+    if run.version != run.previous:
+        fields = {"name": run.name.decode(), "version": run.version}
+        host.reports.append(("class_switched", fields))
+
+
+def convert_all(state: State, run: Switch, date_ms: int) -> dict[bytes, Any] | str:
+    """At level 1: the converted objects by path, or why one cannot be converted. Changes nothing.
+
+    Raises:
+        ClassMissing: this node lacks the code.
+    """
+    host = state.host
+    paths = [path for path, znode in state.objects.items() if znode.instance.name == run.name]
+    if not run.version:
+        return f"{min(paths).decode()} still exists; delete it" if paths else {}
+    kind = host.level1(run.name, run.version, run.fingerprint, run.conversion)
+    converted: dict[bytes, Any] = {}
+    for path in sorted(paths):
         seed = (state.zxid << 32 | len(converted)) & (2**64 - 1)
         call = pack_call(b"upgrade ", state.time_ms, date_ms, seed)
         host.running = ("upgrade", run.name, path, call)
         try:
-            converted[path] = instance.converted(host.classes[run.name][run.version], call)
+            converted[path] = state.objects[path].instance.upgraded(kind, call)
         except (MemoryError, InvariantBroken):
             raise
         except Exception as error:
@@ -66,40 +133,6 @@ def convert_all(state: State, run: Switch, date_ms: int) -> dict[bytes, Instance
     return converted
 
 
-def is_current(state: State, run: Switch, epoch: int) -> bool:
-    """Whether what the proposer saw still holds."""
-    return run.epoch == epoch and run.previous == active_version(state, run.name)
-
-
-def switch(state: State, watches: EventSink, run: Switch, epoch: int, date_ms: int) -> None:
-    """Apply a switch.
-
-    Raises:
-        ClassMissing: this node lacks the code.
-    """
-    host = state.host
-    if not is_current(state, run, epoch):
-        return
-    if run.version:
-        host.require(run.name, run.version, run.fingerprint, run.conversion)
-    host.wants_snapshot |= run.previous != 0
-    converted = convert_all(state, run, date_ms)
-    if isinstance(converted, str):
-        return
-    state.zxid += 1
-    if run.version:
-        state.classes[run.name] = (run.version, run.fingerprint)
-    else:
-        del state.classes[run.name]
-    for path, instance in converted.items():
-        znode = state.objects[path]
-        state.touch(path, znode)
-        znode.instance = host.instances[path] = instance
-        objects.changed(state, watches, path, znode, instance.pair[1], state.zxid, date_ms)
-        objects.wake(state, watches, path, state.zxid, date_ms)
-    host.reports.append(("class_switched", {"name": run.name.decode(), "version": run.version}))
-
-
 def bind(state: State) -> None:
     """Give the objects of a restored tree their code.
 
@@ -107,11 +140,23 @@ def bind(state: State) -> None:
         ClassMissing: this node lacks some.
     """
     host = state.host
-    for name, (version, fingerprint) in state.classes.items():
-        host.require(name, version, fingerprint)
+    for active in state.classes.values():
+        host.bind(active)
     for znode in state.objects.values():
-        name = znode.instance.name
-        znode.instance.bind(host.classes[name][active_version(state, name)])
+        if not znode.instance.is_audited:
+            znode.instance.bind()
     host.instances = {path: znode.instance for path, znode in state.objects.items()}
-    # Timers are not stored: trying the calls once sets them again.
-    host.due_ms = {path: 0 for path, znode in state.objects.items() if znode.children}
+    for name in state.classes:
+        _note_work(state, name)
+
+
+def _note_work(state: State, name: bytes) -> None:
+    """List the objects to convert, and have parked calls tried, which also sets their timers."""
+    host = state.host
+    for path, znode in state.objects.items():
+        instance = znode.instance
+        if instance.name == name:
+            if instance.is_outdated:
+                host.outdated[path] = None
+            if znode.children:
+                host.timers.set(path, 0)

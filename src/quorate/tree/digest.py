@@ -20,7 +20,7 @@ from typing import Final
 
 from quorate.errors import RemoteProtocolError
 from quorate.tree.sessions import Owner, Session
-from quorate.tree.znode import Stored, Znode, encode_record, hash_record
+from quorate.tree.znode import ObjectZnode, Stored, Znode, digest_share, hash_record
 
 _MASK: Final = 2**64 - 1
 
@@ -97,12 +97,14 @@ class Digest:
         znodes: path -> hash that the sum holds for it, or the record that this is the hash of. Hot
             paths write ``znodes.setdefault(path, znode.folded)`` before they change a znode.
         sessions: the same by session id.
+        objects: those of the tree.
         is_behind: the backlog is large enough that ``fold`` would stall the node.
     """
 
-    __slots__ = ("_loaded", "_sum", "is_behind", "sessions", "znodes")
+    __slots__ = ("_loaded", "_sum", "is_behind", "objects", "sessions", "znodes")
 
-    def __init__(self) -> None:
+    def __init__(self, objects: dict[bytes, ObjectZnode]) -> None:
+        self.objects = objects
         self._sum = 0
         self._loaded: list[bytes] = []
         self.is_behind = False
@@ -125,7 +127,7 @@ class Digest:
             del loaded[-SLICE_ZNODES:]
         elif len(notes) > SLICE_ZNODES:
             some = dict(notes.popitem() for _ in range(SLICE_ZNODES))
-            self._sum = (self._sum + _change(some, znodes)) & _MASK
+            self._sum = (self._sum + _change(some, znodes, self.objects)) & _MASK
         else:
             self.is_behind = False
 
@@ -145,7 +147,7 @@ class Digest:
 
         Costs about 3 us for each changed znode, 1 us if it is packed.
         """
-        total = self._sum + _change(self.znodes, znodes)
+        total = self._sum + _change(self.znodes, znodes, self.objects)
         if self._loaded:
             total += sum(map(hash_record, self._loaded))
             self._loaded = []
@@ -162,14 +164,16 @@ class Digest:
         return (self._sum + hash_record(_ZXID.pack(b"zxid", zxid))) & _MASK
 
 
-def _change(notes: dict[bytes, int | bytes], znodes: dict[bytes, Stored]) -> int:
+def _change(
+    notes: dict[bytes, int | bytes], znodes: dict[bytes, Stored], objects: dict[bytes, ObjectZnode]
+) -> int:
     """By how much the sum changes when the noted znodes are hashed again."""
     change = 0
     for path, old in notes.items():
         change -= old if isinstance(old, int) else hash_record(old)
         znode = znodes.get(path)
         if isinstance(znode, Znode):
-            znode.folded = share = hash_record(encode_record(path, znode))
+            znode.folded = share = digest_share(path, znode, objects)
             change += share
         elif znode is not None:
             change += hash_record(znode)

@@ -11,10 +11,9 @@ frame, and every part takes at least nine bytes.
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from quorate.errors import RemoteProtocolError
-from quorate.objects.instance import Instance
 from quorate.protocol.jute import INT, Reader, encode_buffer
 from quorate.protocol.zookeeper import MULTI_END, MULTI_HEADER, ErrorCode, OpCode
 from quorate.tree import writes
@@ -151,7 +150,7 @@ class _UndoSetData(NamedTuple):
     mtime: int
     since_ms: int
     version: int
-    instance: Instance | None
+    instance: Any
     owner: int
 
     @classmethod

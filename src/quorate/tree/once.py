@@ -26,7 +26,7 @@ from typing import Final, TypeAlias
 from quorate.fast_zlib import crc32
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.refused import Refused
-from quorate.tree.results import Result, Results
+from quorate.tree.results import AUDITED, Result, Results
 from quorate.tree.sessions import Session
 from quorate.tree.state import State, Transaction
 
@@ -67,9 +67,11 @@ def once_handler(handlers: Mapping[int, Handler]) -> Handler:
         answer = find_answer(state, txn.session, serial, first_unanswered, checksum)
         if answer is None:
             inner = (frames, at + _INNER_AT, stop, xid)
+            txn.is_audited = False
             answer = _perform(write, state, txn, inner)
+            kept = AUDITED + answer if txn.is_audited else answer
             assert txn.session.results is not None
-            txn.session.results.keep(serial, Result(checksum, answer))
+            txn.session.results.keep(serial, Result(checksum, kept))
         else:
             txn.zxid = state.zxid  # a duplicate takes no zxid
         return _REPLY_PACK(4 + len(answer), xid) + answer
@@ -99,7 +101,7 @@ def find_answer(
         return None
     if known.checksum != checksum:
         raise Refused(ErrorCode.SERIAL_REUSED)
-    return known.answer
+    return known.answer.removeprefix(AUDITED)
 
 
 def _perform(

@@ -203,6 +203,10 @@ class Quotas:
             return  # no quota covers these znodes
         self._admit(found_above(path, self._by_path), 1, size_of(data))
 
+    def covers(self, path: bytes) -> bool:
+        """Whether the data at ``path`` is counted."""
+        return bool(found_above(path, self._by_path))
+
     def free_bytes(self, path: bytes, at_most: int) -> int:
         """By how much the data at ``path`` may grow under the hard limits."""
         for quota in found_above(path, self._by_path):

@@ -24,7 +24,7 @@ from quorate.protocol.zookeeper import (
     OpCode,
     Permission,
 )
-from quorate.tree import objects
+from quorate.tree import object_calls
 from quorate.tree.acl import OPEN_ACL
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
@@ -320,7 +320,7 @@ def _who_am_i(request: _Request, _: Reader) -> bytes:
 
 
 def _ask(request: _Request, reader: Reader) -> bytes:
-    return request.reply(objects.ask(request.state, request.session, reader.data, reader.at))
+    return request.reply(object_calls.ask(request.state, request.session, reader.data, reader.at))
 
 
 def encode_stat_reply(xid: int, zxid: int, znode: Znode) -> bytes:

@@ -21,7 +21,7 @@ from quorate.errors import RemoteProtocolError
 from quorate.protocol.integers import int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import REPLY_HEADER, REPLY_SIZE, STAT, ErrorCode, OpCode
-from quorate.tree import objects
+from quorate.tree import object_calls, objects, parked_calls
 from quorate.tree.acl import OPEN_ACL, Acl, Entry, read_acl
 from quorate.tree.multi import apply_multi, read_create, read_multi
 from quorate.tree.once import Handler, once_handler
@@ -209,9 +209,12 @@ def _waking(handler: Handler) -> Handler:
     ) -> bytes:
         reply = handler(state, txn, frames, at, stop, xid, with_reply)
         if state.replaced:
+            is_done = txn.zxid != state.zxid  # else a multi has failed
+            if is_done:
+                objects.thaw(state)
             for path in objects.publish(state):
-                if txn.zxid != state.zxid:  # else a multi has failed
-                    objects.wake(state, txn.watches, path, txn.zxid, txn.time_ms)
+                if is_done:
+                    parked_calls.wake(state, txn.watches, path, txn.zxid, txn.time_ms)
         return reply
 
     return apply
@@ -222,7 +225,7 @@ _OBJECT_ONCE: Final[dict[int, Handler]] = {
     OpCode.SET_DATA: _waking(apply_set_data),
     OpCode.DELETE: _waking(apply_delete),
     OpCode.MULTI: _waking(apply_multi_request),
-    OpCode.CALL: objects.apply_call,
+    OpCode.CALL: object_calls.apply_call,
 }
 
 OBJECT_HANDLERS: Final[dict[int, Handler]] = {

@@ -20,19 +20,20 @@ from typing import Final
 
 from quorate.errors import CorruptData, RemoteProtocolError
 from quorate.fast_zlib import crc32
-from quorate.objects.instance import Instance
+from quorate.objects.active import load_instance
 from quorate.protocol.jute import Reader
 from quorate.tree.acl import OPEN_ACL, Acl, InternedAcls, read_acl
 from quorate.tree.digest import decode_session, hash_session
+from quorate.tree.object_tables import read_level_1, read_level_2
 from quorate.tree.paths import is_valid_name
 from quorate.tree.quotas import Quotas
 from quorate.tree.results import decode_results
 from quorate.tree.snapshot import (
     BLOCK,
     BLOCK_SIZE_MAX,
-    CLASS,
     END,
     HEAD,
+    KIND_AUDITED,
     KIND_CLASSES,
     KIND_END,
     KIND_HEAD,
@@ -52,9 +53,8 @@ from quorate.tree.znode import (
     ObjectZnode,
     Stored,
     Znode,
-    encode_record,
+    digest_share,
     has_ttl,
-    hash_record,
 )
 
 _NAME = "snapshot"
@@ -96,7 +96,9 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
             elif kind == KIND_ZNODES:
                 total += _read_znodes(state, payload, records)
             elif kind == KIND_CLASSES:
-                _read_classes(state, payload)
+                read_level_1(state, payload[1:])
+            elif kind == KIND_AUDITED:
+                read_level_2(state, payload[1:])
             elif kind == KIND_END:
                 expected = END.unpack_from(payload, 1)
             else:
@@ -154,14 +156,6 @@ def _read_head(state: State, payload: bytes) -> None:
     state.zxid = zxid
 
 
-def _read_classes(state: State, payload: bytes) -> None:
-    at = 1
-    while at < len(payload):
-        version, fingerprint, size = CLASS.unpack_from(payload, at)
-        at += CLASS.size + size
-        state.classes[payload[at - size : at]] = (version, fingerprint)
-
-
 def _read_sessions(state: State, payload: bytes) -> int:
     """Add a block of sessions; returns the sum of their hashes."""
     total = 0
@@ -216,7 +210,8 @@ def _read_znodes(state: State, payload: bytes, records: list[bytes]) -> int:
             raise _Damaged(f"the znode {path!r} has a zxid above the snapshot's {zxid_max}")
         znode: Stored
         if acl_size or owner or data_size < 0:
-            znode, end = _read_special(state, payload, at, path)
+            _, znode, end = read_znode(state, payload, at)
+            _link(state, path, znode)
             assert isinstance(znode.folded, int)
             total += znode.folded
         else:
@@ -249,14 +244,15 @@ def _check_names(znodes: dict[bytes, Stored], count: int) -> None:
                 raise _Damaged(f"the path {path!r} is invalid")
 
 
-def _read_special(state: State, payload: bytes, at: int, path: bytes) -> tuple[Znode, int]:
-    """A znode with an ACL, an owner or null as its data; also where the next one begins."""
+def read_znode(state: State, payload: bytes, at: int) -> tuple[bytes, Znode, int]:
+    """The path and the znode of a record, and where the next one begins."""
     path_size, data_size, acl_size, czxid, mzxid, pzxid, ctime, mtime, *counters = (
         RECORD.unpack_from(payload, at)
     )
     with_since = acl_size > 0 and acl_size & WITH_SINCE
     acl_size -= with_since
     data_at = at + RECORD.size + path_size
+    path = payload[at + RECORD.size : data_at]
     acl_at = data_at + max(data_size, 0)
     acl_end = acl_at + acl_size
     end = acl_end + SINCE.size if with_since else acl_end
@@ -267,18 +263,24 @@ def _read_special(state: State, payload: bytes, at: int, path: bytes) -> tuple[Z
     owner = counters.pop()
     znode = Znode(data, acl, czxid, ctime, owner)
     if owner == OBJECT_OWNER:
-        instance = Instance.load(data or b"")
-        if instance.name not in state.classes:
-            raise _Damaged(f"the class of the object {path!r} is not active")
-        znode = state.objects[path] = ObjectZnode(instance, acl, czxid, ctime)
+        try:
+            znode = ObjectZnode(load_instance(data or b"", path, state.classes), acl, czxid, ctime)
+        except KeyError:
+            raise _Damaged(f"the class of the object {path!r} is not active") from None
     znode.mzxid, znode.pzxid, znode.mtime = mzxid, pzxid, mtime
     znode.version, znode.cversion, znode.aversion, znode.sequence = counters
     if has_ttl(owner):
         znode.since_ms = SINCE.unpack_from(payload, acl_end)[0] if with_since else mtime
-    znode.folded = hash_record(encode_record(path, znode))
-    if owner and owner != OBJECT_OWNER:
-        _link_owner(state, path, owner)
-    return znode, end
+    return path, znode, end
+
+
+def _link(state: State, path: bytes, znode: Znode) -> None:
+    """Enter a znode with an ACL, an owner or null as its data into the indexes."""
+    if isinstance(znode, ObjectZnode):
+        state.objects[path] = znode
+    elif znode.ephemeral_owner:
+        _link_owner(state, path, znode.ephemeral_owner)
+    znode.folded = digest_share(path, znode, state.objects)
 
 
 def _read_acl(path: bytes, reader: Reader, interned: InternedAcls) -> Acl:

@@ -27,6 +27,9 @@ RESULTS_MAX: Final = 1_024
 RESULT_BYTES_MAX: Final = 256 * 1024
 """Maximum bytes of replies stored per session; the last one admitted may exceed it."""
 
+AUDITED: Final = b"\xff"
+"""Precedes an answer from users' code, which may differ by node; no zxid begins like this."""
+
 _MASK: Final = 2**64 - 1
 _HEAD: Final = Struct(">qqII")  # session, first unanswered serial, number of results, size
 _RESULT: Final = Struct(">qII")  # serial, checksum of the command, length of the answer
@@ -92,6 +95,8 @@ class Results:
 
 
 def _hash(serial: int, result: Result) -> int:
+    if result.answer.startswith(AUDITED):
+        return serial ^ result.checksum
     head = _RESULT.pack(serial, result.checksum, len(result.answer))
     return hash_record(head + result.answer)
 

@@ -19,7 +19,8 @@ Format, version 1, all big-endian. A snapshot is a sequence of blocks::
     kind 3     = znode records (``znode.encode_record``)            any number
     kind 5     = u32 sessions that have results, and records of     any number
                  some of them (``results.encode_results``)
-    kind 6     = active classes (``encode_classes``)                one, if there are any
+    kind 6     = classes of feature level 1 (``object_tables.py``)  one, if there are any
+    kind 7     = classes of level 2, frozen objects and rests       one, if there are any
     kind 4     = u64 znodes, u64 sessions                           exactly one, last
 
 Blocks hold whole records. The counts at the end tell a truncated snapshot from a whole one; a
@@ -56,12 +57,12 @@ KIND_ZNODES: Final = 3
 KIND_END: Final = 4
 KIND_RESULTS: Final = 5
 KIND_CLASSES: Final = 6
+KIND_AUDITED: Final = 7
 
 BLOCK: Final = Struct(">II")
 HEAD: Final = Struct(">12sHq")
 END: Final = Struct(">QQ")
 RESULTS_COUNT: Final = Struct(">I")
-CLASS: Final = Struct(">IqH")  # version, fingerprint, size of the name
 
 Key = TypeVar("Key", bytes, int)
 Value = TypeVar("Value", Stored, Session)
@@ -105,7 +106,8 @@ class Capture:
     """A running snapshot: an iterator of its chunks. ``close`` aborts it.
 
     Args:
-        znodes, sessions, zxid, classes: the state to capture, as it is now.
+        znodes, sessions, zxid: the state to capture, as it is now.
+        tables: small blocks that precede them, by kind.
         on_done: called once, after the last chunk or on abort.
     """
 
@@ -114,10 +116,10 @@ class Capture:
         znodes: dict[bytes, Stored],
         sessions: dict[int, Session],
         zxid: int,
-        classes: bytes,
+        tables: dict[int, bytes],
         on_done: Callable[[], None],
     ) -> None:
-        self._classes = classes
+        self._tables = tables
         self._zxid = zxid
         self._znodes = _Table(znodes, encode_record)
         self._sessions = _Table(sessions, lambda _, session: encode_session(session))
@@ -159,18 +161,14 @@ class Capture:
 
     def _walk(self) -> Generator[bytes, None, None]:
         yield _block(KIND_HEAD, [HEAD.pack(MAGIC, VERSION, self._zxid)])
-        if self._classes:
-            yield _block(KIND_CLASSES, [self._classes])
+        for kind, table in self._tables.items():
+            if table:
+                yield _block(kind, [table])
         yield from _blocks(KIND_SESSIONS, self._sessions.walk())
         yield from _blocks(KIND_RESULTS, self._results.walk(), self._results_head)
         yield from _blocks(KIND_ZNODES, self._znodes.walk())
         yield from self._znodes.release()
         yield _block(KIND_END, [END.pack(*self._counts)])
-
-
-def encode_classes(classes: dict[bytes, tuple[int, int]]) -> bytes:
-    """The table of active classes, for snapshots and digests."""
-    return b"".join([CLASS.pack(*classes[name], len(name)) + name for name in sorted(classes)])
 
 
 def _block(kind: int, records: list[bytes]) -> bytes:

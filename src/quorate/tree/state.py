@@ -19,10 +19,12 @@ Invariants (``check_state`` verifies them in tests):
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, NamedTuple
 
-from quorate.errors import InvariantBroken
+from quorate.errors import ClassMissing, InvariantBroken
+from quorate.objects.active import ActiveClass
 from quorate.objects.host import Host
+from quorate.objects.rests import Rests
 from quorate.objects.wire import pack_call
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.tree.acl import OPEN_ACL, READ_ONLY_ACL, InternedAcls
@@ -52,6 +54,13 @@ UNDELETABLE: Final = frozenset({ROOT, SYSTEM, CONFIG, QUOTA})
 """Znodes that always exist."""
 
 
+class Frozen(NamedTuple):
+    """Since when an object takes no calls; a withdrawn call renews ``zxid``."""
+
+    zxid: int
+    since_ms: int
+
+
 class State:
     """The replicated state.
 
@@ -61,7 +70,10 @@ class State:
         sessions: by id.
         containers: paths of containers, of unwritten paths of recipes, and of znodes with a TTL.
         objects: the replicated objects among the znodes.
-        classes: version and fingerprint of each active class, by name (``classes.py``).
+        classes: the active ones, by name (``classes.py``).
+        is_audited: whether one of them runs at feature level 2.
+        frozen: the objects whose copies are being compared (``audits.py``), oldest first.
+        rests: of the methods that have taken much time.
         replaced: paths of objects that this transaction created, deleted or set.
         host: this node's classes; not state.
         acls: one object for equal ACLs; a cache, not state.
@@ -84,13 +96,16 @@ class State:
         "digest_notes",
         "excesses",
         "exists_needs_read",
+        "frozen",
         "host",
+        "is_audited",
         "level",
         "needs_accounting",
         "objects",
         "quotas",
         "replaced",
         "replies",
+        "rests",
         "sessions",
         "time_ms",
         "znodes",
@@ -124,12 +139,20 @@ class State:
         self.sessions: dict[int, Session] = {}
         self.containers: dict[bytes, None] = {}
         self.objects: dict[bytes, ObjectZnode] = {}
-        self.classes: dict[bytes, tuple[int, int]] = {}
+        self.classes: dict[bytes, ActiveClass] = {}
+        self.is_audited = False
+        self.frozen: dict[bytes, Frozen] = {}
+        self.rests = Rests()
+        self.host.forget_objects()
         self.replaced: dict[bytes, None] = {}
-        self.digest_notes = Digest()
+        self.digest_notes = Digest(self.objects)
         self.replies = ReplyCache()
         self.quotas: Quotas | None = None
         self.needs_accounting = False
+
+    def note_classes(self) -> None:
+        """Call after ``classes`` has changed."""
+        self.is_audited = any(active.lineage for active in self.classes.values())
 
     def find(self, path: bytes) -> Znode | None:
         """The znode at ``path``, unpacked in place so that it can be modified."""
@@ -250,36 +273,53 @@ class State:
         return data
 
     def _replace_object(self, path: bytes, znode: ObjectZnode, data: bytes, date_ms: int) -> bytes:
+        active: ActiveClass = znode.instance.active
+        call = pack_call(b"", self.time_ms, date_ms, self.zxid)
         try:
-            new = znode.instance.replaced(data, pack_call(b"", self.time_ms, date_ms, self.zxid))
-        except MemoryError:
+            new = active.instance_type().of_data(active, path, data, call)
+        except (MemoryError, ClassMissing):
             raise
         except Exception:  # the class cannot decode it
             raise Refused(ErrorCode.BAD_ARGUMENTS) from None
+        base: bytes = new.history.base
+        self.host.replay_bytes += len(base)
         if self.quotas is not None:
-            self.quotas.replace(self, path, znode, new.pair[1])
+            self.quotas.replace(self, path, znode, base)
         self.touch(path, znode)
-        znode.instance, self.replaced[path] = new, None
-        return new.pair[1]
+        self.give_instance(path, znode, new)
+        return base
+
+    def give_instance(self, path: bytes, znode: ObjectZnode, instance: object) -> None:
+        """Replace an object's state; ``touch`` must have come first."""
+        znode.instance, self.replaced[path] = instance, None
+        for child in znode.children or ():  # their share of the digest depends on it
+            self.digest_notes.znodes.setdefault(child, self.folded_of(child))
+
+    def folded_of(self, path: bytes) -> int | bytes:
+        """What the digest holds for a znode without a note."""
+        znode = self.znodes[path]
+        return znode if isinstance(znode, bytes) else znode.folded
 
 
 class Transaction:
-    """Context shared by the writes of one run; only ``zxid`` changes.
+    """Context shared by the writes of one run; ``zxid`` and ``is_audited`` change.
 
     Attributes:
         session: the requesting session.
         zxid: the number this write gets if it succeeds.
         time_ms: the date in the log entry.
         watches: receives the watch events.
+        is_audited: the answer comes from users' code, so the digest does not cover it.
     """
 
-    __slots__ = ("session", "time_ms", "watches", "zxid")
+    __slots__ = ("is_audited", "session", "time_ms", "watches", "zxid")
 
     def __init__(self, session: Session, zxid: int, time_ms: int, watches: EventSink) -> None:
         self.session = session
         self.zxid = zxid
         self.time_ms = time_ms
         self.watches = watches
+        self.is_audited = False
 
 
 def count_child_change(parent: Znode, zxid: int) -> None:

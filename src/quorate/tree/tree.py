@@ -11,8 +11,8 @@ Invariants: the same calls of the writing methods in the same order give the sam
 every replica, whatever is watched or read and whether replies are built or not; nothing that a
 client sends raises out of ``apply_frames``; ``zxid`` grows by one for each write that succeeded,
 each session that opened and each that ended, each switch of a class and each retry that answered a
-parked call, and for nothing else. A read, and the reply of a
-refused write, carry the last applied zxid.
+parked call. With a class at feature level 2 it also grows for audits, and for every call and retry,
+whatever users' code makes of it. A read, and the reply of a refused write, carry the last zxid.
 
 Rejected: resolving writes at the leader and shipping idempotent transactions (ZAB). Deciding at
 apply, in log order, is simpler and lets raw frames travel.
@@ -24,7 +24,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from quorate.objects.host import Host
-from quorate.objects.instance import Instance
 from quorate.protocol.integers import header_at
 from quorate.protocol.zookeeper import (
     CONTAINER_OWNER,
@@ -35,15 +34,16 @@ from quorate.protocol.zookeeper import (
     EventType,
     OpCode,
 )
-from quorate.tree import classes, objects, reads
+from quorate.tree import audits, classes, object_tables, parked_calls, reads
 from quorate.tree.acl import OPEN_ACL, Acl, Identities
+from quorate.tree.audits import Audit
 from quorate.tree.classes import Switch
 from quorate.tree.quotas import Excess
 from quorate.tree.refused import Refused
 from quorate.tree.requests import HANDLERS, OBJECT_HANDLERS, apply_set_data
 from quorate.tree.restore import restore_state
 from quorate.tree.sessions import Owner, Session
-from quorate.tree.snapshot import Capture, encode_classes
+from quorate.tree.snapshot import KIND_AUDITED, KIND_CLASSES, Capture
 from quorate.tree.state import State, Transaction
 from quorate.tree.watching import NullWatches, Watches
 from quorate.tree.writes import end_session, remove
@@ -341,18 +341,18 @@ class Tree:
 
     # ---- replicated objects --------------------------------------------------------------------
 
-    def instance(self, path: bytes) -> Instance | None:
-        """The object at ``path`` as of the last whole transaction. Other threads may call this."""
-        return self.host.instances.get(path)
+    @property
+    def state(self) -> State:
+        """For the upkeep of objects, which only reads what is replicated."""
+        return self._state
 
     def class_version(self, name: bytes) -> int:
         """The version of a class that the cluster runs; 0: none."""
         return classes.active_version(self._state, name)
 
-    def why_not_switch(self, run: Switch) -> str:
-        """Why this switch would have no effect now; empty if it would succeed."""
-        converted = classes.convert_all(self._state, run, self.host.date_ms)
-        return converted if isinstance(converted, str) else ""
+    def audit(self, run: Audit, date_ms: int) -> None:
+        """Apply a step of an audit."""
+        audits.apply(self._state, self.watches, run, date_ms)
 
     def switch(self, run: Switch, epoch: int, date_ms: int) -> None:
         """Apply a switch of a class; raises ``ClassMissing`` if this node lacks its code."""
@@ -361,9 +361,7 @@ class Tree:
     def wake(self, path: bytes, date_ms: int) -> None:
         """Try the parked calls of an object again, because time has passed."""
         state = self._state
-        if path in state.objects and objects.wake(
-            state, self.watches, path, state.zxid + 1, date_ms
-        ):
+        if parked_calls.retry(state, self.watches, path, date_ms) or state.is_audited:
             state.zxid += 1
 
     def bind_classes(self) -> None:
@@ -384,7 +382,10 @@ class Tree:
             state.znodes,
             state.sessions,
             state.zxid,
-            encode_classes(state.classes),
+            {
+                KIND_CLASSES: object_tables.encode_level_1(state),
+                KIND_AUDITED: object_tables.encode_level_2(state),
+            },
             self._forget_capture,
         )
         return state.capture
@@ -442,4 +443,5 @@ class Tree:
         """
         state = self._state
         digest = state.digest_notes.fold(state.znodes, state.sessions, state.zxid)
-        return digest ^ hash_record(encode_classes(state.classes)) if state.classes else digest
+        table = object_tables.encode_level_1(state) + object_tables.encode_classes(state)
+        return digest ^ hash_record(table) if table else digest

@@ -21,9 +21,8 @@ from __future__ import annotations
 
 from hashlib import blake2b
 from struct import Struct
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
-from quorate.objects.instance import Instance
 from quorate.protocol.zookeeper import CONTAINER_OWNER, STAT
 from quorate.tree.acl import OPEN_ACL, Acl
 
@@ -95,15 +94,19 @@ class Znode:
 
 
 class ObjectZnode(Znode):
-    """A replicated object (``objects.py``). ``data`` is its base, which quotas count.
+    """A replicated object (``objects.py``). ``data`` has the size that quotas count.
 
+    ``instance`` is an ``Instance`` or a ``Level1Instance``, which only nodes with objects import.
     ``waiting`` indexes its parked calls, as they were at ``waiting_cversion``.
     """
 
     __slots__ = ("instance", "waiting", "waiting_cversion")
 
-    def __init__(self, instance: Instance, acl: Acl, zxid: int, time_ms: int) -> None:
-        super().__init__(instance.pair[1], acl, zxid, time_ms, OBJECT_OWNER)
+    def __init__(self, instance: Any, acl: Acl, zxid: int, time_ms: int) -> None:
+        data: bytes = instance.history.base
+        if instance.is_audited and instance.counted != len(data):
+            data = bytes(instance.counted)
+        super().__init__(data, acl, zxid, time_ms, OBJECT_OWNER)
         self.instance = instance
         self.waiting: dict[bytes, list[bytes]] = {}
         self.waiting_cversion: int | None = None
@@ -111,7 +114,8 @@ class ObjectZnode(Znode):
 
 def shown_data(znode: Znode) -> bytes | None:
     """The data as clients read it: for an object its present state, encoded on demand."""
-    return znode.instance.data() if isinstance(znode, ObjectZnode) else znode.data
+    data: bytes | None = znode.instance.data() if isinstance(znode, ObjectZnode) else znode.data
+    return data
 
 
 Stored: TypeAlias = Znode | bytes
@@ -241,6 +245,15 @@ def encode_record(path: bytes, znode: Stored) -> bytes:
             acl,
         )
     )
+
+
+def digest_share(path: bytes, znode: Znode, objects: dict[bytes, ObjectZnode]) -> int:
+    """A znode's part of the digest. Audits cover objects and their calls instead."""
+    if objects and znode.ephemeral_owner:
+        found = objects.get(path if znode.ephemeral_owner < 0 else path[: path.rfind(b"/")])
+        if found is not None and found.instance.is_audited:
+            return 0
+    return hash_record(encode_record(path, znode))
 
 
 def hash_record(record: bytes) -> int:

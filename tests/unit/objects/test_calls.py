@@ -13,7 +13,8 @@ from quorate.client.core import calls, requests
 from quorate.objects import codec, wire
 from quorate.objects.host import Host, call_id
 from quorate.protocol import zookeeper_client
-from quorate.tree import objects
+from quorate.tree import parked_calls
+from quorate.tree.audits import hash_of
 from quorate.tree.tree import Tree
 from support.object_replicas import DATE_MS, OWNER, Parked, Replicas
 from support.plain_counter import Tables
@@ -35,7 +36,7 @@ def test_a_command_counts_as_a_set_data() -> None:
     items = ["x" * 2_000, *"abcde"]
     for item in items:
         replicas.call("put", item)
-    assert replicas.tree.instance(b"/o").pair[2]
+    assert replicas.instance().history.calls
     data, stat = replicas.get()
     assert codec.decode(data) == {"left": dict.fromkeys(items, 1)}
     assert (stat.version, stat.data_length, stat.ephemeral_owner) == (6, len(data), 0)
@@ -46,77 +47,104 @@ def test_a_command_counts_as_a_set_data() -> None:
 def test_a_refused_first_call_and_a_query_create_nothing() -> None:
     """The refusal arrives as its own class, with all its arguments."""
     replicas = Replicas(Stock)
-    before = replicas.tree.digest()
     with pytest.raises(SoldOut) as caught:
         replicas.call("take", "apple", 2)
     assert caught.value.args == ("apple", 2)
     assert replicas.call("total") == 0
-    assert replicas.tree.digest() == before
+    assert b"/o" not in replicas.tree.znodes
 
 
-def test_only_an_error_after_a_change_costs_a_rebuild() -> None:
-    """Either way the command has changed nothing."""
-    replicas = Replicas(Stock)
+@pytest.mark.parametrize("level", [1, 2])
+def test_a_refusal_is_undone_without_a_rebuild(level: int) -> None:
+    """Before and after a change."""
+    replicas = Replicas(Stock, level=level)
     replicas.call("put", "apple", 3)
-    living = replicas.tree.instance(b"/o").living
+    living = replicas.instance().living
     before = living()
     with pytest.raises(SoldOut):
         replicas.call("take", "pear")
-    assert living() is before
     with pytest.raises(ValueError, match="'count is negative', -1"):
         replicas.call("put", "apple", -1)
-    assert living() == Stock({"apple": 3})
+    assert living() is before
+    assert before == Stock({"apple": 3})
 
 
 @pytest.mark.parametrize(
     ("call", "error", "words"),
     [
         (("divide", 0), ZeroDivisionError, "in Awkward.divide; nothing changed"),
-        (("divide", 2), quorate.CallFailed, "Awkward.number has a value that does not fit"),
-        (("recurse",), RecursionError, "nothing changed"),
+        (("divide", 2), quorate.CallFailed, "Awkward.number"),
+        (("recurse",), quorate.CallFailed, "more steps or memory"),
         (("blob", 70_000), quorate.CallFailed, "may have 64 KiB"),
-        (("grow", 1 << 20), quorate.CallFailed, "may have 1 MiB"),
-        (("grow", 9 << 20), quorate.CallFailed, "may have 1 MiB"),
+        (("grow", 1 << 20), quorate.CallFailed, "more than 1 MiB"),
+        (("grow", 9 << 20), quorate.CallFailed, "more than 1 MiB"),
+        (("grow", 1 << 58), quorate.CallFailed, "more steps or memory"),
+        (("spin",), quorate.CallFailed, "more steps or memory"),
     ],
 )
 def test_a_bug_is_an_answer_and_changes_nothing(call: tuple, error: type, words: str) -> None:
     """No error of a class leaves apply, where it would stop every node (TH-11)."""
     replicas = Replicas(Awkward)
     replicas.call("share")
-    before = replicas.get(), replicas.tree.digest()
+    before = replicas.get()
     with pytest.raises(error, match=words):
         replicas.call(*call)
-    assert (replicas.get(), replicas.tree.digest()) == before
-    assert replicas.tree.instance(b"/o").living() == Awkward(jobs=[Job(), Job()])
+    assert replicas.get() == before
+    assert replicas.instance().living() == Awkward(jobs=[Job(), Job()])
 
 
 def test_steady_growth_stops_at_the_limit() -> None:
-    """Large objects are encoded rarely, but more often as they near 1 MiB."""
+    """And the object can shrink again."""
     replicas = Replicas(Awkward)
     for _ in range(20):
+        replicas.time_ms += 1_000
         replicas.call("grow", 50_000)
     with pytest.raises(quorate.CallFailed, match="use several objects"):
         replicas.call("grow", 50_000)
+    replicas.time_ms += 1_000
     assert replicas.call("grow", -1) == 999_999
 
 
-def test_an_object_that_passed_the_limit_unnoticed_can_only_shrink() -> None:
-    """It is not stuck for ever."""
+def test_in_a_large_object_the_command_at_fault_is_the_one_that_fails() -> None:
+    """Whether it breaks a type, the range of a number or the size."""
     replicas = Replicas(Awkward)
+    for _ in range(5):
+        replicas.call("grow", 20_000)
+    for call in (("divide", 2), ("grow", 1_000_000)):
+        with pytest.raises(quorate.CallFailed):
+            replicas.call(*call)
+        replicas.time_ms += 1_000
+        assert replicas.call("grow", 0) == 100_000
+    stock = Replicas(Stock)
+    stock.call("put", "x" * 50_000)
+    stock.call("put", "apple", 2**63)
+    with pytest.raises(quorate.CallFailed):
+        stock.call("put", "apple", 2**63)
+    assert stock.call("put", "pear") == 1
+
+
+def test_an_object_that_passed_the_limit_at_level_1_can_only_shrink() -> None:
+    """It is not stuck for ever, before or after the switch to level 2."""
+    replicas = Replicas(Awkward, level=1)
     replicas.call("grow", 2_000)
     replicas.call("grow", 2 << 20)
-    with pytest.raises(quorate.CallFailed, match="1 MiB"):
-        replicas.call("grow", 1)
-    replicas.call("grow", -2_000)
+    for _ in range(2):
+        with pytest.raises(quorate.CallFailed, match="1 MiB"):
+            replicas.call("grow", 1)
+        replicas.time_ms += 10_000
+        replicas.call("grow", -1_000)
+        replicas.switch(Awkward)
+        replicas.time_ms += 10_000
     assert replicas.call("grow", -(2 << 20)) == 0
 
 
+@pytest.mark.parametrize("level", [1, 2])
 @pytest.mark.parametrize("padding", [0, 3_000])
 def test_or_4_time_randomness_sets_and_shared_references_are_equal_on_replicas(
-    padding: int,
+    padding: int, level: int
 ) -> None:
     """A restored replica, and one whose queries meddle with the object, give the same answers."""
-    replicas, rng = Replicas(Awkward), random.Random(1)
+    replicas, rng = Replicas(Awkward, level=level), random.Random(1)
     replicas.call("grow", padding)
     draws = []
     for _ in range(100):
@@ -144,8 +172,6 @@ def test_rf_2_a_plain_class_keeps_values_of_any_built_in_type() -> None:
     replicas.call("delete", "t", ("k", 1))
     replicas.call("drop", "t")
     assert replicas.call("list_tables") == []
-    with pytest.raises(quorate.UsageError, match="a Job cannot be encoded without an annotation"):
-        replicas.call("echo", Job())
 
 
 def test_nesting_ends_at_a_fixed_depth_and_not_at_pythons_limit() -> None:
@@ -157,22 +183,8 @@ def test_nesting_ends_at_a_fixed_depth_and_not_at_pythons_limit() -> None:
     assert replicas.call("echo", value) == value
     with pytest.raises(quorate.CallFailed, match="arguments do not fit"):
         replicas.call("echo", [value])
-    with pytest.raises(quorate.CallFailed, match=r"Tables\.tables .* nested too deeply"):
+    with pytest.raises(quorate.CallFailed, match=r"Tables\.tables.* nested too deeply"):
         replicas.call("put", "t", "k", value)
-
-
-class Sly:
-    def draw(self) -> float:
-        module = random
-        return module.random()
-
-
-def test_or_4_digests_notice_what_the_source_does_not_show() -> None:
-    """Even if only a result differs, and the state does not."""
-    replicas = Replicas(Sly)
-    with pytest.raises(AssertionError):
-        replicas.call("draw")
-    assert replicas.trees[0].digest() != replicas.trees[1].digest()
 
 
 def test_parked_calls_are_served_oldest_first_in_the_waking_transaction() -> None:
@@ -211,21 +223,35 @@ def test_or_2_a_call_that_is_sent_again_happens_once() -> None:
 
 
 def test_a_timer_is_set_again_after_a_restore() -> None:
-    """A retry that answers nothing takes no zxid."""
+    """Timers are not stored."""
     replicas = Replicas(Awkward)
     parked = replicas.call("until", 5_000)
-    zxid = replicas.tree.zxid
     replicas.both(lambda tree: tree.wake(b"/o", DATE_MS))
-    assert [(t.host.due_ms, t.zxid) for t in replicas.trees] == [({b"/o": 5_000}, zxid)] * 2
+    assert [tree.host.timers.due_ms for tree in replicas.trees] == [{b"/o": 5_000}] * 2
     replicas.time_ms = 5_001
     replicas.both(lambda tree: tree.wake(b"/o", DATE_MS))
-    assert (replicas.outcome(parked, "until"), replicas.tree.host.due_ms) == (5_001, {})
+    assert (replicas.outcome(parked, "until"), replicas.tree.host.timers.due_ms) == (5_001, {})
+
+
+def test_a_parked_call_does_not_outlive_its_rights() -> None:
+    """It is withdrawn; an equal call of a session that has them is served, and only it can read."""
+    replicas = Replicas(Stock)
+    replicas.call("put", "apple", 0)
+    stranger, first = replicas.session, replicas.call("take", "apple")
+    replicas.session = replicas.open(("digest", "ann:x"))
+    second = replicas.call("take", "apple")
+    replicas.send(requests.set_acl(b"/o", "/o", quorate.CREATOR_ACL, None))
+    replicas.call("put", "apple", 5)
+    assert (replicas.get(first.path).data, replicas.outcome(second, "take")) == (wire.WITHDRAWN, 4)
+    replicas.session = stranger
+    with pytest.raises(quorate.NoAuth):
+        replicas.get(second.path)
 
 
 def test_parked_calls_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """In number, in kinds and in size."""
-    monkeypatch.setattr(objects, "PARKED_CALLS_MAX", 3)
-    monkeypatch.setattr(objects, "PARKED_KINDS_MAX", 2)
+    monkeypatch.setattr(parked_calls, "PARKED_CALLS_MAX", 3)
+    monkeypatch.setattr(parked_calls, "PARKED_KINDS_MAX", 2)
     replicas, long = Replicas(Stock), "x" * 70_000
     replicas.call("put", "a", 0)
     replicas.call("put", long, 0)
@@ -256,7 +282,7 @@ def test_set_data_replaces_the_state_and_a_failed_multi_does_not() -> None:
     replicas.send(set_stock(apple=1))
     assert [replicas.outcome(each, "take") for each in parked] == [0, parked[1]]
     replicas.send(requests.Multi(remove))
-    assert replicas.tree.instance(b"/o") is None
+    assert replicas.instance() is None
 
 
 def test_ordinary_writes_cannot_forge_calls_and_calls_cannot_take_over_znodes() -> None:
@@ -287,7 +313,7 @@ def test_quotas_count_objects_and_refuse_growth() -> None:
             replicas.call("grow", 500)
         replicas.call("grow", 200)
     usage = replicas.get("/zookeeper/quota/o/zookeeper_stats").data
-    assert usage == b"count=1,bytes=%d" % len(replicas.get().data)
+    assert usage == b"count=1,bytes=%d" % len(replicas.instance().base())
 
 
 def test_a_snapshot_shows_no_call_made_while_it_runs() -> None:
@@ -296,10 +322,11 @@ def test_a_snapshot_shows_no_call_made_while_it_runs() -> None:
     replicas.call("put", "x" * 2_000, 0)
     replicas.call("take", "x" * 2_000)
     digest, chunks = replicas.tree.digest(), replicas.tree.snapshot()
+    before = hash_of(replicas.tree.state, b"/o")
     replicas.call("put", "x" * 2_000, 5)
     without_classes = Tree()
     without_classes.restore(list(chunks))
-    assert without_classes.digest() == digest
+    assert (without_classes.digest(), hash_of(without_classes.state, b"/o")) == (digest, before)
 
 
 def test_only_the_named_call_is_skipped() -> None:

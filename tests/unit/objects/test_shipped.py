@@ -7,8 +7,9 @@ import pytest
 
 from quorate import NotYet
 from quorate.objects import wire
+from quorate.objects.active import running
 from quorate.objects.classes import register
-from quorate.objects.instance import Instance, pack_call
+from quorate.objects.instance import Instance
 from quorate.objects.shipped import (
     Conflict,
     Counter,
@@ -39,14 +40,14 @@ class Timed:
 
     def __init__(self, cls):
         self.kind = register(cls)
-        self.instance, self.now_ms = Instance.new(self.kind), 0
+        self.instance, self.now_ms = Instance.new(running(self.kind), b"/o", wire.NO_CALL), 0
 
     def __getattr__(self, name):
         method = self.kind.interface.methods[name]
         run = self.instance.query if method.is_query else self.instance.command
 
         def call(*arguments, **named):
-            answer = run(pack_call(method.encode(arguments, named), 2**41 + self.now_ms, 0, 0))
+            answer = run(wire.pack_call(method.encode(arguments, named), 2**41 + self.now_ms, 0, 0))
             is_parked = answer[:1] == wire.PARKED
             return f"waits {self.instance.retry_ms or 'on'}" if is_parked else method.read(answer)
 
@@ -183,9 +184,9 @@ def test_a_full_object_fits_and_can_be_emptied(cls, fill, use):
 
 @pytest.mark.parametrize("cls", FINGERPRINTS)
 def test_a_shipped_class_is_short_and_unchanged(cls):
-    """Clusters store the fingerprint: to change a class, add a version."""
+    """Data of feature level 1 needs exactly this code."""
     assert len(inspect.getsourcelines(inspect.getmodule(cls))[0]) < 100
-    assert register(cls).fingerprint == FINGERPRINTS[cls]
+    assert register(cls).level1.fingerprint == FINGERPRINTS[cls]
 
 
 def test_without_a_cluster_a_call_that_would_wait_raises_not_yet():

@@ -20,7 +20,8 @@ from quorate.node.recording.image import Fields, ImageError, ImageWriter, consta
 from quorate.node.recording.recorded_server import RecordedServer
 from quorate.node.recording.tape import ANSWER, FOLD, Tape
 from quorate.objects.host import REPORTS_MAX, Host
-from quorate.objects.instance import Copy, Instance
+from quorate.objects.instance import Instance
+from quorate.objects.running import Copy
 from quorate.protocol.connection import ClientConnection
 from quorate.protocol.four_letter import View
 from quorate.protocol.listings import Listings

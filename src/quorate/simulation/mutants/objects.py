@@ -15,7 +15,8 @@ from quorate.client.core import calls, requests
 from quorate.errors import NotYet
 from quorate.objects.classes import ObjectClass
 from quorate.objects.host import Host
-from quorate.objects.instance import Copy, Instance
+from quorate.objects.instance import Instance
+from quorate.objects.running import Copy
 from quorate.objects.wire import PARKED, WITHDRAWN, pack_call, unpack_call
 from quorate.service.object_upkeep import ObjectUpkeep
 from quorate.simulation.mutants.mutant import Group, Patches

@@ -1,0 +1,294 @@
+"""When the leader switches a replicated class to other code.
+
+A node with classes sends its *offers* to all members twice a second:
+
+    notice   ~3 | offers           offer   ~name's hash | ~version | ~fingerprint | ~conversion
+
+All numbers have 64 bits and are negative, so other releases ignore them (``timekeeper.py``).
+Version 0 asks to retire the class, ``NEWEST`` and ``RUNNING`` are for feature level 2, and the
+others for level 1. This is soft state: stale offers can only stop a node that lacks the code, never
+make it apply an entry differently.
+
+Invariant: a switch is proposed only after every member with data has offered the same code, and
+after that code has converted every object here, so that a faulty conversion stays out of the log.
+"""
+
+from __future__ import annotations
+
+from struct import Struct
+from typing import Any, Final, TypeAlias
+
+from quorate.errors import ClassMissing, RemoteProtocolError
+from quorate.objects.active import ActiveClass
+from quorate.objects.running import Unusable
+from quorate.objects.wire import pack_call
+from quorate.replication.log_state import LEVEL_WITH_AUDITS
+from quorate.tree import classes
+from quorate.tree.classes import Switch
+from quorate.tree.objects import UPGRADE
+from quorate.tree.state import State
+from quorate.tree.znode import hash_record
+
+OFFER_EVERY_MS: Final = 500
+FRESH_MS: Final = 3_000
+RETRY_MS: Final = 1_000
+CONVERT_EVERY_MS: Final = 5_000
+TRIAL_STEPS: Final = 100_000
+"""What a trial does in one tick: about 10 ms."""
+
+NEWEST: Final = 1 << 40
+"""Offers the code that the node was given."""
+RUNNING: Final = NEWEST + 1
+"""Offers to go on at level 2 with the code that the class runs at level 1."""
+
+OFFERS: Final = (~3).to_bytes(8, signed=True)
+_OFFER: Final = Struct(">qqqq")
+
+_Offers: TypeAlias = dict[tuple[int, int], tuple[int, int]]
+
+
+def _key(name: bytes, version: int) -> tuple[int, int]:
+    return hash_record(name) >> 1, version
+
+
+class Trial:
+    """Tries new code on a copy of every object, a slice at a time.
+
+    Attributes:
+        reason: why the last slice failed; else empty. The next one tries that object again.
+    """
+
+    def __init__(self, state: State, run: Switch, kind: Any) -> None:
+        self.run = run
+        self.reason = ""
+        self._state = state
+        self._new = ActiveClass(run.name)
+        since = pack_call(b"", state.time_ms, state.host.date_ms, state.zxid)
+        classes.take_over(self._new, run, since)
+        self._new.kind = kind
+        self._paths = list(state.objects)
+
+    def advance(self) -> bool:
+        """Try the next slice; return whether all objects have passed."""
+        state, steps = self._state, 0
+        self.reason = ""
+        while self._paths and steps < TRIAL_STEPS:
+            path = self._paths[-1]
+            znode = state.objects.get(path)
+            steps += 2
+            if znode is not None and znode.instance.name == self.run.name:
+                state.host.running = ("upgrade", self.run.name, path, UPGRADE)
+                try:
+                    new = znode.instance.converted(self._new)
+                except Unusable as error:
+                    self.reason = f"{path.decode()} cannot be converted: {error}"[:500]
+                    return False
+                finally:
+                    state.host.running = None
+                steps += 300 + new.making_steps + new.counted // 2
+            self._paths.pop()
+        return not self._paths
+
+
+class ClassSwitches:
+    """One node's offers, those that it has heard, and the switches that follow from them.
+
+    Args:
+        node_id: this node.
+        state: with the active classes.
+        retired: names of the classes to retire.
+    """
+
+    def __init__(self, node_id: int, state: State, retired: tuple[str, ...]) -> None:
+        self._node_id = node_id
+        self._state = state
+        self._retired = tuple([name.encode() for name in retired])
+        self._heard: dict[int, tuple[int, _Offers]] = {}
+        self._offer_due_ms = self._check_due_ms = self._epoch = self._level = 0
+        self._retry_ms: dict[bytes, int] = {}
+        self._trials: dict[bytes, Trial] = {}
+        self._held_back: dict[bytes, str] = {}
+
+    # ---- offers --------------------------------------------------------------------------------
+
+    def _own(self) -> _Offers:
+        offers: _Offers = {}
+        for name, kind in self._state.host.classes.items():
+            if name in self._retired:
+                offers[_key(name, 0)] = (0, 0)
+                continue
+            offers[_key(name, NEWEST)] = (kind.fingerprint, 0)
+            if self._level < LEVEL_WITH_AUDITS:
+                for old in [each.level1 for each in kind.versions()]:
+                    if old is not None:
+                        offers[_key(name, old.version)] = (old.fingerprint, old.conversion)
+        for name, active in self._state.classes.items():
+            if not active.lineage:
+                offers[_key(name, RUNNING)] = (active.kind.fingerprint, 0)
+        return offers
+
+    def take_notice(self, now_ms: int) -> bytes:
+        """The notice for all members; empty if none is due."""
+        if now_ms < self._offer_due_ms:
+            return b""
+        self._offer_due_ms = now_ms + OFFER_EVERY_MS
+        offers = [_OFFER.pack(~a, ~b, ~c, ~d) for (a, b), (c, d) in self._own().items()]
+        return OFFERS + b"".join(offers)
+
+    def receive(self, peer: int, notice: bytes, now_ms: int) -> None:
+        """Note a member's offers.
+
+        Raises:
+            RemoteProtocolError: malformed; nothing happened.
+        """
+        if (len(notice) - len(OFFERS)) % _OFFER.size:
+            raise RemoteProtocolError(f"a notice of {len(notice)} bytes is not a list of classes")
+        offers = {(~a, ~b): (~c, ~d) for a, b, c, d in _OFFER.iter_unpack(notice[len(OFFERS) :])}
+        self._heard[peer] = (now_ms, offers)
+        self._check_due_ms = 0
+
+    def forget(self, peer: int) -> None:
+        """Discard a peer's offers when its link opens or closes: its code may change."""
+        self._heard.pop(peer, None)
+        self._offer_due_ms = 0
+
+    def lacking(self, run: Switch, members: list[int], now_ms: int) -> list[int]:
+        """The members that have not recently offered this code."""
+        if run.lineage:
+            key, conversion = _key(run.name, RUNNING if run.previous == run.version else NEWEST), 0
+        else:
+            key, conversion = _key(run.name, run.version), run.conversion
+        having = [
+            node
+            for node, (at_ms, offers) in self._heard.items()
+            if now_ms - at_ms <= FRESH_MS
+            and key in offers
+            and offers[key][0] == run.fingerprint
+            and conversion in (0, offers[key][1])
+        ]
+        return [node for node in members if node != self._node_id and node not in having]
+
+    def is_imminent(self) -> bool:
+        """Whether a class runs other code than this node's, and nothing is known to keep it so."""
+        for name, kind in self._state.host.classes.items():
+            active, key = self._state.classes.get(name), _key(name, NEWEST)
+            if active is None or not active.lineage or active.fingerprint == kind.fingerprint:
+                continue
+            offers = [each.get(key) for _, each in self._heard.values()]
+            if not self._held_back.get(name) and all(o == (kind.fingerprint, 0) for o in offers):
+                return name not in self._retired
+        return False
+
+    # ---- proposals -----------------------------------------------------------------------------
+
+    def proposals(self, members: list[int], epoch: int, level: int, now_ms: int) -> list[Switch]:
+        """The runs to submit now; ``epoch`` is 0 unless this node may propose."""
+        is_new = (epoch, level) != (self._epoch, self._level)
+        if is_new:
+            self._epoch, self._level = epoch, level
+            self._trials, self._retry_ms, self._held_back = {}, {}, {}
+        elif now_ms < self._check_due_ms:
+            return []
+        self._check_due_ms = now_ms + OFFER_EVERY_MS
+        names = dict.fromkeys([*self._state.host.classes, *self._state.classes])
+        return [run for name in names for run in self._switches(name, members, now_ms)]
+
+    def _kind(self, name: bytes) -> Any:
+        """The code that a class should run at level 2; None if it does."""
+        active, kind = self._state.classes.get(name), self._state.host.classes.get(name)
+        if active is not None and not active.lineage:
+            return active.kind
+        return None if active is not None and kind is active.kind else kind
+
+    def _candidates(self, name: bytes) -> list[Switch]:
+        """What this node could switch a class to, best first."""
+        state, epoch = self._state, self._epoch
+        active = classes.active_version(state, name)
+        if name in self._retired:
+            return [Switch(epoch, active, 0, 0, 0, name)] if active else []
+        if self._level >= LEVEL_WITH_AUDITS:
+            kind, trial = self._kind(name), self._trials.get(name)
+            if kind is None:
+                return []
+            is_same = trial is not None and trial.run[1:4:2] == (active, kind.fingerprint)
+            return [trial.run if trial and is_same else classes.switch_to(state, kind, epoch)]
+        offered = state.host.classes.get(name)
+        return [
+            Switch(epoch, active, old.version, old.fingerprint, active and old.conversion, name)
+            for old in [each.level1 for each in (offered.versions() if offered else [])]
+            if old is not None and (not active or (old.previous and old.previous.version == active))
+        ]
+
+    def _switches(self, name: bytes, members: list[int], now_ms: int) -> list[Switch]:
+        host = self._state.host
+        host.waiting_for[name] = ""
+        candidates = self._candidates(name)
+        if not candidates:
+            self._trials.pop(name, None)
+            self._held_back.pop(name, None)
+            if self._level and self._level < LEVEL_WITH_AUDITS and self._needs_level_2(name):
+                host.waiting_for[name] = "this code waits until all members run this release"
+        for run in candidates:
+            change = f"version {run.version}" if run.version else "retiring"
+            if lacking := self.lacking(run, members, now_ms):
+                nodes = ", ".join([f"node {node}" for node in lacking])
+                why = "down, or started with other classes or code"
+                host.waiting_for[name] = f"{change} waits for {nodes}: {why}"
+                self._trials.pop(name, None)
+                continue
+            if not self._epoch:
+                host.waiting_for[name] = f"{change} waits for the leader; see its log"
+                break
+            if now_ms >= self._retry_ms.get(name, 0) and self._passes(run, now_ms):
+                self._retry_ms[name] = now_ms + RETRY_MS
+                host.waiting_for[name] = ""
+                return [run]
+            reason = self._held_back.get(name)
+            host.waiting_for[name] = f"{change} is held back: {reason}" if reason else ""
+            break
+        return []
+
+    def _needs_level_2(self, name: bytes) -> bool:
+        kind, active = self._state.host.classes.get(name), self._state.classes.get(name)
+        return name not in self._retired and (active is None or kind not in (None, active.kind))
+
+    def _passes(self, run: Switch, now_ms: int) -> bool:
+        """Go on with the trial of a switch; return whether it is over and has succeeded."""
+        state, name = self._state, run.name
+        if not run.lineage:
+            converted = classes.convert_all(state, run, state.host.date_ms)
+            reason = converted if isinstance(converted, str) else ""
+            is_done = not reason
+        else:
+            self._check_due_ms = 0
+            if self._is_converting(name):  # the next code may lack the conversion that is due
+                return False
+            if name not in self._trials or self._trials[name].run != run:
+                self._trials[name] = Trial(state, run, self._kind(name))
+            try:
+                is_done, reason = self._trials[name].advance(), self._trials[name].reason
+            except ClassMissing as error:
+                is_done, reason = False, str(error)
+        self._held_back[name] = reason
+        if reason:
+            self._retry_ms[name] = now_ms + CONVERT_EVERY_MS
+        return is_done
+
+    def _is_converting(self, name: bytes) -> bool:
+        active = self._state.classes.get(name)
+        can_convert = all(each.kind is not None for each in self._state.classes.values())
+        return active is not None and can_convert and bool(self._state.host.outdated)
+
+    def status(self) -> list[dict[str, Any]]:
+        """Each class of this node: the cluster's version, its own, and what holds a switch back."""
+        state = self._state
+        return [
+            {
+                "name": name.decode(),
+                "version": classes.active_version(state, name),
+                "versions_here": sorted([each.version for each in kind.versions()]),
+                "runs_given_code": name in state.classes and state.classes[name].kind is kind,
+                "waiting": state.host.waiting_for.get(name, ""),
+            }
+            for name, kind in state.host.classes.items()
+        ]

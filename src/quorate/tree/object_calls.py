@@ -1,0 +1,267 @@
+"""Commands and queries of replicated objects; the frames are described in ``objects/wire.py``.
+
+A command that returns counts as a setData, and the first one as a create.
+"""
+
+from __future__ import annotations
+
+from struct import error as struct_error
+from typing import Any, Final
+
+from quorate.errors import ClassMissing, RemoteProtocolError
+from quorate.objects.active import ActiveClass
+from quorate.objects.rests import FREE_STEPS
+from quorate.objects.running import Unusable
+from quorate.objects.wire import (
+    DESCRIBE,
+    FORGET,
+    INACTIVE,
+    LATER,
+    PARKED,
+    REQUEST_HEAD,
+    RESULT,
+    UNSURE,
+    WITHDRAW,
+    failed,
+    pack_call,
+)
+from quorate.protocol.jute import INT, Reader
+from quorate.protocol.zookeeper import ErrorCode, Permission, encode_reply
+from quorate.tree.acl import OPEN_ACL, Acl, read_acl, resolve_acl
+from quorate.tree.objects import (
+    SEED_SHIFT,
+    add_child,
+    bring_up_to_date,
+    changed,
+    counted_data,
+    current,
+    is_over_quota,
+    method_key,
+    note_call,
+    publish,
+    run,
+)
+from quorate.tree.parked_calls import park, wake, why_not_parked, withdraw
+from quorate.tree.paths import is_valid_path, parent_of
+from quorate.tree.refused import Refused
+from quorate.tree.sessions import Session
+from quorate.tree.state import SYSTEM, State, Transaction
+from quorate.tree.writes import require
+from quorate.tree.znode import ObjectZnode, Stored, Znode
+
+_READ: Final = int(Permission.READ)
+_WRITE: Final = int(Permission.WRITE)
+
+FROZEN_PATIENCE_MS: Final = 3_000
+"""For this long the callers of a frozen object are asked to try again; then their calls fail."""
+
+_RESTING: Final = LATER + b"the method has taken too much of the nodes' time, and rests"
+_REPAIRING: Final = LATER + b"the object is being repaired"
+
+
+def _parse(frames: bytes, at: int, stop: int) -> tuple[bytes, int, bytes, bytes, bytes]:
+    """``path, token, class, ACL, asked`` of the body at ``at``."""
+    try:
+        (path_size,) = INT.unpack_from(frames, at)
+        head_at = at + 4 + path_size
+        token, name_size, acl_size = REQUEST_HEAD.unpack_from(frames, head_at)
+    except struct_error:
+        raise Refused(ErrorCode.MARSHALLING_ERROR) from None
+    name_at = head_at + REQUEST_HEAD.size
+    acl_at = name_at + name_size
+    asked_at = acl_at + acl_size
+    if path_size < 0 or asked_at > stop:
+        raise Refused(ErrorCode.MARSHALLING_ERROR)
+    path, name = frames[at + 4 : head_at], frames[name_at:acl_at]
+    return path, token, name, frames[acl_at:asked_at], frames[asked_at:stop]
+
+
+def apply_call(
+    state: State, txn: Transaction, frames: bytes, at: int, stop: int, xid: int, with_reply: bool
+) -> bytes:
+    """``path, token, class, ACL, asked -> answer``."""
+    path, token, name, acl, asked = _parse(frames, at + 12, stop)
+    if state.is_audited:  # so that sessions and fences never depend on users' code
+        state.zxid, txn.is_audited = txn.zxid, True
+    if asked in (WITHDRAW, FORGET):
+        answer = withdraw(state, txn, path, token, asked == FORGET)
+    else:
+        answer = _call(state, txn, path, token, name, acl, asked)
+        if answer[:1] not in (RESULT, PARKED):
+            txn.zxid = state.zxid
+    return encode_reply(xid, txn.zxid, 0, answer) if with_reply else b""
+
+
+def _call(
+    state: State, txn: Transaction, path: bytes, token: int, name: bytes, acl: bytes, asked: bytes
+) -> bytes:
+    znode, parent = state.znodes.get(path), None
+    active = state.classes.get(name)
+    if active is None:
+        return INACTIVE
+    if isinstance(znode, ObjectZnode) and znode.instance.name == name:
+        require(znode.acl, _WRITE, txn.session)
+    elif znode is not None:
+        return _mismatch(znode, _WRITE, txn.session)
+    else:
+        parent = _parent_of_new(state, txn.session, path)
+    if state.frozen and path in state.frozen:
+        return _frozen_answer(state, path, state.time_ms)
+    if state.rests.until_us and state.rests.left_ms(method_key(name, asked), state.time_ms):
+        return _RESTING
+    call = pack_call(asked, state.time_ms, txn.time_ms, txn.zxid << SEED_SHIFT)
+    if active.lineage:
+        note_call(state, path, txn.zxid)
+    if not isinstance(znode, ObjectZnode):
+        znode = ObjectZnode(_new(active, path, call), _acl(state, txn, acl), txn.zxid, txn.time_ms)
+        if state.quotas is not None:
+            state.quotas.admit(path, znode.data)
+    answer = _command(state, txn, path, znode, token, asked, call, parent)
+    if state.host.doubts and path in state.host.doubts and answer[:1] != PARKED:
+        return UNSURE + b"this node's copy of the object is being repaired"
+    return answer
+
+
+def _command(
+    state: State,
+    txn: Transaction,
+    path: bytes,
+    znode: ObjectZnode,
+    token: int,
+    asked: bytes,
+    call: bytes,
+    parent: Znode | None,
+) -> bytes:
+    """Run or park a command. With ``parent`` the object is new; a refusal does not create it."""
+    if parent is None:
+        state.touch(path, znode)
+        if znode.instance.is_outdated:
+            try:
+                bring_up_to_date(state, txn.watches, path, znode, txn.zxid, txn.time_ms)
+            except Unusable as error:
+                return _unconvertible(error)
+    answer = run(state, path, znode, call, txn.session.session_id, token, 0)
+    instance = znode.instance
+    steps: int = instance.steps
+    if steps > FREE_STEPS:
+        state.rests.charge(method_key(instance.name, asked), steps, state.time_ms)
+    is_parked = answer == PARKED
+    if is_parked:
+        reason = why_not_parked(state, txn.session, path, znode, token, asked)
+        if reason:
+            return failed(reason)
+    elif answer[:1] != RESULT:
+        if is_over_quota(znode):
+            raise Refused(ErrorCode.QUOTA_EXCEEDED)
+        return answer
+    if parent is not None:
+        add_child(state, txn, path, znode, parent)
+        publish(state)
+    if is_parked:
+        return PARKED + park(state, txn, path, znode, token, asked)
+    data = counted_data(state, path, znode, parent is not None)
+    changed(state, txn.watches, path, znode, data, txn.zxid, txn.time_ms)
+    if znode.children and (not instance.is_audited or instance.has_changed):
+        wake(
+            state, txn.watches, path, txn.zxid, txn.time_ms, steps, method_key(instance.name, asked)
+        )
+    return answer
+
+
+def ask(state: State, session: Session, frame: bytes, at: int) -> bytes:
+    """Answer a query. An object that does not exist yet answers like a new one."""
+    path, _, name, _, asked = _parse(frame, at, len(frame))
+    host, znode = state.host, state.znodes.get(path)
+    if asked == DESCRIBE and not name:
+        if not isinstance(znode, ObjectZnode):
+            return failed("not an object")
+        require(znode.acl, _READ, session)
+        own_name: bytes = znode.instance.name
+        return RESULT + own_name
+    if name not in state.classes:
+        if name in host.classes:
+            return INACTIVE + host.waiting_for.get(name, "").encode()
+        known = b", ".join(sorted(host.classes)).decode() or "none"
+        return failed(f"the node does not have this class (it has: {known}); add it to --objects")
+    active = state.classes[name]
+    if active.kind is None:
+        return LATER + active.why_missing().encode()
+    if asked == DESCRIBE:
+        methods = active.kind.interface.methods
+        return RESULT + " ".join([key for key in methods if methods[key].is_query]).encode()
+    if znode is None:
+        if not is_valid_path(path):
+            raise Refused(ErrorCode.BAD_ARGUMENTS)
+    elif not isinstance(znode, ObjectZnode) or znode.instance.name != name:
+        return _mismatch(znode, _READ, session)
+    else:
+        require(znode.acl, _READ, session)
+    time_ms, method = max(state.time_ms, host.time_ms), method_key(name, asked)
+    if path in state.frozen:
+        return _frozen_answer(state, path, time_ms)
+    if path in host.doubts:
+        return _REPAIRING
+    if host.query_rests.left_ms(method, time_ms):
+        return _RESTING
+    call = pack_call(asked, time_ms, host.date_ms, state.zxid)
+    try:
+        instance = current(state, path, znode) if znode is not None else _new(active, path, call)
+    except Unusable as error:
+        return _unconvertible(error)
+    answer = host.query(instance, path, call)
+    host.query_rests.charge(method, instance.steps, time_ms)
+    return answer
+
+
+def _frozen_answer(state: State, path: bytes, time_ms: int) -> bytes:
+    if time_ms - state.frozen[path].since_ms <= FROZEN_PATIENCE_MS:
+        return _REPAIRING
+    return failed(
+        "the object is frozen: its copies differ, and no majority agrees. Set or delete it "
+        "(docs/objects.md#when-copies-differ)"
+    )
+
+
+def _unconvertible(error: Unusable) -> bytes:
+    return failed(
+        f"the object cannot be converted to the cluster's code: {error}. It is unchanged; correct "
+        "the class or go back to the earlier one"
+    )
+
+
+def _mismatch(znode: Stored, permission: int, session: Session) -> bytes:
+    if isinstance(znode, Znode):
+        require(znode.acl, permission, session)
+    if isinstance(znode, ObjectZnode):
+        return failed(f"the object at this path is a {znode.instance.name.decode()}")
+    return failed("the znode at this path is not an object; delete it, or use another path")
+
+
+def _new(active: ActiveClass, path: bytes, call: bytes) -> Any:
+    try:
+        return active.instance_type().new(active, path, call)
+    except (MemoryError, ClassMissing):
+        raise
+    except Exception:  # it worked at registration, but may depend on the time or the seed
+        raise Refused(ErrorCode.BAD_ARGUMENTS) from None
+
+
+def _parent_of_new(state: State, session: Session, path: bytes) -> Znode:
+    if not is_valid_path(path) or path.startswith(SYSTEM + b"/"):
+        raise Refused(ErrorCode.BAD_ARGUMENTS)
+    parent = state.find(parent_of(path))
+    if parent is None:
+        raise Refused(ErrorCode.NO_NODE)
+    require(parent.acl, int(Permission.CREATE), session)
+    if parent.ephemeral_owner > 0 or isinstance(parent, ObjectZnode):
+        raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
+    return parent
+
+
+def _acl(state: State, txn: Transaction, encoded: bytes) -> Acl:
+    if not encoded:
+        return OPEN_ACL
+    try:
+        return resolve_acl(read_acl(Reader(encoded)), txn.session.identities, state.acls)
+    except RemoteProtocolError:
+        raise Refused(ErrorCode.MARSHALLING_ERROR) from None

@@ -1,0 +1,221 @@
+"""Commands that wait for their object to change.
+
+A parked call is an ephemeral child of its object, so it is part of snapshots and ends with its
+session. Its data is PARKED and the call, and later the answer.
+
+Invariants:
+    * a parked call is answered in the transaction of the change that lets it succeed, oldest first
+    * ``ObjectZnode.waiting`` follows from the children; ``waiting_calls`` alone builds it
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.objects.running import Unusable
+from quorate.objects.wire import (
+    OUT_OF_STEPS,
+    PARKED,
+    PARKED_BYTES_MAX,
+    PARKED_CALLS_MAX,
+    PARKED_KINDS_MAX,
+    RESULT,
+    WITHDRAWN,
+    failed,
+    pack_call,
+)
+from quorate.protocol.zookeeper import ErrorCode, Permission
+from quorate.tree.objects import (
+    SEED_SHIFT,
+    add_child,
+    bring_up_to_date,
+    changed,
+    counted_data,
+    is_over_quota,
+    method_key,
+    note_call,
+    run,
+)
+from quorate.tree.refused import Refused
+from quorate.tree.sessions import Session
+from quorate.tree.state import Frozen, State, Transaction
+from quorate.tree.watching import EventSink
+from quorate.tree.writes import remove, require
+from quorate.tree.znode import ObjectZnode, Znode, czxid_of, data_of
+
+_READ: Final = int(Permission.READ)
+_WRITE: Final = int(Permission.WRITE)
+
+
+def _child_path(path: bytes, session: Session, token: int) -> bytes:
+    return path + f"/call-{session.session_id:x}-{token:d}".encode()
+
+
+def waiting_calls(state: State, znode: ObjectZnode) -> dict[bytes, list[bytes]]:
+    """The paths of the parked calls, oldest first, by what they ask."""
+    if znode.waiting_cversion != znode.cversion:  # restored, or a child was deleted
+        znode.waiting, znode.waiting_cversion = {}, znode.cversion
+        for _, child in sorted([(czxid_of(state.znodes[c]), c) for c in znode.children or ()]):
+            data = data_of(state.znodes[child]) or b""
+            if data[:1] == PARKED:
+                znode.waiting.setdefault(data[1:], []).append(child)
+    return znode.waiting
+
+
+def why_not_parked(
+    state: State, session: Session, path: bytes, znode: ObjectZnode, token: int, asked: bytes
+) -> str:
+    require(znode.acl, _READ, session)  # the caller has to read the answer
+    child = _child_path(path, session, token)
+    if token < 0 or child in state.znodes:
+        raise Refused(ErrorCode.BAD_ARGUMENTS)
+    if state.quotas is not None:
+        state.quotas.admit(child, PARKED + asked)
+    if len(asked) > PARKED_BYTES_MAX:
+        return "it would have to wait, which a call with more than 64 KiB of arguments cannot"
+    if len(znode.children or ()) >= PARKED_CALLS_MAX:
+        return f"it would have to wait, and {PARKED_CALLS_MAX} calls wait already; try again later"
+    waiting = waiting_calls(state, znode)
+    if len(waiting) >= PARKED_KINDS_MAX and asked not in waiting:
+        return f"it would have to wait, and {len(waiting)} different calls wait; try again later"
+    return ""
+
+
+def park(
+    state: State, txn: Transaction, path: bytes, znode: ObjectZnode, token: int, asked: bytes
+) -> bytes:
+    """Store a call as a child of its object; return the child's name."""
+    waiting = waiting_calls(state, znode)
+    child_path = _child_path(path, txn.session, token)
+    child = Znode(PARKED + asked, znode.acl, txn.zxid, txn.time_ms, txn.session.session_id)
+    add_child(state, txn, child_path, child, znode)
+    waiting.setdefault(asked, []).append(child_path)
+    znode.waiting_cversion = znode.cversion
+    set_timer(state, path, znode.instance.retry_ms)
+    return child_path[len(path) + 1 :]
+
+
+def set_timer(state: State, path: bytes, retry_ms: int | None) -> None:
+    """Note when the leader should have the parked calls of an object tried again."""
+    if retry_ms is not None:
+        state.host.timers.set(path, state.time_ms + retry_ms)
+
+
+def oldest_first(state: State, waiting: dict[bytes, list[bytes]]) -> list[bytes]:
+    """The order in which calls are tried. That of the dict differs after a restore."""
+    ages = [(czxid_of(state.znodes[paths[0]]), asked) for asked, paths in waiting.items()]
+    return [asked for _, asked in sorted(ages)]
+
+
+def retry(state: State, watches: EventSink, path: bytes, date_ms: int) -> bool:
+    """Try an object's parked calls because time has passed; return whether one was answered."""
+    state.host.timers.cancel(path)
+    znode = state.objects.get(path)
+    if znode is None or not znode.children or path in state.frozen:
+        return False
+    method = method_key(znode.instance.name, b"")
+    if left_ms := state.rests.left_ms(method, state.time_ms):
+        set_timer(state, path, left_ms)
+        return False
+    if znode.instance.is_outdated:
+        state.touch(path, znode)
+        try:
+            bring_up_to_date(state, watches, path, znode, state.zxid + 1, date_ms)
+        except Unusable:
+            return False
+    if znode.instance.is_audited:
+        note_call(state, path, state.zxid + 1)
+    return wake(state, watches, path, state.zxid + 1, date_ms)
+
+
+def wake(
+    state: State,
+    watches: EventSink,
+    path: bytes,
+    zxid: int,
+    date_ms: int,
+    steps_used: int = 0,
+    method: bytes = b"",
+) -> bool:
+    """Try the parked calls until all that remain must wait; return whether one was answered.
+
+    Equal calls get equal answers, so only the oldest of each kind is tried. They share the budget
+    of the ``method`` that has used ``steps_used``. A call that meets its end, or has lost its
+    rights, is withdrawn: its client sends it again, and learns the reason if there is one.
+    """
+    znode = state.objects[path]
+    instance = znode.instance
+    waiting = waiting_calls(state, znode)
+    state.touch(path, znode)
+    answered, steps = 0, steps_used
+    is_done = False
+    while not is_done:
+        is_done = True
+        state.host.timers.cancel(path)
+        for asked in oldest_first(state, waiting):
+            child_path = waiting[asked][0]
+            child = state.find(child_path)
+            assert child is not None
+            answer = WITHDRAWN
+            if not instance.is_audited or may_wait(state, znode, child):
+                seed = (zxid << SEED_SHIFT) + answered + 1
+                call = pack_call(asked, state.time_ms, date_ms, seed)
+                token = int(child_path.rpartition(b"-")[2])
+                answer = run(state, path, znode, call, child.ephemeral_owner, token, steps)
+                steps += instance.steps
+            if answer == PARKED:
+                set_timer(state, path, instance.retry_ms)
+                continue
+            state.touch(child_path, child)
+            is_done = answer == OUT_OF_STEPS
+            if is_done:
+                answer = WITHDRAWN
+                set_timer(state, path, 0)
+            elif answer[:1] == RESULT:
+                data = counted_data(state, path, znode, False)
+                changed(state, watches, path, znode, data, zxid, date_ms)
+            elif answer != WITHDRAWN and is_over_quota(znode):
+                answer = failed("a quota would be exceeded; nothing changed")
+            if instance.is_audited and answer != WITHDRAWN:
+                child.acl = znode.acl
+            changed(state, watches, child_path, child, answer, zxid, date_ms)
+            _unlist(waiting, asked, child_path)
+            answered += 1
+            break
+    state.rests.charge(method or method_key(instance.name, b""), steps - steps_used, state.time_ms)
+    return answered > 0
+
+
+def may_wait(state: State, znode: ObjectZnode, child: Znode) -> bool:
+    """Whether the session of a parked call still has the rights that it needed."""
+    identities = state.sessions[child.ephemeral_owner].identities
+    return znode.acl.permits(_WRITE, identities) and znode.acl.permits(_READ, identities)
+
+
+def _unlist(waiting: dict[bytes, list[bytes]], asked: bytes, child_path: bytes) -> None:
+    waiting[asked].remove(child_path)
+    if not waiting[asked]:
+        del waiting[asked]
+
+
+def withdraw(state: State, txn: Transaction, path: bytes, token: int, may_forget: bool) -> bytes:
+    """Remove the session's parked call, or return its answer if it has happened.
+
+    An answer stays until the caller says that it has it, since this reply may be lost.
+    """
+    child_path = _child_path(path, txn.session, token)
+    if path in state.frozen:  # a copy from before now must not bring the call back
+        state.frozen[path] = Frozen(txn.zxid, state.frozen[path].since_ms)
+    znode, child = state.objects.get(path), state.znodes.get(child_path)
+    if znode is None or child is None:
+        raise Refused(ErrorCode.NO_NODE)
+    waiting = waiting_calls(state, znode)
+    data = data_of(child) or b""
+    if data[:1] == PARKED:
+        _unlist(waiting, data[1:], child_path)
+    elif not may_forget:
+        txn.zxid = state.zxid
+        return data
+    remove(state, txn.watches, txn.zxid, child_path, child)
+    znode.waiting_cversion = znode.cversion
+    return WITHDRAWN
