@@ -6,17 +6,15 @@ quotas and the checks at registration do not depend on faults; unit tests cover 
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
 from typing import Any
 
 from quorate.client.core import calls, requests
 from quorate.errors import NotYet
 from quorate.objects.classes import ObjectClass
-from quorate.objects.host import Host
 from quorate.objects.instance import Instance
 from quorate.objects.running import Copy
+from quorate.objects.timers import Timers
 from quorate.objects.wire import PARKED, WITHDRAWN, pack_call, unpack_call
 from quorate.service.object_upkeep import ObjectUpkeep
 from quorate.simulation.mutants.mutant import Group, Patches
@@ -89,51 +87,6 @@ def repeats_a_resent_call(patches: Patches) -> None:
 def queries_without_sync(patches: Patches) -> None:
     """A query waits until its node has applied all that was committed before."""
     patches.put(requests, "sync", lambda *_: requests.exists(b"/", "/"))
-
-
-# ---- snapshots -----------------------------------------------------------------------------------
-
-
-def _load_as(patches: Patches, base_of: Callable[[Instance], bytes | None]) -> None:
-    def bind(self: Instance, kind: ObjectClass) -> None:
-        original(self, kind)
-        self.pair, self._it = (kind, base_of(self) or b"", []), None
-
-    original = patches.put(Instance, "bind", bind)
-
-
-@GROUP.mutant(_DOCS)
-def restores_only_the_base(patches: Patches) -> None:
-    """A snapshot holds the calls since the base."""
-    _load_as(patches, lambda instance: instance.pair[1])
-
-
-@GROUP.mutant(_DOCS)
-def restores_the_present_fields(patches: Patches) -> None:
-    """A restored replica goes on from the same base as the others, not from a newer encoding."""
-    _load_as(patches, Instance.data)
-
-
-@GROUP.mutant(_DOCS)
-def keeps_the_object_at_a_new_base(patches: Patches) -> None:
-    """Every replica decodes a new base, which separates shared references as a restore does."""
-
-    def rebase(self: Instance, size_max: int) -> Any:
-        it = self._it
-        reason, self._it = original(self, size_max), it
-        return reason
-
-    original = patches.put(Instance, "_rebase", rebase)
-
-
-@GROUP.mutant(_DOCS)
-def sorts_the_dicts_of_an_object(patches: Patches) -> None:
-    """Encoding keeps the order of a dict."""
-    original: Any = patches.put(
-        ObjectClass,
-        "encode",
-        lambda self, it: original(self, replace(it, left=dict(sorted(it.left.items())))),
-    )
 
 
 # ---- parked calls --------------------------------------------------------------------------------
@@ -228,7 +181,7 @@ def forgets_retry_times_at_a_restore(patches: Patches) -> None:
 
     def bind(state: State) -> None:
         original(state)
-        state.host.due_ms.clear()
+        state.host.timers = Timers()
 
     original = patches.put(classes, "bind", bind)
 
@@ -283,13 +236,3 @@ def wakes_no_call_at_a_switch(patches: Patches) -> None:
             original(*given)
 
     original = patches.put(classes, "switch", switch)
-
-
-@GROUP.mutant(_DOCS)
-def goes_on_with_the_old_class(patches: Patches) -> None:
-    """A node that lacks the cluster's version of a class stops."""
-
-    def require(self: Host, name: bytes, version: int, *_fingerprints: int) -> None:
-        self.classes[name].setdefault(version, self.classes[name][1])
-
-    patches.put(Host, "require", require)
