@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import importlib.util
 import sys
+from collections import deque
 from collections.abc import Iterator
+from enum import Enum
 from itertools import count
 from pathlib import Path
 from types import ModuleType
@@ -63,6 +65,35 @@ class Load:
 def _layout(cls: type, module: ModuleType) -> Layout:
     previous = vars(cls).get(PREVIOUS)
     return Layout(cls, "Box", [module], previous and _layout(previous, module))
+
+
+def picture(value: Any, seen: dict[int, int] | None = None) -> Any:
+    """All that a program can see of a value: types, order, factories and shared references."""
+    seen = {} if seen is None else seen
+    kind = type(value)
+    is_instance = kind.__module__.startswith(("layouts_", "quorate")) and not isinstance(
+        value, Enum
+    )
+    if not (
+        is_instance or isinstance(value, (list, tuple, set, frozenset, deque, dict, bytearray))
+    ):
+        return kind, repr(value)
+    if not isinstance(value, (tuple, frozenset)):
+        if id(value) in seen:
+            return seen[id(value)]
+        seen[id(value)] = len(seen)
+    if isinstance(value, dict):
+        factory = getattr(value, "default_factory", None)
+        items = [(picture(key, seen), picture(each, seen)) for key, each in value.items()]
+        return kind, factory and picture(factory()), items
+    if isinstance(value, (set, frozenset)):
+        value = sorted(value, key=lambda each: repr(picture(each)))
+    elif is_instance and not isinstance(value, tuple):
+        names = sorted({*getattr(value, "__dict__", ()), *getattr(kind, "__slots__", ())})
+        names += [name for name in getattr(kind, "__dataclass_fields__", ()) if name not in names]
+        names = sorted(it for it in names if hasattr(value, it) and it != "__orig_class__")
+        return kind, [(name, picture(getattr(value, name), seen)) for name in names]
+    return kind, getattr(value, "maxlen", None), [picture(each, seen) for each in value]
 
 
 @pytest.fixture

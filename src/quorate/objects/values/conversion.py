@@ -10,16 +10,17 @@ from typing import Any, Final
 from quorate.objects.declare import DROPS
 from quorate.objects.values import format as f
 from quorate.objects.values.defaults import complete, needed
-from quorate.objects.values.factories import Template, models_of
+from quorate.objects.values.factories import Template, model_below, models_of
 from quorate.objects.values.format import SCALARS, Unfit
-from quorate.objects.values.given import annotated_atom, model_below, new_mapping
+from quorate.objects.values.given import annotated_atom, new_mapping
+from quorate.objects.values.keys import Keys
 from quorate.objects.values.leaves import LEAVES
 from quorate.objects.values.lineage import Facts, is_default
 from quorate.objects.values.reader import StoredFactory, StoredMember, View, template
-from quorate.objects.values.records import ABSENT, Catalog, Record, member_names
+from quorate.objects.values.records import ABSENT, Catalog, Record, member_names, plain_value
 from quorate.objects.values.shown import chosen, natural
 from quorate.objects.values.specs import ANY, Spec
-from quorate.objects.values.writer import Writer, plain_value
+from quorate.objects.values.writer import Writer
 
 _BYTES_MAX: Final = 1 << 24
 _ADVICE: Final = "write a class method upgrade"
@@ -254,7 +255,7 @@ class Converter:
                     raise
             except Unfit as error:
                 raise error.under(f".{field}") from None
-        absent = record.attributes if is_present else old.keys() - state.keys()
+        absent = record.attributes if is_present else old.keys() - state.keys() - {"*"}
         return complete(it, record, kept, self._catalog, absent)
 
     # ---- containers ----------------------------------------------------------------------------
@@ -317,15 +318,15 @@ class Converter:
         if stored is not None:
             return stored
         try:
-            return Writer(self._previous or self._catalog, _BYTES_MAX).in_order(members)
+            return Keys(self._previous or self._catalog, _BYTES_MAX).in_order(members)
         except Unfit:  # they are views, which have no order
             return sorted(members, key=repr)
 
     def _mapping(self, value: Any, spec: Spec, model: Any, change: Change) -> Any:
         kind = type(value)
-        if change and (record := chosen(spec, value, self._catalog)):
-            if set(map(type, value)) <= {str}:
-                return self._instance(value, "", value, record, spec)
+        record = chosen(spec, value, self._catalog) if change else None
+        if record is not None and set(map(type, value)) <= {str}:
+            return self._instance(value, "", value, record, spec)
         it = new_mapping(spec, model) if change else {}
         is_same = kind is type(it) and not (type(model) is defaultdict and change is Change.YES)
         if is_same or type(it) is dict:  # every kind is a dict

@@ -45,7 +45,7 @@ def complete(
         record.cls.__init__(it)  # on the instance itself, to which its parts may refer
         made = dict(record.state(it))
         for name in made:
-            object.__delattr__(it, name)
+            record.slots[name].__delete__(it) if name in record.slots else vars(it).pop(name)
         state |= {k: each for k, each in made.items() if k not in state and k not in optional}
     elif record.is_plain:
         models = models_of(record, catalog)

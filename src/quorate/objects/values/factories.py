@@ -61,7 +61,8 @@ def is_constant(thing: Any, catalog: Catalog, level: int = 0) -> bool:
     if kind in (tuple, frozenset):
         return len(thing) <= 100 and all(is_constant(it, catalog, level + 1) for it in thing)
     if kind is FunctionType:
-        return not thing.__code__.co_argcount and _is_inert(thing, catalog, level)
+        takes = thing.__code__.co_argcount + thing.__code__.co_kwonlyargcount
+        return not takes and _is_inert(thing, catalog, level)
     if not isinstance(thing, type):
         return False
     if thing is partial or BUILT_IN.get(thing.__name__) is thing:
@@ -91,6 +92,14 @@ def models_of(record: Record, catalog: Catalog) -> dict[str, Any]:
                 found[name] = make()
         catalog.models[record] = found
     return catalog.models[record]
+
+
+def model_below(mapping: Any) -> Any:
+    """What the factory of a defaultdict that can be saved says about its values; else ABSENT."""
+    factory = getattr(mapping, "default_factory", None)
+    if factory is None or (isinstance(factory, type) and factory not in MAPPINGS):
+        return ABSENT
+    return factory()
 
 
 def _constant_attributes(record: Record, catalog: Catalog) -> dict[str, Any]:

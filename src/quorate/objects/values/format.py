@@ -28,6 +28,10 @@ decode: Final = msgpack.decode
 
 DEPTH_MAX: Final = 64
 
+INTS: Final = range(-(2**63), 2**64)
+UNENCODABLE: Final = (OverflowError, UnicodeError)
+"""What ``encode`` raises for other ints, and for lone surrogates."""
+
 SCALARS: Final = frozenset({type(None), bool, int, float, str, bytes})
 MAPPINGS: Final = frozenset({dict, defaultdict, Counter, OrderedDict})
 COLLECTIONS: Final = frozenset({list, tuple, set, frozenset, deque})

@@ -21,14 +21,13 @@ from msgspec.msgpack import Ext
 
 from quorate.objects.values import format as f
 from quorate.objects.values.defaults import complete
-from quorate.objects.values.factories import BUILT_IN, models_of
-from quorate.objects.values.format import MISFIT, SCALARS, Unfit, encode
+from quorate.objects.values.factories import BUILT_IN, model_below, models_of
+from quorate.objects.values.format import SCALARS, Unfit, encode
 from quorate.objects.values.leaves import LEAVES
 from quorate.objects.values.reader import Reader
-from quorate.objects.values.records import ABSENT, Catalog, Record
+from quorate.objects.values.records import ABSENT, Catalog, Record, plain_value
 from quorate.objects.values.shown import CLASS, EXTENSIONS, MAP, TYPE, UP, chosen, guided
 from quorate.objects.values.specs import ANY, Spec
-from quorate.objects.values.writer import plain_value
 
 _BY_MSGSPEC: Final = (datetime, date, time, timedelta, UUID, Decimal, bytearray)
 _LOGGERS: Final = {"Logger": logging.Logger, "RootLogger": logging.Logger}
@@ -81,14 +80,6 @@ def new_mapping(spec: Spec, model: Any) -> Any:
     return defaultdict(kinds[0] if is_clear else None)
 
 
-def model_below(mapping: Any) -> Any:
-    """What the factory of a defaultdict says about its values; else ABSENT."""
-    factory = getattr(mapping, "default_factory", None)
-    if factory is None or (isinstance(factory, type) and factory not in f.MAPPINGS):
-        return ABSENT
-    return factory()
-
-
 class Given:
     """Builds one state."""
 
@@ -96,19 +87,23 @@ class Given:
         self._catalog = catalog
         self._above: list[Any] = []
 
-    def root(self, data: Any, record: Record, spec: Spec) -> Any:
-        """The object for a parsed map."""
+    def root(self, data: Any, record: Record, spec: Spec, place: str) -> Any:
+        """The object for a parsed map. Raises Unfit."""
         if type(data) is not dict:
-            raise Unfit("must be given as a map of its fields")
-        return self._instance(data, record, spec)
+            raise Unfit("must be given as a map of its fields", place)
+        try:
+            return self._instance(data, record, spec)
+        except Unfit as error:
+            raise error.under(place) from None
+        except Exception as error:
+            raise Unfit("cannot be built from these values", place) from error
 
     def _value(self, data: Any, spec: Spec, model: Any = ABSENT) -> Any:
         kind, catalog = type(data), self._catalog
         if kind is tuple and data[:1] == (MAP,):
             data, kind = dict(zip(data[1::2], data[2::2], strict=False)), dict
-        if len(self._above) >= f.DEPTH_MAX and kind in (dict, list, tuple, Ext):
-            if kind is not dict or data.keys().isdisjoint((UP, TYPE)):
-                raise Unfit(f.TOO_DEEP)
+        if len(self._above) > f.DEPTH_MAX:  # ``save`` counts exactly
+            raise Unfit(f.TOO_DEEP)
         if kind is dict:
             return self._map(data, spec, model)
         if kind is Ext:
@@ -184,14 +179,10 @@ class Given:
     def _typed(self, name: str, value: Any, data: dict[Any, Any], spec: Spec) -> Any:
         record = self._catalog.by_name.get(name)
         kind = record.cls if record else (BUILT_IN | _LOGGERS).get(name)
-        if type(value) is tuple and value[:1] == (MAP,):
-            raise Unfit(MISFIT)
         if kind in SCALARS:
             return value
-        if (kind in f.MAPPINGS or kind in EXTENSIONS) and len(self._above) >= f.DEPTH_MAX:
-            raise Unfit(f.TOO_DEEP)
         if kind is defaultdict:
-            factory = Reader(self._catalog, is_argument=True).factory(data["factory"], 1)
+            factory = Reader(self._catalog, is_foreign=True).factory(data["factory"], 1)
             return self._mapping(defaultdict(factory), value, spec)
         if kind in (dict, Counter, OrderedDict):
             return self._mapping(kind(), value, spec)

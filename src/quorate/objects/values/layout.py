@@ -17,11 +17,11 @@ from quorate.objects.values.format import SCALARS, Unfit, encode
 from quorate.objects.values.given import Given
 from quorate.objects.values.lineage import Lineage, facts_of, upgrade_hash
 from quorate.objects.values.reader import Reader
-from quorate.objects.values.records import Catalog, Record, is_standard, kind_of
+from quorate.objects.values.records import Catalog, Record, is_standard, kind_of, plain_value
 from quorate.objects.values.shown import EXACT, Entangled, Shower
 from quorate.objects.values.specs import Builder
 from quorate.objects.values.tracker import Seat, Tracker
-from quorate.objects.values.writer import Writer, plain_value
+from quorate.objects.values.writer import Writer
 
 _BYTES_MAX: Final = 1 << 24
 """Bounds the work where the caller gives no limit."""
@@ -96,13 +96,13 @@ class Layout:
             try:
                 if len(base := encode(state)) <= size_max:
                     return base, Tracker(self.catalog, it, self._seat)
-            except (OverflowError, UnicodeError):
+            except f.UNENCODABLE:
                 pass  # the writer names the place
         writer = Writer(self.catalog, size_max)
         base = writer.base(it, self.record, self.name)
         tracker = Tracker(self.catalog, it)
         tracker.start(self.spec, self.name, writer.forms, writer)
-        if writer.is_delicate:
+        if writer.keys.is_delicate:
             self._check_keys(base)
         return base, tracker
 
@@ -150,13 +150,10 @@ class Layout:
         """
         tree = f.parsed(data, self.name)
         if type(tree) is dict and type(tree.get(EXACT)) is bytes:
-            return self.load(tree[EXACT])[0]
-        try:
-            it = Given(self.catalog).root(tree, self.record, self.spec)
-        except Unfit as error:
-            raise error.under(self.name) from None
-        except Exception as error:
-            raise Unfit("cannot be built from these values", self.name) from error
+            reader = Reader(self.catalog, is_foreign=True)
+            it = reader.base(f.parsed(tree[EXACT], self.name), self.record, self.name)
+        else:
+            it = Given(self.catalog).root(tree, self.record, self.spec, self.name)
         self.save(it, _BYTES_MAX)
         return it
 
@@ -248,7 +245,7 @@ class Packer:
 
     def unpack(self, data: bytes) -> Any:
         """Decode a value from anyone, and check it against the annotation. Raises Unfit."""
-        value = Reader(self._catalog, is_argument=True).packed(data, self._where)
+        value = Reader(self._catalog, is_foreign=True, has_loggers=False).packed(data, self._where)
         self._check(value)
         return value
 

@@ -14,6 +14,7 @@ from msgspec.msgpack import Ext
 from quorate.objects.values import format as f
 from quorate.objects.values.factories import BUILT_IN, Template
 from quorate.objects.values.format import DEPTH_MAX, SCALARS, TOO_DEEP, Unfit
+from quorate.objects.values.keys import is_by_identity
 from quorate.objects.values.leaves import LEAF_BY_TAG
 from quorate.objects.values.records import ABSENT, Catalog, Record, member_form
 
@@ -24,6 +25,7 @@ _MAPPINGS: Final[dict[int, Callable[[], Any]]] = {
     f.ORDERED: OrderedDict,
 }
 _MANY: Final = 8
+_HASHED_MAX: Final = 1 << 20
 
 
 class View:
@@ -73,15 +75,25 @@ class Reader:
     Args:
         catalog: the classes that may be constructed.
         as_views: construct none, but give stand-ins.
-        is_argument: refuse loggers, since naming one creates it for ever.
+        is_foreign: a client has encoded the value, and not the writer.
+        has_loggers: whether to accept them; naming one creates it for ever.
 
     Attributes:
         forms: as in the writer.
         orders: with views, the members of each set in their stored order, by its id.
     """
 
-    def __init__(self, catalog: Catalog, *, as_views: bool = False, is_argument: bool = False):
-        self._catalog, self._as_views, self._is_argument = catalog, as_views, is_argument
+    def __init__(
+        self,
+        catalog: Catalog,
+        *,
+        as_views: bool = False,
+        is_foreign: bool = False,
+        has_loggers: bool = True,
+    ) -> None:
+        self._catalog, self._as_views = catalog, as_views
+        self._is_foreign, self._has_loggers = is_foreign, has_loggers
+        self._hashed = 0
         self._numbered: list[Any] = []
         self._forms: list[tuple[Any, Any, Any]] = []
         self._unfilled: list[tuple[Any, list[Any]]] = []
@@ -116,6 +128,17 @@ class Reader:
         return found
 
     def _note_keys(self, keys: list[Any]) -> None:
+        level = list(keys) if self._is_foreign and self._forms else []
+        while level:  # a hash visits a shared part once for every way to it
+            key = level.pop()
+            record = self._catalog.by_class.get(type(key))
+            if record is not None and record.kind == f.RECORD and not is_by_identity(record.cls):
+                key = tuple(record.state(key).values())
+            if isinstance(key, tuple):
+                level += key
+                self._hashed += len(key)
+            if self._hashed > _HASHED_MAX:
+                raise Unfit("has keys that take too long to hash")
         while keys and not self.has_keyed_records:
             kinds = set(map(type, keys)) - SCALARS
             records = filter(None, map(self._catalog.by_class.get, kinds))
@@ -172,7 +195,7 @@ class Reader:
             return form[2] if form[0] == f.MEMBER else self._instance(form, rest, depth)
         if tag >= f.FIRST_LEAF:
             return LEAF_BY_TAG[tag].build(*rest)
-        if tag == f.LOGGER and not self._is_argument:
+        if tag == f.LOGGER and self._has_loggers:
             return logging.getLogger(self._catalog.logger_name(*rest))
         if tag == f.BYTEARRAY:
             self._numbered.append(bytearray(memoryview(*rest)))
@@ -228,7 +251,7 @@ class Reader:
         return it
 
     def _fill_map(self, it: Any, tree: dict[Any, Any], depth: int) -> Any:
-        if self._is_argument and not SCALARS.issuperset(map(type, tree)):
+        if self._is_foreign and not SCALARS.issuperset(map(type, tree)):
             raise TypeError
         values = list(tree.values())
         found = self._all(values, depth)
@@ -243,8 +266,8 @@ class Reader:
             return written and BUILT_IN[written]
         if type(written) is list:
             return StoredFactory(*written) if self._as_views else self._record(*written).cls
-        if self._is_argument:  # the template must be readable when it is used
-            inner = Reader(self._catalog, is_argument=True)
+        if self._is_foreign:  # the template must be readable when it is used
+            inner = Reader(self._catalog, is_foreign=True, has_loggers=self._has_loggers)
             inner._depth = depth + 1
             inner.packed(written)
         return template(written, self._catalog, as_views=self._as_views)

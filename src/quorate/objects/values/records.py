@@ -5,18 +5,18 @@ from __future__ import annotations
 import dataclasses
 import sys
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from enum import Enum, Flag
 from functools import cached_property, partial
 from itertools import repeat
-from operator import setitem
+from operator import itemgetter, setitem
 from pathlib import PurePath
 from types import BuiltinFunctionType, MemberDescriptorType, ModuleType
 from typing import TYPE_CHECKING, Any, Final, Generic, is_typeddict
 
 from quorate.objects.declare import Shared, unversioned
 from quorate.objects.values import syntax
-from quorate.objects.values.format import MEMBER, NAMED_TUPLE, RECORD, Unfit
+from quorate.objects.values.format import INTS, MEMBER, NAMED_TUPLE, RECORD, SCALARS, Unfit
 
 if TYPE_CHECKING:
     from quorate.objects.values.specs import Spec
@@ -228,6 +228,34 @@ def member_names(member: Any) -> tuple[str, ...]:
     return (member._name_,)
 
 
+def columns_of(record: Record, values: Collection[Any]) -> tuple[tuple[str, ...], list[Any]]:
+    """The names of the attributes, and the values of each; nothing if instances differ in them."""
+    names = tuple(record.state(next(iter(values))))
+    try:
+        if not record.has_dict:
+            if len(names) < len(record.slots):
+                return (), []
+            return names, [list(map(record.slots[name].__get__, values)) for name in names]
+        if record.slots or record.cls.__getattribute__ is not object.__getattribute__:
+            return (), []
+        states = list(map(vars, values))
+        if set(map(len, states)) != {len(names)}:
+            return (), []
+        if record.is_plain and set(map(tuple, states)) != {names}:
+            return (), []
+        return names, [list(map(itemgetter(name), states)) for name in names]
+    except (AttributeError, KeyError):
+        return (), []
+
+
+def plain_value(member: Any) -> Any:
+    """An enum member's value if msgpack has it, else its name."""
+    value = member._value_
+    parts = value if type(value) is tuple else [value]
+    is_plain = all(type(it) in SCALARS and (type(it) is not int or it in INTS) for it in parts)
+    return value if is_plain else member._name_
+
+
 class Catalog:
     """The classes that may be constructed, by class and by name."""
 
@@ -236,6 +264,8 @@ class Catalog:
         self.by_class: dict[type, Record] = {}
         self.by_name: dict[str, Record] = {}
         self.stems = {module.__name__: _stem(module) for module in self.modules}
+        for module in modules:  # now, before someone edits a file
+            syntax.tree_of(module)
         self.templates: dict[Any, bytes] = {}
         self.models: dict[Record, dict[str, Any]] = {}
 

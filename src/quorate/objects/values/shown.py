@@ -27,13 +27,13 @@ from uuid import UUID
 from msgspec.msgpack import Ext
 
 from quorate.objects.values import format as f
-from quorate.objects.values.factories import models_of
+from quorate.objects.values.factories import model_below, models_of
 from quorate.objects.values.format import SCALARS, encode
 from quorate.objects.values.leaves import LEAVES
 from quorate.objects.values.reader import StoredMember, View
-from quorate.objects.values.records import ABSENT, Catalog, Record
+from quorate.objects.values.records import ABSENT, Catalog, Record, columns_of, plain_value
 from quorate.objects.values.specs import ANY, Spec
-from quorate.objects.values.writer import Writer, plain_value
+from quorate.objects.values.writer import Writer
 
 CLASS, TYPE, UP, EXACT, MAP = "__class__", "__type__", "__up__", "__exact__", "__map__"
 EXTENSIONS: Final = (tuple, set, frozenset, deque)  # the position is the code
@@ -117,7 +117,13 @@ class Shower:
         kind = type(value)
         if kind in SCALARS:
             self._spend(len(value) if kind is str or kind is bytes else 0)
-            return value
+            if (
+                model is ABSENT
+                or value is None
+                or not (spec and guided(spec, model, self._catalog))
+            ):
+                return value
+            return {TYPE: kind.__name__, "value": value}
         record = self._catalog.by_class.get(kind)
         if not (kind in f.TAGS or kind is View or (record and record.kind != f.MEMBER)):
             return self._atom(value, spec, model)
@@ -140,15 +146,33 @@ class Shower:
         if self._work > _WORK_MAX:
             raise Entangled
 
-    def _all(self, values: Any, spec: Spec | None) -> Any:
+    def _all(self, values: Any, spec: Spec | None, model: Any = ABSENT) -> Any:
         self._spend(len(values))
         kinds = set(map(type, values))
+        if spec is not None and guided(spec, model, self._catalog):
+            return list(map(self.show, values, repeat(spec), repeat(model)))
         if kinds <= {int, float, bool, type(None)}:
             return values
         if kinds <= {str, bytes}:
             self._spend(sum(map(len, values)))
             return values
-        return list(map(self.show, values, repeat(spec)))
+        rows = self._rows(values, kinds, spec) if spec and len(values) > 8 else None
+        return rows or list(map(self.show, values, repeat(spec), repeat(model)))
+
+    def _rows(self, values: Any, kinds: set[type], spec: Spec) -> list[Any] | None:
+        """What ``show`` would give for each, if all are alike and hold only scalars."""
+        record = self._catalog.by_class.get(next(iter(kinds)))
+        if len(kinds) > 1 or record is None or record.kind != f.RECORD:
+            return None
+        names, columns = columns_of(record, values)
+        if not names or not all(SCALARS.issuperset(map(type, each)) for each in columns):
+            return None
+        if any(it.is_any for it in (spec, *record.specs.values())) or record.is_plain:
+            return None
+        if tuple(self.show(values[0], spec)) != names:
+            return None
+        rows = zip(*[self._all(each, None) for each in columns], strict=True)
+        return list(map(dict, map(zip, repeat(names), rows)))
 
     def _atom(self, value: Any, spec: Spec | None, model: Any) -> Any:
         kind, found = type(value), natural(value, self._catalog)
@@ -202,7 +226,8 @@ class Shower:
             self._spend(len(value))
             values = [self.show(it, spec.named.get(key, ANY)) for key, it in value.items()]
         else:
-            values = self._all(list(value.values()), spec and (spec.values or ANY))
+            below = ABSENT if spec is None else model_below(value)
+            values = self._all(list(value.values()), spec and (spec.values or ANY), below)
         found = dict(zip(keys, values, strict=True))
         if len(found) < len(keys):
             raise Entangled
@@ -248,8 +273,6 @@ class Shower:
         self._spend(len(state))
         found = {
             name: self.show(it, fields.get(name, ANY), models.get(name, ABSENT))
-            if type(it) not in SCALARS
-            else self.show(it, None)
             for name, it in state.items()
         }
         if spec.is_any:

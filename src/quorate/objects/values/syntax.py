@@ -9,35 +9,50 @@ import ast
 import inspect
 import sys
 from collections.abc import Iterator
-from functools import lru_cache
 from types import ModuleType
-from typing import Any
+from typing import Any, Final
+from weakref import WeakKeyDictionary
 
 from quorate.objects.declare import unversioned
 
 Function = ast.FunctionDef | ast.Lambda
 
+_TREES: Final[WeakKeyDictionary[ModuleType, ast.Module]] = WeakKeyDictionary()
 
-@lru_cache(maxsize=256)
+
 def tree_of(module: ModuleType | None) -> ast.Module:
-    """The syntax tree of a module; empty if it has no source."""
-    try:
-        return ast.parse(inspect.getsource(module) if module else "")
-    except (OSError, TypeError, SyntaxError):
+    """The syntax tree of a module, as it was first read; empty if it has no source."""
+    if module is None:
         return ast.parse("")
+    if module not in _TREES:
+        try:
+            _TREES[module] = ast.parse(inspect.getsource(module))
+        except (OSError, TypeError, SyntaxError):
+            _TREES[module] = ast.parse("")
+    return _TREES[module]
 
 
 def methods_of(cls: type) -> list[ast.FunctionDef]:
-    """The methods in the source of a class and of its bases, those of the bases first."""
+    """The methods of a class and its bases, and the functions that they call as ``f(self)``."""
     found: list[ast.FunctionDef] = []
     for base in reversed(cls.__mro__):
         if base.__module__.partition(".")[0] in sys.stdlib_module_names:
             continue
-        scopes: list[Any] = [tree_of(sys.modules.get(base.__module__))]
+        tree = tree_of(sys.modules.get(base.__module__))
+        scopes: list[Any] = [tree]
         for name in base.__qualname__.replace("<locals>.", "").split("."):
             scopes = [each for scope in scopes for each in _defined(scope) if each.name == name]
         for scope in scopes[-1:]:
             found += [each for each in _defined(scope) if isinstance(each, ast.FunctionDef)]
+            calls = [each for each in ast.walk(scope) if isinstance(each, ast.Call) and each.args]
+            helpers = [
+                getattr(it.func, "id", "")
+                for it in calls
+                if getattr(it.args[0], "id", "") == "self"
+            ]
+            found += [
+                it for it in tree.body if isinstance(it, ast.FunctionDef) and it.name in helpers
+            ]
     return found
 
 

@@ -19,9 +19,9 @@ from typing import Any, Final
 
 from quorate.objects.values import format as f
 from quorate.objects.values.format import DEPTH_MAX, MISFIT, SCALARS, Unfit, encode
-from quorate.objects.values.records import ABSENT, Catalog, Record
+from quorate.objects.values.records import ABSENT, Catalog, Record, columns_of
 from quorate.objects.values.specs import ANY, Spec
-from quorate.objects.values.writer import Writer, columns_of
+from quorate.objects.values.writer import Writer
 
 _GROWTH_BYTES_MAX: Final = 1 << 21
 _HEAD_BYTES: Final = 5
@@ -44,12 +44,16 @@ class Seat:
         fields = spec.fields_of(record) if record else None
         self.fields = spec.named if fields is None else fields
 
+    def is_like(self, other: Seat) -> bool:
+        """Whether a value passes the same checks in both."""
+        return self.fields is other.fields if self.record else self.spec is other.spec
+
 
 class Tracker:
     """Follows one living state from a ``save`` or ``load`` on.
 
-    ``growth`` must see every change that stays. Count each of its answers, also for a call that is
-    then undone. After -1 it answers nothing else.
+    ``growth`` must see every change that stays, and ``forget`` must be called if a change that it
+    has seen does not stay. After -1 it answers nothing else.
     """
 
     __slots__ = (
@@ -73,7 +77,7 @@ class Tracker:
         """Check the root, which has just been written or read with these forms. Raises Unfit."""
         self._forms.update(forms)
         if writer is not None:
-            self._is_blind = writer.is_delicate
+            self._is_blind = writer.keys.is_delicate
             self._owed_bytes = 2 * writer.tagged * (len(self._forms) > f.NARROW_FORMS)
         self._admit(deque([([self._root], spec, 1, place)]))
 
@@ -90,7 +94,7 @@ class Tracker:
                 seat = seats.get(id(it))
                 if seat is None:
                     if isinstance(it, tuple):  # has no seat, but a subclass can have attributes
-                        return self._give_up()
+                        return self.forget()
                     continue
                 size_bytes = self._scalar(it, key, seat) if seat.other is None else -1
                 if size_bytes < 0:
@@ -99,17 +103,18 @@ class Tracker:
                 else:
                     total += size_bytes
                     if total > _GROWTH_BYTES_MAX:
-                        return self._give_up()
+                        return self.forget()
             if hard:
                 total += self._any(hard.values(), touched)
         except Exception:
-            return self._give_up()
+            return self.forget()
         if self._required and not self._has_required():
-            return self._give_up()
+            return self.forget()
         self._owed_bytes = 0
         return total
 
-    def _give_up(self) -> int:
+    def forget(self) -> int:
+        """Answer -1 from now on, and let go of all values."""
         self._is_blind = True
         self._seats, self._held, self._required = {}, [], {}
         return -1
@@ -179,7 +184,7 @@ class Tracker:
                 if it is not self._root and (record, tuple(state)) not in self._forms:
                     total += len(encode([record.name, *state])) + 2 * _HEAD_BYTES
                     self._add_forms([(record, tuple(state))])
-                self._is_blind |= record.is_value
+                self._is_blind |= record.is_value or key in ("__class__", "__dict__")
                 put = [state[key]] if key in state else []
                 values += [key] if it is self._root else []
             elif type(it) in f.MAPPINGS:
@@ -189,7 +194,7 @@ class Tracker:
             elif type(it) is bytearray:
                 total += len(it)
             elif type(it) is set:
-                writer.check_members(put)
+                writer.keys.note_members(put)
             values += put
             total += _HEAD_BYTES
             while seat is not None and put:
@@ -197,8 +202,8 @@ class Tracker:
                 seat = seat.other
         total += writer.size_of(values, keys)
         self._add_forms(writer.forms)
-        self._is_blind |= writer.is_delicate
-        if writer.has_keyed_records:  # one of them may have changed after it was put in
+        self._is_blind |= writer.keys.is_delicate
+        if writer.keys.has_records:  # one of them may have changed after it was put in
             records = (self._catalog.by_class.get(type(it)) for it, _ in touched)
             self._is_blind |= any(record and record.is_value for record in records)
         self._admit(pending)
@@ -255,12 +260,12 @@ class Tracker:
         new = dict.fromkeys(map(id, values), first)
         if len(new) == len(values) and seats.keys().isdisjoint(new):
             seats.update(new)
-            self._held.append(values)
+            self._held += values
             return values
         fresh = []
         for it in values:
             seat = head = seats.get(id(it))
-            while seat is not None and seat.spec is not spec:
+            while seat is not None and not seat.is_like(first):
                 seat = seat.other
             if it is self._root and depth > 1:  # it is always written first
                 if seat is None:
@@ -274,7 +279,7 @@ class Tracker:
             other = head.other if head is not None and head is seat else head
             seats[id(it)] = first if other is None else Seat(spec, depth, record, other)
             fresh.append(it)
-        self._held.append(fresh)
+        self._held += fresh
         return fresh
 
     def _parts(
@@ -298,7 +303,7 @@ class Tracker:
         if kind in f.MAPPINGS:
             return self._entries(alike, spec, place)
         if spec.items is not None:
-            return [(list(chain.from_iterable(alike)), spec.items, f"{place}[]")]
+            return [(_joined(alike), spec.items, f"{place}[]")]
         if spec.positions is None or kind in (set, frozenset):
             raise Unfit(MISFIT, place)
         if not all(spec.positions_min <= size <= len(spec.positions) for size in map(len, alike)):
@@ -316,14 +321,20 @@ class Tracker:
             if not all(map(contains, alike, repeat(key))):
                 raise Unfit("has no value", f"{place}.{key}")
             self._required.setdefault(key, []).extend(alike)
-        found = [(list(chain.from_iterable(alike)), spec.keys, f"{place}[]")]
+        found = [(_joined(alike), spec.keys, f"{place}[]")]
         if not spec.named:
-            values = list(chain.from_iterable(map(_values_of, alike)))
+            values = _joined(list(map(_values_of, alike)))
             return [*found, (values, spec.values, f"{place}[]")]
         others = [value for it in alike for key, value in it.items() if key not in spec.named]
         for key, inner in spec.named.items():
             found.append(([it[key] for it in alike if key in it], inner, f"{place}.{key}"))
         return [*found, (others, spec.values, f"{place}[]")]
+
+
+def _joined(containers: Collection[Any]) -> Collection[Any]:
+    if len(containers) == 1:
+        return next(iter(containers))  # type: ignore[no-any-return]
+    return list(chain.from_iterable(containers))
 
 
 def _columns(record: Record, alike: Collection[Any]) -> Iterable[tuple[str, Collection[Any]]]:

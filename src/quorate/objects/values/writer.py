@@ -5,10 +5,8 @@ from __future__ import annotations
 from collections import defaultdict, deque
 from collections.abc import Collection, Sequence
 from enum import Enum
-from hashlib import blake2b
 from itertools import chain, count, repeat
 from logging import Logger, RootLogger
-from operator import itemgetter
 from typing import Any, Final
 
 from msgspec.msgpack import Ext
@@ -16,15 +14,21 @@ from msgspec.msgpack import Ext
 from quorate.objects.values import format as f
 from quorate.objects.values.factories import BUILT_IN, Template, is_constant
 from quorate.objects.values.format import DEPTH_MAX, SCALARS, TOO_DEEP, Unfit, encode
+from quorate.objects.values.keys import CHANGED_KEY, Keys
 from quorate.objects.values.leaves import LEAVES
-from quorate.objects.values.records import Catalog, Record, member_form, member_names
+from quorate.objects.values.records import (
+    Catalog,
+    Record,
+    columns_of,
+    member_form,
+    member_names,
+    plain_value,
+)
 
 _TEXTS: Final = frozenset({str, bytes})
-_INTS: Final = range(-(2**63), 2**64)
 _MANY: Final = 8  # from here on, work by columns pays
 _TEMPLATE_BYTES_MAX: Final = 65_536
 _TEMPLATES_MAX: Final = 1_024
-_UNENCODABLE: Final = (OverflowError, UnicodeError)
 
 
 class Writer:
@@ -38,19 +42,19 @@ class Writer:
     Attributes:
         forms: the tag of each form that has occurred.
         tagged: how many values have a form.
-        is_delicate: a key or a member of a set is compared by more than immutable contents.
+        keys: what was found out about keys and members of sets.
     """
 
     def __init__(self, catalog: Catalog, size_max: int, known: Collection[int] = ()) -> None:
         self._catalog, self._size_max, self._known = catalog, size_max, known
         self._numbers: dict[int, int] = {}
-        self._signatures: dict[int, tuple[bytes, bool]] = {}
-        self._least_bytes = self._signed_bytes = 0
+        self._least_bytes = 0
         self._is_careful = False
         self._table: list[tuple[Any, ...]] = []
         self.forms: dict[tuple[Any, ...], int] = {}
         self.tagged = 0
-        self.is_delicate = self.has_keyed_records = self._has_tuples = False
+        self.keys = Keys(catalog, size_max)
+        self._has_tuples = False
 
     def base(self, it: Any, record: Record, place: str) -> bytes:
         """Encode the state of an object."""
@@ -70,7 +74,7 @@ class Writer:
         except Unfit as error:
             error.place = place + error.place
             raise
-        except _UNENCODABLE:
+        except f.UNENCODABLE:
             if self._is_careful:
                 raise Unfit("has a value that cannot be encoded", place) from None
             careful = Writer(self._catalog, self._size_max)  # finds the place
@@ -94,7 +98,7 @@ class Writer:
 
     def size_of(self, values: Sequence[Any], keys: Sequence[Any]) -> int:
         """At most how many bytes these values and keys add to a state."""
-        self._check_keys(keys)
+        self.keys.note(keys)
         tree = self._all([*values, *keys], 1)
         return len(encode([tree, self._table])) + 2 * self.tagged
 
@@ -177,7 +181,7 @@ class Writer:
         self._has_tuples |= kind is not list
         if kind is deque:
             return [f.DEQUE, value.maxlen, *self._all(value, depth + 1)]
-        items = self.in_order(value) if kind is set or kind is frozenset else value
+        items = self.keys.in_order(value) if kind is set or kind is frozenset else value
         return [f.TAGS[kind], *self._all(items, depth + 1)]
 
     def _mapping(self, value: Any, depth: int) -> Any:
@@ -190,7 +194,7 @@ class Writer:
         try:
             keys, values = list(value), list(value.values())
         except KeyError:  # an OrderedDict looks its keys up
-            raise Unfit(_CHANGED_KEY) from None
+            raise Unfit(CHANGED_KEY) from None
         kinds = set(map(type, keys))
         if kinds <= SCALARS:
             self._all(keys, depth + 1, kinds)
@@ -199,8 +203,7 @@ class Writer:
                 return value
             tree = dict(zip(keys, written, strict=True))
             return tree if kind is dict else [*head, tree]
-        if self._check_keys(keys):
-            _check_hashes(dict(value))
+        self.keys.check(value)
         pairs = list(chain.from_iterable(zip(keys, values, strict=True)))
         return [*head, *self._all(pairs, depth + 1)]
 
@@ -275,110 +278,9 @@ class Writer:
         self._spend(len(data))
         return data
 
-    # ---- keys ----------------------------------------------------------------------------------
-
-    def _check_keys(self, keys: Sequence[Any]) -> bool:
-        """Whether the hash of one of these keys of a dict could have changed."""
-        if self._are_flat(keys):
-            return False
-        is_risky = False
-        for key in keys:
-            kind: Any = type(key)
-            if kind.__hash__ is not object.__hash__ or kind.__eq__ is not object.__eq__:
-                self.is_delicate |= not self._signature(key, 0)[1]
-                is_risky = True
-        return is_risky and self.has_keyed_records
-
-    def _are_flat(self, keys: Collection[Any]) -> bool:
-        kinds = set(map(type, keys))
-        if kinds == {tuple} and sum(map(len, keys)) <= self._size_max:
-            kinds = set(map(type, chain.from_iterable(keys)))
-        return kinds.issubset(_FLAT)
-
-    def check_members(self, members: Sequence[Any]) -> None:
-        """Note whether values that were put into a set are delicate."""
-        self.is_delicate |= not all(self._signature(each, 0)[1] for each in members)
-
-    def in_order(self, members: Collection[Any]) -> list[Any]:
-        """The members of a set, in an order that is the same on every node."""
-        kinds = set(map(type, members))
-        if len(members) > self._size_max:
-            self._spend(len(members))
-        if len(kinds) == 1 and kinds <= {str, int, bytes}:
-            return sorted(members)
-        signed = [(*self._signature(each, 0), each) for each in members]
-        signed.sort(key=itemgetter(0))
-        if self.has_keyed_records:
-            _check_hashes(members)
-        if not all(map(itemgetter(1), signed)):
-            self.is_delicate = True
-            if len(set(map(itemgetter(0), signed))) < len(signed):
-                raise Unfit(
-                    "has members that no immutable attribute tells apart, so they have no order; "
-                    "give each a name or number, or use a list"
-                )
-        return list(map(itemgetter(2), signed))
-
-    def _signature(self, value: Any, depth: int) -> tuple[bytes, bool]:
-        """Bytes to sort a member by, and whether they are all that comparisons can see.
-
-        Never raises for a type: which member comes first in a set differs by node.
-        """
-        kind: Any = type(value)
-        if kind in _FLAT:
-            try:
-                parts = (LEAVES[kind].tag, *LEAVES[kind].parts(value)) if kind in LEAVES else value
-                data = encode(parts)
-            except (Unfit, *_UNENCODABLE):
-                data = kind.__name__.encode()
-            self._signed_bytes += len(data)
-            if self._signed_bytes > self._size_max:
-                raise f.too_large(self._size_max + 1, self._size_max, "")
-            return data, True
-        record = self._catalog.by_class.get(kind)
-        if isinstance(value, Enum):
-            name = record.name if record else kind.__name__
-            return encode([name, member_names(value), str(plain_value(value))]), True
-        inner: Any
-        if record is not None:
-            self.has_keyed_records |= record.kind == f.RECORD
-            if depth and kind.__hash__ in (None, object.__hash__):
-                return record.name.encode(), False
-            inner = record.state(value).values()
-        elif kind is tuple or kind is frozenset:
-            inner = value
-        else:
-            return kind.__name__.encode(), False
-        if id(value) not in self._signatures:
-            if depth >= DEPTH_MAX:
-                raise Unfit(TOO_DEEP)
-            found = list(map(self._signature, inner, repeat(depth + 1)))
-            words = [word for word, _ in (sorted(found) if kind is frozenset else found)]
-            is_whole = record is None or record.is_value or kind.__hash__ is tuple.__hash__
-            signature = (
-                blake2b(encode([record.name if record else kind.__name__, words])).digest()[:16],
-                is_whole and all(map(itemgetter(1), found)),
-            )
-            self._signatures[id(value)] = signature
-        return self._signatures[id(value)]
-
-
-_FLAT: Final = frozenset({*SCALARS, *LEAVES})
-_CHANGED_KEY: Final = "has a key that was changed after it was put in; remove it first"
-
-
-def _check_hashes(container: Any) -> None:
-    """``set`` of a dict or a set takes the stored hashes; ``set`` of an iterator computes them."""
-    try:
-        is_intact = set(iter(container)) == set(container) and len(set(container)) == len(container)
-    except Exception:
-        is_intact = False
-    if not is_intact:
-        raise Unfit(_CHANGED_KEY)
-
 
 def _check_scalar(value: Any) -> None:
-    if type(value) is int and value not in _INTS:
+    if type(value) is int and value not in f.INTS:
         raise Unfit("has a value that cannot be encoded: an int of more than 64 bits")
     try:
         encode(value)
@@ -398,38 +300,10 @@ def _described(kind: type) -> str:
     """Names of classes of Python and of libraries may change, so few are given."""
     if kind.__name__ in ("function", "generator", "object", "type", "method", "module"):
         return f"a value of the type {kind.__name__}"
-    for base in (*f.MAPPINGS & {dict}, list, tuple, set, frozenset, deque, str, int, float, bytes):
-        if issubclass(kind, base):
+    for base in (dict, list, tuple, set, frozenset, deque, str, int, float, bytes):
+        if issubclass(kind, base) and not (issubclass(kind, Enum) or hasattr(kind, "_fields")):
             return f"a subclass of {base.__name__}"
     return "its class is neither in an annotation nor at the top of the object's own files"
-
-
-def columns_of(record: Record, values: Collection[Any]) -> tuple[tuple[str, ...], list[Any]]:
-    """The names of the attributes, and the values of each; nothing if instances differ in them."""
-    names = tuple(record.state(next(iter(values))))
-    try:
-        if not record.has_dict:
-            if len(names) < len(record.slots):
-                return (), []
-            return names, [list(map(record.slots[name].__get__, values)) for name in names]
-        if record.slots or record.cls.__getattribute__ is not object.__getattribute__:
-            return (), []
-        states = list(map(vars, values))
-        if set(map(len, states)) != {len(names)}:
-            return (), []
-        if record.is_plain and set(map(tuple, states)) != {names}:
-            return (), []
-        return names, [list(map(itemgetter(name), states)) for name in names]
-    except (AttributeError, KeyError):
-        return (), []
-
-
-def plain_value(member: Any) -> Any:
-    """An enum member's value if msgpack has it, else its name."""
-    value = member._value_
-    parts = value if type(value) is tuple else [value]
-    is_plain = all(type(it) in SCALARS and (type(it) is not int or it in _INTS) for it in parts)
-    return value if is_plain else member._name_
 
 
 def template_of(factory: Any, catalog: Catalog) -> bytes:

@@ -1,0 +1,136 @@
+"""Keys of dicts and members of sets: their order, and whether their hashes can be trusted."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from enum import Enum
+from hashlib import blake2b
+from itertools import chain, repeat
+from operator import itemgetter
+from typing import Any, Final, NamedTuple
+
+from quorate.objects.values import format as f
+from quorate.objects.values.format import DEPTH_MAX, SCALARS, TOO_DEEP, Unfit, encode
+from quorate.objects.values.leaves import LEAVES
+from quorate.objects.values.records import Catalog, member_names, plain_value
+
+CHANGED_KEY: Final = "has a key that was changed after it was put in; remove it first"
+
+_FLAT: Final = frozenset({*SCALARS, *LEAVES})
+
+
+class Signature(NamedTuple):
+    """Bytes to sort a member by, whether they are all that comparisons can see, and its levels."""
+
+    data: bytes
+    is_whole: bool
+    height: int = 0
+
+
+class Keys:
+    """Judges the keys in one value.
+
+    Attributes:
+        has_records: a key contains an instance that is not an enum member or a tuple.
+        is_delicate: a key is compared by more than immutable contents.
+    """
+
+    def __init__(self, catalog: Catalog, size_max: int) -> None:
+        self._catalog, self._size_max = catalog, size_max
+        self._signatures: dict[int, Signature] = {}
+        self._size_bytes = 0
+        self.has_records = self.is_delicate = False
+
+    def note(self, keys: Collection[Any]) -> None:
+        """Look at keys of a dict."""
+        kinds = set(map(type, keys))
+        if kinds == {tuple} and sum(map(len, keys)) <= self._size_max:
+            kinds = set(map(type, chain.from_iterable(keys)))
+        if not kinds <= _FLAT:
+            self.note_members(key for key in keys if not is_by_identity(type(key)))
+
+    def note_members(self, members: Iterable[Any]) -> None:
+        """Look at members of a set."""
+        for each in members:
+            self.is_delicate |= not self._signature(each, 0).is_whole
+
+    def check(self, mapping: Any) -> None:
+        """Raise if a key no longer has the hash under which it was put in."""
+        self.note(mapping)
+        if self.has_records:
+            _check_hashes(dict(mapping))
+
+    def in_order(self, members: Collection[Any]) -> list[Any]:
+        """The members of a set, in an order that is the same on every node."""
+        if len(members) > self._size_max:
+            raise f.too_large(len(members), self._size_max, "")
+        kinds = set(map(type, members))
+        if len(kinds) == 1 and kinds <= {str, int, bytes}:
+            return sorted(members)
+        signed = [(*self._signature(each, 0), each) for each in members]
+        signed.sort(key=itemgetter(0))
+        if self.has_records:
+            _check_hashes(members)
+        if not all(map(itemgetter(1), signed)):
+            self.is_delicate = True
+            if len(set(map(itemgetter(0), signed))) < len(signed):
+                raise Unfit(
+                    "has members that no immutable attribute tells apart, so they have no order; "
+                    "give each a name or number, or use a list"
+                )
+        return list(map(itemgetter(3), signed))
+
+    def _signature(self, value: Any, depth: int) -> Signature:
+        """Never raises for a type: which member comes first in a set differs by node."""
+        kind: Any = type(value)
+        if kind in _FLAT:
+            return self._flat(value)
+        record = self._catalog.by_class.get(kind)
+        name = record.name if record else kind.__name__
+        if isinstance(value, Enum):
+            return Signature(encode([name, member_names(value), plain_value(value)]), True)
+        self.has_records |= record is not None and record.kind == f.RECORD
+        is_opaque = depth and (kind.__hash__ is None or is_by_identity(kind))
+        if is_opaque or not (record or kind is tuple or kind is frozenset):
+            return Signature(name.encode(), False)
+        found = self._signatures.get(id(value))
+        if depth + (found.height if found else 1) > DEPTH_MAX:
+            raise Unfit(TOO_DEEP)
+        if found is None:
+            inner = record.state(value).values() if record else value
+            parts = list(map(self._signature, inner, repeat(depth + 1)))
+            words = [part.data for part in (sorted(parts) if kind is frozenset else parts)]
+            is_whole = record is None or record.is_value or kind.__hash__ is tuple.__hash__
+            found = self._signatures[id(value)] = Signature(
+                blake2b(encode([name, words]), digest_size=16).digest(),
+                is_whole and all(map(itemgetter(1), parts)),
+                1 + max(map(itemgetter(2), parts), default=0),
+            )
+        return found
+
+    def _flat(self, value: Any) -> Signature:
+        leaf = LEAVES.get(type(value))
+        try:
+            data = encode((leaf.tag, *leaf.parts(value)) if leaf else value)
+        except (Unfit, *f.UNENCODABLE):
+            data = type(value).__name__.encode()
+        self._size_bytes += len(data)
+        if self._size_bytes > self._size_max:
+            raise f.too_large(self._size_max + 1, self._size_max, "")
+        return Signature(data, True)
+
+
+def is_by_identity(kind: Any) -> bool:
+    """Whether an instance equals only itself, whatever it holds."""
+    return kind.__hash__ is object.__hash__ and kind.__eq__ is object.__eq__
+
+
+def _check_hashes(container: Any) -> None:
+    """``set`` of a dict or a set takes the stored hashes; ``set`` of an iterator computes them."""
+    try:
+        stored = set(container)
+        is_intact = len(stored) == len(container) and set(iter(container)) == stored
+    except Exception:
+        is_intact = False
+    if not is_intact:
+        raise Unfit(CHANGED_KEY)
