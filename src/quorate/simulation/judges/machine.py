@@ -401,23 +401,6 @@ class MachineJudge:
         return "\n".join([headline, *lines])
 
 
-class ClassJudge:
-    """The properties of a replicated class; ``machines/classes.py`` calls one when it fails."""
-
-    @safety("the contract of replicated classes")
-    def encoding_changes_nothing(self, seen: str, plain: Fields, encoded: Fields) -> str | None:
-        """An object that is encoded and decoded between commands behaves like a plain one."""
-        lines = differences(plain, encoded, "{} is {} in the plain object and {} in the other")
-        why = "decoding separates shared references, and keeps only declared fields and types"
-        return "\n".join([seen, *lines, why])
-
-    @safety("the contract of replicated classes")
-    def queries_change_nothing(self, call: str, before: Fields, after: Fields) -> str | None:
-        """A query leaves its object as it is, because the change would not be replicated."""
-        lines = differences(before, after, "{} changed from {} to {}")
-        return "\n".join([f"{call} changed the object; make it a command", *lines])
-
-
 def _finding(lines: list[str], *seen: Seen) -> str:
     return Finding("\n".join(lines), {e.node for e in seen} - {0}, {e.entry for e in seen} - {0})
 

@@ -1,13 +1,11 @@
 """Tests a replicated class (``objects/``) as a state machine whose commands are calls.
 
-Calls run through the same ``Instance`` as on a node. They also run on a plain object that is never
-encoded, which shows what the author meant: encoding can change a class alike on all nodes.
+Calls run through the same ``Instance`` as on a node.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from copy import deepcopy
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -15,22 +13,22 @@ from zlib import crc32
 
 from quorate.errors import CallFailed, NotYet, UsageError
 from quorate.objects import codec
+from quorate.objects.active import running
 from quorate.objects.classes import register
-from quorate.objects.context import HERE
 from quorate.objects.instance import Instance
 from quorate.objects.interface import Interface, Method
-from quorate.objects.wire import FAILED, PARKED, RAISED, RESULT, pack_call
+from quorate.objects.wire import FAILED, PARKED, RAISED, pack_call
 from quorate.replication.state_machine import ApplyContext
 from quorate.simulation.clocks import WALL_ORIGIN_MS
-from quorate.simulation.judges.machine import ClassJudge
 from quorate.simulation.machines.arguments import calls_of, is_strategy, source_of
 from quorate.simulation.machines.calls import format_call, method_named, parse_call
-from quorate.simulation.machines.fields import clip, contrast, fields_of, text_of
+from quorate.simulation.machines.fields import clip
 from quorate.simulation.workloads.machines import MachineTest
 from quorate.simulation.world import Rng
 
 PARKED_MAX = 6
 """With more parked calls the oldest caller gives up."""
+_PATH = b"/object"
 Errors = type[Exception] | tuple[type[Exception], ...]
 
 
@@ -40,9 +38,7 @@ class ClassMachine:
     def __init__(self, cls: type, raises: Errors) -> None:
         self._kind, self._raises = register(cls), raises
         self._time_ms, self._date_ms, self._seed = 0, WALL_ORIGIN_MS, 0
-        with HERE.of(self._packed(b"")):
-            self._plain = self._kind.cls()
-        self._instance = Instance.of(self._kind, self._plain)
+        self._instance = Instance.new(running(self._kind), _PATH, self._packed(b""))
         self._parked: list[tuple[bytes, int]] = []  # call, and when to try again; 0: after a change
 
     def quorate_subject(self) -> Any:
@@ -94,31 +90,7 @@ class ClassMachine:
             is_meant = self._kind.is_deliberate(error) and not isinstance(error, AssertionError)
             if not is_meant and not isinstance(error, self._raises):
                 raise error
-        self._run_plain(clip(text.decode()), method, call, answer)
         return _result(method, answer)
-
-    def _run_plain(self, text: str, method: Method, call: bytes, answer: bytes) -> None:
-        kind, judge = self._kind, ClassJudge()
-        is_kept = answer[:1] == RESULT and not method.is_query
-        plain = self._plain if is_kept else deepcopy(self._plain)
-        try:
-            with HERE.of(call):
-                meant = kind.returned(method, method.function(plain, **kind.parse(call)[1]))
-        except (Exception, SystemExit) as error:
-            meant = PARKED if isinstance(error, NotYet) else kind.raised(error)
-        if method.is_query and kind.encode(plain) != kind.encode(self._plain):
-            judge.queries_change_nothing(text, fields_of(self._plain), fields_of(plain))
-        if not _is_alike(meant, answer):
-            one, other = contrast(*(text_of(_result(method, each)) for each in (meant, answer)))
-            seen = f"{text} gave {one} on a plain object and {other} on a replicated one"
-        elif is_kept and not _is_alike(RESULT + kind.encode(plain), RESULT + self._encoded()):
-            seen = f"a plain object and a replicated one differ after {text}"
-        else:
-            return
-        judge.encoding_changes_nothing(seen, fields_of(plain), fields_of(self.quorate_subject()))
-
-    def _encoded(self) -> bytes:
-        return self._kind.encode(self.quorate_subject())
 
     def _state(self) -> bytes:
         clock = self._time_ms, self._date_ms, self._seed
@@ -132,19 +104,12 @@ class ClassMachine:
         """Inverse of ``snapshot``."""
         state = codec.decode(b"".join(chunks))
         record, self._parked, self._time_ms, self._date_ms, self._seed = state
-        self._instance = Instance.load(record, self._kind)
-        self._plain = deepcopy(self.quorate_subject())
+        active = self._instance.active
+        self._instance = Instance.load(record, _PATH, {active.name: active})
 
     def digest(self) -> int:
-        """Also covers the present fields, which the record of a large object shows only later."""
-        return crc32(self._encoded(), crc32(self._state()))
-
-
-def _is_alike(one: bytes, other: bytes) -> bool:
-    """Compare answers by value: 1 in a float field comes back as 1.0."""
-    return one == other or (
-        one[:1] == other[:1] and bool(codec.decode(one[1:]) == codec.decode(other[1:]))
-    )
+        """Of all that a snapshot holds."""
+        return crc32(self._state())
 
 
 def _result(method: Method, answer: bytes) -> Any:

@@ -10,9 +10,10 @@ from zlib import crc32
 
 from quorate.consensus.entry import Recovered
 from quorate.objects import InvalidClass, Refused, command, now
+from quorate.objects.active import running
 from quorate.objects.classes import register
-from quorate.objects.instance import Instance, pack_call
-from quorate.objects.wire import RESULT
+from quorate.objects.instance import Instance
+from quorate.objects.wire import NO_CALL, RESULT, pack_call
 from quorate.replication.replica import Replica
 from quorate.replication.state_machine import ApplyContext
 from quorate.simulation.actions import Action
@@ -170,16 +171,17 @@ def _apply(instance: Instance, call: bytes) -> Cell:
 
 
 def _replay(_: Progress) -> Result:
-    kind = register(Account)
+    kind, path = register(Account), b"/account"
+    active = running(kind)
     log = (("add", 100), ("add", -500), ("add", -39), ("split", 0), ("add", -70), ("split", 2))
-    whole, restored = Instance.new(kind), None
+    whole, restored = Instance.new(active, path, NO_CALL), None
     rows = []
     for index, (name, argument) in enumerate(log, 1):
         call = pack_call(kind.interface.methods[name].encode((argument,), {}), index, index, index)
         tail = Cell("in the snapshot") if restored is None else _apply(restored, call)
         rows.append([Cell(f"{index}: {name}({argument})"), _apply(whole, call), tail])
         if index == _SNAPSHOT_AT:
-            restored = Instance.load(whole.record(), kind)
+            restored = Instance.load(whole.record(), path, {active.name: active})
     headings = ("entry", "from the whole log", "from a snapshot and the rest")
     return Result(
         "Two replicas of an account apply one log, the second from a snapshot. Some commands "
