@@ -351,6 +351,7 @@ class Instance:
         self._shown = None
         growth = -1 if meter.is_opaque else self._tracker.growth(meter.touched)
         if growth < 0 or self._size_bound + growth > size_max:
+            self._tracker.forget()  # it has seen a change that may be undone
             return self._save(size_max)
         _, base, calls, _, _ = self.history
         calls.append(call)

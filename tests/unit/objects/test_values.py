@@ -73,8 +73,12 @@ def nothing(): return []
 """
 PLAIN = "class Box:\n    def __init__(self):\n        self.it = None\n"
 NAMES = {
-    "UTC": UTC, "timezone": timezone, "ZoneInfo": ZoneInfo,
-    "address": ip_address, "network": ip_network, "interface": ip_interface,
+    "UTC": UTC,
+    "timezone": timezone,
+    "ZoneInfo": ZoneInfo,
+    "address": ip_address,
+    "network": ip_network,
+    "interface": ip_interface,
 }
 
 HELD = [

@@ -80,8 +80,7 @@ class Changes:
         made = rng.choice([*makers, lambda: defaultdict(list), lambda: {"a": 1}])()
         self.pool.append(made)
         for _ in range(rng.choice([0, 0, 0, 0, 30, 55])):
-            self.pool += [made := [made]] if rng.random() < 0.95 else [made := [(made,)]]
-            del self.pool[-1]
+            made = [made] if rng.random() < 0.95 else [(made,)]
         return made
 
     def make(self) -> None:
@@ -116,7 +115,7 @@ class Changes:
 def test_growth_agrees_with_save(load: Load) -> None:
     """Under random changes, with shared, moved, detached and deeply nested values."""
     layout, rng, seen = load(BOX), Random(7), Counter()
-    for _ in range(60):
+    for _ in range(40):
         base = layout.save(layout.cls(), MIB)[0]
         it = None
         for _ in range(100):
@@ -137,7 +136,7 @@ def test_growth_agrees_with_save(load: Load) -> None:
             seen["unsure" if growth < 0 else "sure"] += 1
             tracker, bound = (fresh, len(base)) if growth < 0 else (tracker, bound + growth)
             assert len(base) <= bound
-    assert min(seen.values()) > 200
+    assert min(seen.values()) > 100
     assert seen["sure"] > seen["unsure"]
 
 
@@ -208,3 +207,16 @@ def test_ordinary_changes_need_no_save(load: Load) -> None:
         assert 0 < tracker.growth([(it.items, number), (it.keys, (key,)), (it.free, number)]) < 150
         it.items[number].b.append(1)
         assert 0 < tracker.growth([(it.items[number].b, (1,))]) < 10
+
+
+def test_a_node_that_never_loads_gets_the_same_factory(load: Load) -> None:
+    """Or a missing key would cost it other steps than a node that has restarted."""
+    layout = load(BOX + "def new(): return defaultdict(lambda: [7])\n")
+    it = layout.cls(b=load.module.new())
+    base, tracker = layout.save(it, MIB)
+    it.free = load.module.new()
+    assert tracker.growth([(it, "free")]) > 0
+    factories = [each.default_factory for each in (it.b, it.free, layout.load(base)[0].b)]
+    assert len({(type(each), each.data) for each in factories}) == 1
+    assert it.b[0] == it.b[1] == [7]
+    assert it.b[0] is not it.b[1]

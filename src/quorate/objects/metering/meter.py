@@ -38,6 +38,7 @@ from quorate.objects.metering.kinds import (
 )
 from quorate.objects.metering.mutators import Rule
 from quorate.objects.metering.readers import foreign, free
+from quorate.objects.values.factories import Template
 
 _OPERATORS: Final[dict[str, tuple[Any, Any, str]]] = {
     name: (getattr(operator, f"__{word}__"), getattr(operator, f"__i{word}__"), f"__i{word}__")
@@ -139,6 +140,9 @@ class Meter(Journal):
             return partial(self.callee(function.func), *function.args, **function.keywords)
         elif kind is GenericAlias or isinstance(typing.get_origin(function), type):
             rule, _ = maker_of(typing.get_origin(function))
+        elif kind is Template:  # builds a new constant
+            self.charge(50 + 5 * len(function.data))
+            rule = free
         elif kind in library.CALLABLES:
             rule = library.CALLABLES[kind]
         elif not callable(function) or is_instrumented(member(kind, "__call__")):

@@ -3,11 +3,13 @@
 layout      the entry points
 format      the bytes of a state; ``writer`` and ``reader`` make and read them
 leaves      immutable values of the standard library
+keys        the order of sets, and keys whose hash can change
 factories   the factories of defaultdicts
 records     the user's classes; ``syntax`` reads their source
 specs       annotations, in the form in which they are checked
 tracker     checks annotations, and afterwards each change
 shown       the plain msgpack that ``get`` returns; ``given`` reads it for ``set``
+defaults    completes an instance that lacks attributes
 conversion  fits a stored state to other code; ``lineage`` decides whether ``upgrade`` runs
 """
 

@@ -43,6 +43,9 @@ class Template:
     def __call__(self) -> Any:
         return self._read(self.data)
 
+    def __deepcopy__(self, _memo: Any) -> Template:
+        return self
+
     def __repr__(self) -> str:
         return "<factory of a constant>"
 

@@ -87,6 +87,8 @@ class Layout:
     def save(self, it: Any, size_max: int) -> tuple[bytes, Tracker]:
         """Encode a state exactly, with the same bytes on every node.
 
+        A defaultdict's lambda is replaced by the template that ``load`` would give it.
+
         Raises:
             Unfit: it would not come back as it is, breaks an annotation, or is too large.
         """

@@ -16,6 +16,7 @@ from quorate.objects.values.factories import BUILT_IN, Template, is_constant
 from quorate.objects.values.format import DEPTH_MAX, SCALARS, TOO_DEEP, Unfit, encode
 from quorate.objects.values.keys import CHANGED_KEY, Keys
 from quorate.objects.values.leaves import LEAVES
+from quorate.objects.values.reader import template
 from quorate.objects.values.records import (
     Catalog,
     Record,
@@ -49,7 +50,7 @@ class Writer:
         self._catalog, self._size_max, self._known = catalog, size_max, known
         self._numbers: dict[int, int] = {}
         self._least_bytes = 0
-        self._is_careful = False
+        self._is_careful = self._is_state = False
         self._table: list[tuple[Any, ...]] = []
         self.forms: dict[tuple[Any, ...], int] = {}
         self.tagged = 0
@@ -57,7 +58,8 @@ class Writer:
         self._has_tuples = False
 
     def base(self, it: Any, record: Record, place: str) -> bytes:
-        """Encode the state of an object."""
+        """Encode the state of an object. Its factories of constants become templates."""
+        self._is_state = True
         return self._bytes(place, it, record)
 
     def packed(self, value: Any, place: str) -> bytes:
@@ -97,7 +99,8 @@ class Writer:
         return tree
 
     def size_of(self, values: Sequence[Any], keys: Sequence[Any]) -> int:
-        """At most how many bytes these values and keys add to a state."""
+        """At most how many bytes these values and keys add to a state; as ``base`` for factories."""
+        self._is_state = True
         self.keys.note(keys)
         tree = self._all([*values, *keys], 1)
         return len(encode([tree, self._table])) + 2 * self.tagged
@@ -188,7 +191,14 @@ class Writer:
         kind = type(value)
         head = [f.TAGS[kind]]
         if kind is defaultdict:
-            head.append(self.factory(value.default_factory))
+            head.append(written := self.factory(value.default_factory))
+            if (
+                self._is_state
+                and type(written) is bytes
+                and type(value.default_factory) is not Template
+            ):
+                # A node that has loaded the state has the template, and must count the same steps.
+                value.default_factory = template(written, self._catalog)
         elif kind is not dict and vars(value):
             raise Unfit(f"has a {kind.__name__} with attributes; use a class of your own")
         try:
