@@ -24,7 +24,7 @@ UNFIT: Final = (msgspec.MsgspecError, TypeError, ValueError, OverflowError, Recu
 """What encoding or decoding raises for a value that does not fit."""
 
 SCALARS: Final = frozenset({type(None), bool, int, float, str, bytes})
-_EXTENSIONS: Final = (tuple, set, frozenset, deque)  # the position is the code
+EXTENSIONS: Final = (tuple, set, frozenset, deque)  # the position is the code
 
 DEPTH_MAX: Final = 64
 _NOT_NESTING: Final = bytes({*range(256)} - {*range(0x80, 0xA0), *range(0xDC, 0xE0)})
@@ -66,13 +66,13 @@ def tagged(value: Any) -> Any:
         return {_plain_key(key): tagged(each) for key, each in value.items()}
     if kind is list:
         return list(map(tagged, value))
-    if kind not in _EXTENSIONS:
+    if kind not in EXTENSIONS:
         raise TypeError(f"a {kind.__name__} cannot be encoded without an annotation")
     items = list(map(tagged, value))
     if kind in (set, frozenset):
         items.sort(key=encode)
     arguments = [items, value.maxlen] if kind is deque else [items]
-    return msgpack.Ext(_EXTENSIONS.index(kind), encode(arguments))
+    return msgpack.Ext(EXTENSIONS.index(kind), encode(arguments))
 
 
 def _plain_key(key: Any) -> Any:
@@ -84,9 +84,9 @@ def _plain_key(key: Any) -> Any:
 
 
 def _untag(code: int, data: memoryview) -> Any:
-    if not 0 <= code < len(_EXTENSIONS):
+    if not 0 <= code < len(EXTENSIONS):
         raise ValueError(f"unknown msgpack extension {code}")
-    return _EXTENSIONS[code](*decode(data))
+    return EXTENSIONS[code](*decode(data))
 
 
 def decoder(hint: Any = Any) -> msgpack.Decoder[Any]:
@@ -106,7 +106,7 @@ def check_depth(data: bytes) -> None:
         level = [
             inner
             for each in level
-            if isinstance(each, (dict, list, *_EXTENSIONS))
+            if isinstance(each, (dict, list, *EXTENSIONS))
             for inner in (chain(each, each.values()) if isinstance(each, dict) else each)
             if type(inner) not in SCALARS
         ]

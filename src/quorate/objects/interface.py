@@ -1,23 +1,43 @@
 """What callers and nodes both know of a class: its methods, and the codecs of their values.
 
-It needs annotations but no source code. Nothing is imported or called by a name from the wire: an
-error is looked up among the exception classes that the caller has loaded.
+It needs annotations but no source code. ``carrier.py`` describes the two forms of a value.
+
+    arguments   a msgpack map or array of plain forms; or EXACT and a map of each one's bytes
+    result      either form; exact only if the arguments begin with EXACT or with msgpack's widest
+                map header, or if there is no plain one. Earlier releases read that header, but do
+                not write it.
 """
 
 from __future__ import annotations
 
-import builtins
 import inspect
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from copy import deepcopy
 from functools import lru_cache
-from typing import Any, get_type_hints
+from inspect import Parameter
+from types import GenericAlias
+from typing import Any, Final, get_type_hints
 
 import msgspec
+from msgspec import NODEFAULT, Raw
+from msgspec.structs import asdict
 
-from quorate.errors import CallFailed, InvalidClass, Refused, UsageError
+from quorate.errors import InvalidClass, UsageError
 from quorate.objects import codec
+from quorate.objects.carrier import EXACT, Carrier
 from quorate.objects.declare import IS_QUERY, Shared, unversioned
-from quorate.objects.wire import ANSWER_BYTES_MAX, RAISED, RESULT
+from quorate.objects.raising import answer_for, error_in
+from quorate.objects.values import Unfit
+from quorate.objects.wire import FAILED, RESULT
+
+ARGUMENTS_BYTES_MAX: Final = 1 << 26
+"""Bounds the caller's work; the nodes have a lower limit of their own."""
+
+_MAP_32: Final = b"\xdf"
+_KNOWS_EXACT: Final = (_MAP_32, EXACT)  # how the arguments of such a caller begin
+_ORDINARY: Final = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
+_marked: Final = codec.decoder(dict[str, bytes]).decode
+_unmarked: Final = codec.decoder(dict[str, Raw] | list[Raw]).decode
 
 
 class Method:
@@ -27,55 +47,63 @@ class Method:
         title: ``Stock.take``, for messages.
         signature: without ``self``.
         hints: the annotations that it has.
+        error_parts: carries the arguments and attributes of its exceptions.
+        fits_level_1: whether feature level 1 can run it.
     """
 
-    def __init__(self, class_name: str, name: str, function: Any, *, is_query: bool) -> None:
-        self.name, self.title = name, f"{class_name}.{name}"
+    def __init__(self, owner: type, name: str, function: Any, *, is_query: bool) -> None:
+        self.name, self.title = name, f"{unversioned(owner.__name__)}.{name}"
+        if inspect.iscoroutinefunction(function) or inspect.isgeneratorfunction(function):
+            raise InvalidClass(f"{self.title} must be a plain def; to wait, raise quorate.NotYet")
         self.function: Callable[..., Any] = function
         self.is_query = is_query
         parameters = list(inspect.signature(function).parameters.values())[1:]
         self.signature = inspect.Signature(parameters)
         self.hints: dict[str, Any] = get_type_hints(function, include_extras=True)
-        self._check()
-        self.fits_level_1 = True
         self._prefix = name.encode() + b" "
         self._positional = [each.name for each in parameters if each.kind != each.KEYWORD_ONLY]
-        fields = [
-            (
-                each.name,
-                self.hints.get(each.name, Any),
-                msgspec.NODEFAULT if each.default is each.empty else each.default,
-            )
+        self._carriers = {
+            each.name: Carrier(self._hint_of(each), f"{self.title}: {each.name}", owner)
             for each in parameters
-        ]
-        self._by_name, self._by_position = (
-            codec.decoder(
-                msgspec.defstruct(
-                    name, fields, kw_only=True, forbid_unknown_fields=True, array_like=is_array
-                )
-            ).decode
-            for is_array in (False, True)
+        }
+        self._result = Carrier(self.hints.get("return", Any), f"{self.title}: return", owner)
+        self.error_parts = Carrier(list[Any], self.title, owner)
+        carriers = self._carriers.values()
+        self._may_nest = any(each.hint not in (*codec.SCALARS,) for each in carriers)
+        self._is_closed = all(each.shape.is_closed for each in carriers)
+        self._with_fields = [key for key, each in self._carriers.items() if each.shape.has_fields]
+        self._with_hooks = [key for key, each in self._carriers.items() if each.shape.has_hook]
+        self._is_ordinary = all(each.kind in _ORDINARY for each in parameters)
+        self._is_plain = (
+            self._is_ordinary
+            and all(each.is_plain for each in carriers)
+            and not any(_is_mutable(each.default) for each in parameters)
         )
-        self._may_nest = any(hint not in (*codec.SCALARS,) for _, hint, _ in fields)
-        self._result = codec.decoder(self.hints.get("return", Any)).decode
+        self.fits_level_1 = self._is_plain and self._result.is_plain
+        self._wants_exact = bool(self._result.shape.fitting)  # else the plain form is exact
+        if self._is_plain:
+            self._by_name, self._by_position = map(self._decoder, (False, True))
 
-    def _check(self) -> None:
-        if inspect.iscoroutinefunction(self.function) or inspect.isgeneratorfunction(self.function):
-            raise InvalidClass(f"{self.title} must be a plain def; to wait, raise quorate.NotYet")
-        for name, each in self.signature.parameters.items():
-            if each.kind not in (each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY):
-                raise InvalidClass(f"{self.title}: {name} must be an ordinary, named parameter")
-            if type(each.default).__hash__ is None:
-                raise InvalidClass(f"{self.title}: the default of {name} is mutable; use None")
-        for name, hint in self.hints.items():
-            if reason := codec.why_unfit(hint, f"{self.title}: {name}", may_be_any=True):
-                raise InvalidClass(reason)
+    def _hint_of(self, parameter: Parameter) -> Any:
+        hint = self.hints.get(parameter.name, Any)
+        if parameter.kind is Parameter.VAR_POSITIONAL:
+            return GenericAlias(tuple, (hint, ...))
+        return GenericAlias(dict, (str, hint)) if parameter.kind is Parameter.VAR_KEYWORD else hint
 
-    def prepare(self, name: str, value: Any) -> Any:
-        """An argument, or with the name ``return`` the result, ready to be encoded."""
-        if type(value) in codec.SCALARS:
-            return value
-        return codec.tagged(value) if self.hints.get(name, Any) is Any else codec.ordered(value)
+    def _decoder(self, is_array: bool) -> Callable[[bytes], Any]:
+        fields = [
+            (key, self._carriers[key].hint, NODEFAULT if it.default is it.empty else it.default)
+            for key, it in self.signature.parameters.items()
+        ]
+        options: Any = {"kw_only": True, "forbid_unknown_fields": True, "array_like": is_array}
+        return codec.decoder(msgspec.defstruct(self.name, fields, **options)).decode
+
+    @property
+    def usage(self) -> str:
+        """``Stock.take(item, count)``."""
+        return f"{self.title}({', '.join(self.signature.parameters)})"
+
+    # ---- the caller ----------------------------------------------------------------------------
 
     def encode(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> bytes:
         """The method's name and these arguments, as they are sent.
@@ -85,90 +113,161 @@ class Method:
         """
         given = dict(zip(self._positional, args, strict=False), **kwargs)
         try:
-            if len(given) != len(args) + len(kwargs):
-                self.signature.bind(*args, **kwargs)
-            body = codec.encode({name: self.prepare(name, each) for name, each in given.items()})
-            self._by_name(body)
-        except codec.UNFIT as error:
-            reason = str(error).replace("`$.", "`").replace(" field ", " argument ")
+            if len(given) != len(args) + len(kwargs) or not self._is_plain:
+                given = self.signature.bind(*args, **kwargs).arguments
+            if self._is_plain and codec.SCALARS.issuperset(map(type, given.values())):
+                self._by_name(body := codec.encode(given))
+            else:
+                body = self._body(given)
+        except (Unfit, *codec.UNFIT) as error:
+            reason = str(error).replace("`$.", "`").removeprefix(f"{self.title}: ")
+            if " - at " not in reason and not isinstance(error, Unfit):
+                reason = reason.replace(" field ", " argument ")
             raise UsageError(f"{self.usage}: {reason.removeprefix('Object ')}") from None
+        if self._wants_exact and body[:1] != EXACT:
+            body = _MAP_32 + len(given).to_bytes(4) + body[1 if len(given) < 16 else 3 :]
         return self._prefix + body
 
-    @property
-    def usage(self) -> str:
-        """``Stock.take(item, count)``."""
-        return f"{self.title}({', '.join(self.signature.parameters)})"
+    def _body(self, given: dict[str, Any]) -> bytes:
+        carriers, size_max = self._carriers, ARGUMENTS_BYTES_MAX
+        parts = {}
+        for key, each in given.items():
+            if key not in carriers:
+                raise TypeError(f"unknown argument `{key}`")
+            parts[key] = carriers[key].pack_argument(each, size_max)
+        body = self._joined(parts)
+        is_plain = self._is_plain and body[:1] != EXACT
+        taken = asdict(self._by_name(body)) if is_plain else self._take_each(body)
+        for key in self._with_hooks:  # running it again on the node must change nothing
+            if key in parts and carriers[key].pack(taken[key], size_max) != parts[key]:
+                parts[key] = carriers[key].pack(given[key], size_max, prefers_exact=True)
+                body = self._joined(parts)
+        return body
 
-    def arguments(self, body: bytes) -> dict[str, Any]:
-        """Decode all arguments, with defaults; raises one of ``codec.UNFIT``."""
-        if self._may_nest:
-            codec.check_depth(body)
-        is_array = b"\x90" <= body < b"\xa0" or body[:1] == b"\xdc"
-        return msgspec.structs.asdict((self._by_position if is_array else self._by_name)(body))
+    def _joined(self, parts: dict[str, bytes]) -> bytes:
+        raw = {}
+        for key, each in parts.items():
+            if each[:1] == EXACT or not self._is_ordinary:
+                return EXACT + codec.encode(parts)
+            raw[key] = Raw(each)
+        return codec.encode(raw)
 
-    def take(self, body: bytes) -> dict[str, Any]:
-        """Level 2: decode all arguments, with defaults; raises if they do not fit."""
-        return self.arguments(body)
-
-    def answer(self, value: Any, size_max: int) -> bytes:
-        """Level 2: the answer for a result; raises if it cannot be sent."""
-        answer = RESULT + codec.encode(self.prepare("return", value))
-        if len(answer) > size_max:
-            raise ValueError(f"the result has more than {size_max} bytes")
-        return answer
+    def second_try(
+        self, asked: bytes, answer: bytes, args: Sequence[Any], kwargs: Mapping[str, Any]
+    ) -> bytes:
+        """The call in plain form, if a node has refused its exact form; else empty."""
+        is_exact = asked.startswith(self._prefix + EXACT)
+        if is_exact and self._is_plain and answer.startswith(FAILED + b"the arguments do not fit"):
+            given = self.signature.bind(*args, **kwargs).arguments
+            parts = {k: self._carriers[k].plain(it, ARGUMENTS_BYTES_MAX) for k, it in given.items()}
+            if all(parts.values()):
+                return self._prefix + self._joined(parts)
+        return b""
 
     def read(self, answer: bytes) -> Any:
         """Return the value in a final answer, or raise its error."""
         if answer[:1] == RESULT:
             try:
-                return self._result(answer[1:])
-            except msgspec.ValidationError:  # the annotation is wrong, but the command happened
-                return codec.decode(answer[1:])
-        raise error_in(answer, self.title, inspect.unwrap(self.function).__globals__)
+                return self._result.decode(answer[1:])
+            except (msgspec.DecodeError, Unfit):  # the exact form, or a wrong annotation
+                return self._result.read(answer[1:])
+        namespace = inspect.unwrap(self.function).__globals__
+        raise error_in(answer, self.title, namespace, self.error_parts)
 
+    # ---- a node at level 1 ---------------------------------------------------------------------
 
-def raised(error: BaseException, is_deliberate: bool) -> bytes:
-    """Level 2: the answer for an exception. Python's own messages vary, so they are left out."""
-    name = type(error).__name__
-    if is_deliberate or type(error) is KeyError:
-        for prepare in (codec.tagged, codec.ordered):
+    def prepare(self, name: str, value: Any) -> Any:
+        """An argument, or with the name ``return`` the result, ready to be encoded."""
+        if type(value) in codec.SCALARS:
+            return value
+        return codec.tagged(value) if self.hints.get(name, Any) is Any else codec.ordered(value)
+
+    def arguments(self, body: bytes) -> dict[str, Any]:
+        """Decode all arguments, with defaults; raises one of ``codec.UNFIT``."""
+        if self._may_nest and len(body) > codec.DEPTH_MAX:
+            codec.check_depth(body)
+        is_array = b"\x90" <= body < b"\xa0" or body[:1] == b"\xdc"
+        return asdict((self._by_position if is_array else self._by_name)(body))
+
+    # ---- a node at level 2 ---------------------------------------------------------------------
+
+    def take(self, body: bytes) -> dict[str, Any]:
+        """Decode all arguments, with defaults; raises if they do not fit."""
+        if not self._is_plain or body[:1] == EXACT:
+            return self._take_each(body)
+        if len(body) > codec.DEPTH_MAX and not self._is_closed:
+            codec.check_depth(body)
+        is_array = b"\x90" <= body < b"\xa0" or body[:1] == b"\xdc"
+        arguments = asdict((self._by_position if is_array else self._by_name)(body))
+        if self._with_fields:
+            given = codec.decode(body)
+            if type(given) is list:
+                given = dict(zip(arguments, given, strict=False))
+            for key in self._with_fields:
+                self._carriers[key].check_fields(given.get(key))
+        return arguments
+
+    def _take_each(self, body: bytes) -> dict[str, Any]:
+        parts = _marked(body[1:]) if body[:1] == EXACT else self._parts_of(body)
+        arguments = {}
+        for key, each in self.signature.parameters.items():
+            if key in parts:
+                arguments[key] = self._carriers[key].take(parts.pop(key))
+            elif each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD):
+                arguments[key] = () if each.kind is each.VAR_POSITIONAL else {}
+            elif each.default is each.empty:
+                raise TypeError(f"missing required argument `{key}`")
+            else:  # a change of the default itself would stay, and would not be saved
+                arguments[key] = (
+                    deepcopy(each.default) if _is_mutable(each.default) else each.default
+                )
+        if parts:
+            raise TypeError(f"unknown argument `{min(parts)}`")
+        return arguments
+
+    def _parts_of(self, body: bytes) -> dict[str, bytes]:
+        """The bytes for each parameter, of a map or an array from a caller without this text."""
+        codec.check_depth(body)
+        raw, parameters = _unmarked(body), self.signature.parameters
+        if type(raw) is list:
+            raw = self.signature.bind_partial(*raw).arguments
+        elif rest := [key for key, it in parameters.items() if it.kind is it.VAR_KEYWORD]:
+            others = [key for key in raw if key in rest or key not in parameters]
+            raw[rest[0]] = {key: raw.pop(key) for key in others}
+        return {key: codec.encode(each) for key, each in raw.items()}
+
+    def run(self, function: Callable[..., Any], it: Any, arguments: dict[str, Any]) -> Any:
+        """Call ``function``, which stands for the method, with what ``take`` has decoded."""
+        if self._is_ordinary:
+            return function(it, **arguments)
+        bound = inspect.BoundArguments(self.signature, arguments)
+        return function(it, *bound.args, **bound.kwargs)
+
+    def answer(self, value: Any, size_max: int, body: bytes = EXACT) -> bytes:
+        """The answer for a result, in a form that the sender of these arguments can read.
+
+        Raises:
+            Unfit: it cannot be sent, or the answer would be larger than ``size_max``.
+        """
+        result = self._result
+        if type(value) in codec.SCALARS and result.is_plain:
             try:
-                body = codec.encode(prepare([name, list(error.args), vars(error)]))
-            except (*codec.UNFIT, AttributeError):
-                continue
-            if len(body) < ANSWER_BYTES_MAX:
-                return RAISED + body
-    return RAISED + codec.encode([name, None, {}])
+                if len(answer := RESULT + codec.encode(value)) <= size_max:
+                    return answer
+            except codec.UNFIT:
+                pass  # the carrier says why
+        if body[:1] not in _KNOWS_EXACT:
+            return RESULT + result.pack_plain(value, size_max - 1)
+        return RESULT + result.pack(value, size_max - 1, prefers_exact=result.shape.has_hook)
 
 
-def error_in(answer: bytes, title: str, namespace: Mapping[str, Any]) -> Exception:
-    """The exception for an answer; its class is first looked for in ``namespace``."""
-    if answer[:1] != RAISED:
-        return CallFailed(f"{title}: {answer[1:].decode(errors='replace')}")
-    name, args, attributes = codec.decode(answer[1:])
-    if args is None:
-        args = [f"in {title}; nothing changed, and the log of the node has the traceback"]
-    for kind in _candidates(name, namespace):
-        if isinstance(kind, type) and issubclass(kind, Exception):
-            try:
-                error = kind.__new__(kind, *args)  # its __init__ may take other arguments
-            except TypeError:
-                break
-            error.args = tuple(args)
-            vars(error).update(attributes)
-            return error
-    return Refused(f"{title} raised {name}({', '.join(map(repr, args))})")
+def _is_mutable(default: Any) -> bool:
+    return type(default).__hash__ is None
 
 
-def _candidates(name: str, namespace: Mapping[str, Any]) -> Iterator[object]:
-    yield namespace.get(name)
-    yield getattr(builtins, name, None)
-    pending: list[type] = [Exception, Refused]
-    while pending:
-        kind = pending.pop()
-        if kind.__name__ == name:
-            yield kind
-        pending += type.__subclasses__(kind)
+def raised(error: BaseException, is_deliberate: bool, method: Method | None = None) -> bytes:
+    """Level 2: the answer for an exception, which may hold instances of the method's classes."""
+    return answer_for(error, is_deliberate, method.error_parts if method else None)
 
 
 class Interface:
@@ -191,7 +290,7 @@ class Interface:
         public = {name: False for name in members if not name.startswith("_")}
         try:
             self.methods = {
-                name: Method(self.name, name, members[name], is_query=is_query)
+                name: Method(self.cls, name, members[name], is_query=is_query)
                 for name, is_query in (declared or public).items()
                 if inspect.isfunction(members[name])
             }
@@ -203,7 +302,7 @@ class Interface:
     def describe(self, asked: bytes) -> str:
         """An encoded call as Python: ``take(item='apple', count=1)``."""
         name, _, body = asked.partition(b" ")
-        arguments = self.methods[name.decode()].arguments(body)
+        arguments = self.methods[name.decode()].take(body)
         return f"{name.decode()}({', '.join(f'{k}={v!r}' for k, v in arguments.items())})"
 
 

@@ -236,8 +236,6 @@ def test_drops_names_the_fields_that_a_class_has_lost(load: Load) -> None:
         ("@classmethod\ndef count(cls): cls.n = 1", "outside the object"),
         ("n: int = 0\n@quorate.query\ndef get(self): self.n += 1", "in a query"),
         ("async def wait(self): pass", "plain def"),
-        ("def put(self, *items): pass", "items must be"),
-        ("def put(self, items=[]): pass", "mutable"),
         ("def put(self, part: Part): pass", "Box.put: part.conn"),
     ],
 )

@@ -14,6 +14,7 @@ from quorate.cli.shell.shell import Shell
 from quorate.client import CallFailed, Refused, Unsupported, UsageError
 from quorate.client.sync.recipes.objects import ObjectLink
 from quorate.objects import codec
+from quorate.objects.carrier import untyped
 from quorate.objects.declare import unversioned
 from quorate.objects.wire import DESCRIBE, RAISED, RESULT
 
@@ -103,5 +104,5 @@ def call(
         raise Refused(f"{name}.{method} raised {error}({', '.join(map(repr, args or ()))})")
     if answer[:1] != RESULT:
         raise CallFailed(f"{name}.{method}: {answer[1:].decode(errors='replace')}")
-    result = _for_json(codec.decode(answer[1:]))
+    result = _for_json(untyped(answer[1:]))
     shell.say("" if result is None else json.dumps(result), path=place, result=result)

@@ -14,7 +14,7 @@ conversion  fits a stored state to other code; ``lineage`` decides whether ``upg
 """
 
 from quorate.objects.values.format import Unfit
-from quorate.objects.values.layout import Layout, Packer, plain
+from quorate.objects.values.layout import Layout, Packer, plain, plain_packed
 from quorate.objects.values.tracker import Tracker
 
-__all__ = ["Layout", "Packer", "Tracker", "Unfit", "plain"]
+__all__ = ["Layout", "Packer", "Tracker", "Unfit", "plain", "plain_packed"]

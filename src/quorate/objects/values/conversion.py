@@ -57,6 +57,7 @@ class Converter:
         orders: by id, the members of each stored set in their stored order.
         previous: the classes of the version that ``@upgrades`` names.
         is_lenient: for ``upgrade``. Converts no value, and leaves as a view what does not fit.
+        drops_fields: for a result. Leaves out the fields that the present classes lack.
     """
 
     def __init__(
@@ -67,10 +68,11 @@ class Converter:
         previous: Catalog | None = None,
         *,
         is_lenient: bool = False,
+        drops_fields: bool = False,
     ) -> None:
         self._catalog, self._previous, self._orders = catalog, previous, orders
         self._old_facts, self._facts = facts
-        self._is_lenient = is_lenient
+        self._is_lenient, self._drops_fields = is_lenient, drops_fields
         self._made: dict[int, Any] = {}
         self._held: list[Any] = []
         self._root = next(iter(catalog.by_class.values()))
@@ -93,6 +95,10 @@ class Converter:
             raise error.under(place) from None
         except _Dropped as error:
             raise Unfit(f"needs a value in place of {error}; {_ADVICE}", place) from None
+
+    def value(self, old: Any, spec: Spec) -> Any:
+        """An argument or a result."""
+        return self._fit(old, spec, ABSENT, Change.PERHAPS)
 
     def _stored(self, value: Any) -> tuple[str, dict[str, Any]]:
         """The class's name and the attributes of a view or an instance."""
@@ -235,6 +241,8 @@ class Converter:
         for field, each in state.items():
             default, kind = old.get(field, (b"", b""))
             if not is_present and not self._has_place(name, field, record):
+                if self._drops_fields:
+                    continue
                 error = self._lack(f"the field {record.name}.{field}", field, record)
                 if isinstance(error, Lost) and not is_default(
                     each, default, self._previous or self._catalog

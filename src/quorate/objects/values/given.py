@@ -86,6 +86,7 @@ class Given:
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
         self._above: list[Any] = []
+        self._refuses_ties = False
 
     def root(self, data: Any, record: Record, spec: Spec, place: str) -> Any:
         """The object for a parsed map. Raises Unfit."""
@@ -97,6 +98,11 @@ class Given:
             raise error.under(place) from None
         except Exception as error:
             raise Unfit("cannot be built from these values", place) from error
+
+    def value(self, data: Any, spec: Spec) -> Any:
+        """An argument or a result. Unlike ``shown``, its sender says nothing about ties."""
+        self._refuses_ties = True
+        return self._value(data, spec)
 
     def _value(self, data: Any, spec: Spec, model: Any = ABSENT) -> Any:
         kind, catalog = type(data), self._catalog
@@ -173,8 +179,20 @@ class Given:
             return self._instance({k: it for k, it in data.items() if k != CLASS}, record, spec)
         record = catalog.by_class.get(type(model)) if spec.is_any else chosen(spec, data, catalog)
         if record is not None and record.kind == f.RECORD:
+            if self._refuses_ties and len(spec.records) > 1:
+                self._check_tie(data, spec)
             return self._instance(data, record, spec)
         return self._mapping(new_mapping(spec, model), data, spec)
+
+    def _check_tie(self, data: dict[Any, Any], spec: Spec) -> None:
+        names = sorted(
+            record.name
+            for record in map(self._catalog.by_class.__getitem__, spec.records)
+            if record.kind == f.RECORD
+            and record.attributes >= data.keys() >= set(record.fields) - record.defaults.keys()
+        )
+        if len(names) > 1:
+            raise Unfit(f'could be {" or ".join(names)}; add "{CLASS}": "{names[0]}"')
 
     def _typed(self, name: str, value: Any, data: dict[Any, Any], spec: Spec) -> Any:
         record = self._catalog.by_name.get(name)

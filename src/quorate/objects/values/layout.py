@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from enum import Enum
 from functools import cached_property
 from hashlib import blake2b
@@ -19,7 +19,7 @@ from quorate.objects.values.lineage import Lineage, facts_of, upgrade_hash
 from quorate.objects.values.reader import Reader
 from quorate.objects.values.records import Catalog, Record, is_standard, kind_of, plain_value
 from quorate.objects.values.shown import EXACT, Entangled, Shower
-from quorate.objects.values.specs import Builder
+from quorate.objects.values.specs import Builder, Spec
 from quorate.objects.values.tracker import Seat, Tracker
 from quorate.objects.values.writer import Writer
 
@@ -228,6 +228,16 @@ def plain(base: bytes) -> bytes:
         return encode({EXACT: base})
 
 
+def plain_packed(data: bytes) -> bytes:
+    """Like ``plain``, for what a ``Packer`` has packed. Raises Unfit."""
+    catalog = Catalog(())
+    view = Reader(catalog, as_views=True, is_argument=True).packed(data, "the value")
+    try:
+        return encode(Shower(catalog, is_untyped=False).show(view, None))
+    except Entangled:
+        return encode({EXACT: data})
+
+
 class Packer:
     """Encodes the values of one annotation exactly: an argument, or a result.
 
@@ -248,6 +258,28 @@ class Packer:
     def unpack(self, data: bytes) -> Any:
         """Decode a value from anyone, and check it against the annotation. Raises Unfit."""
         value = Reader(self._catalog, is_foreign=True, has_loggers=False).packed(data, self._where)
+        self._check(value)
+        return value
+
+    def convert(self, data: bytes, *, may_drop: bool) -> Any:
+        """Like ``unpack``, for a value of other code. ``may_drop``: fields that this code lacks."""
+        reader = Reader(self._catalog, as_views=True, is_argument=True)
+        view = reader.packed(data, self._where)
+        facts = None, facts_of(self._catalog)
+        converter = Converter(self._catalog, facts, reader.orders, drops_fields=may_drop)
+        return self._built(converter.value, view)
+
+    def from_shown(self, data: bytes) -> Any:
+        """The value that plain msgpack from anyone stands for. Raises Unfit."""
+        return self._built(Given(self._catalog).value, f.parsed(data, self._where))
+
+    def _built(self, build: Callable[[Any, Spec], Any], source: Any) -> Any:
+        try:
+            value = build(source, self._spec)
+        except Unfit as error:
+            raise error.under(self._where) from None
+        except Exception as error:
+            raise Unfit("cannot be built from these values", self._where) from error
         self._check(value)
         return value
 

@@ -1,0 +1,155 @@
+"""Carries the values of one annotation between a caller and a node.
+
+A value goes in plain form (``plain_form.py``) if that gives the receiver what was sent, or what
+the annotation asks for, such as a list for a tuple. Otherwise it goes in *exact form*: ``EXACT``,
+a byte that msgpack never uses, and then the encoding of ``values.Packer``.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections import abc
+from contextlib import suppress
+from functools import cached_property
+from itertools import islice
+from types import ModuleType
+from typing import Any, Final, get_origin
+
+from quorate.errors import InvalidClass
+from quorate.objects import codec
+from quorate.objects.own_files import code_of
+from quorate.objects.plain_form import UNKNOWN, TooLarge, Writer, shape_of, unknown_field
+from quorate.objects.values import Packer, Unfit, plain_packed
+
+EXACT: Final = b"\xc1"
+
+_VIEWS: Final = (abc.KeysView, abc.ValuesView, abc.ItemsView, range)
+_OPEN: Final = (abc.Iterable, abc.Collection, abc.Reversible)
+
+
+class Carrier:
+    """For one parameter, or a result.
+
+    Args:
+        hint: its annotation.
+        where: its name in messages.
+        owner: the replicated class; a value may have any class of its own files.
+
+    Attributes:
+        is_plain: feature level 1 accepts the annotation.
+
+    Raises:
+        InvalidClass: no value of this annotation can be sent.
+    """
+
+    def __init__(self, hint: Any, where: str, owner: type) -> None:
+        self.hint, self._where, self._owner = hint, where, owner
+        self.is_plain = not codec.why_unfit(hint, where, may_be_any=True)
+        self.shape = shape_of(hint) if self.is_plain else UNKNOWN
+        self.decode = codec.decoder(hint).decode if self.is_plain else self._packer.from_shown
+        self._is_open = (get_origin(hint) or hint) in _OPEN
+
+    @cached_property
+    def _packer(self) -> Packer:
+        return Packer(self.hint, self._where, _modules_of(self._owner))
+
+    # ---- sending -------------------------------------------------------------------------------
+
+    def pack(self, value: Any, size_max: int, *, prefers_exact: bool = False) -> bytes:
+        """A value in the form that suits it. Raises Unfit."""
+        data = b""
+        if self.is_plain:
+            data, writer = self._written(value, size_max, is_untyped=self.hint is Any)
+            if data and (writer.is_coerced or (writer.is_exact and not prefers_exact)):
+                return data
+        elif self._is_open and isinstance(value, _VIEWS):
+            value = list(islice(value, size_max))
+        try:
+            return self.pack_exact(value, size_max)
+        except Unfit:
+            if not data:
+                raise
+            return data  # the annotation decides what it becomes
+
+    def pack_exact(self, value: Any, size_max: int) -> bytes:
+        """A value in exact form. Raises Unfit."""
+        try:
+            return EXACT + self._packer.pack(value, size_max - 1)
+        except InvalidClass:  # a part of the annotation that only msgspec knows
+            raise Unfit("has a value that cannot be encoded", self._where) from None
+
+    def pack_argument(self, value: Any, size_max: int) -> bytes:
+        """Like ``pack``. The caller runs an iterator, and fixes the order of an iterable set."""
+        if self._is_open and isinstance(value, (abc.Iterator, abc.Set)):
+            value = list(islice(value, size_max))
+        return self.pack(value, size_max)
+
+    def pack_plain(self, value: Any, size_max: int) -> bytes:
+        """For a receiver that may not know the exact form, which is the last resort."""
+        return (
+            self.plain(value, size_max)
+            or self._written(value, size_max, is_untyped=False)[0]
+            or self.pack(value, size_max)
+        )
+
+    def plain(self, value: Any, size_max: int) -> bytes:
+        """A value in plain form, exact or not; empty if it has none."""
+        return self._written(value, size_max, is_untyped=self.hint is Any)[0]
+
+    def _written(self, value: Any, size_max: int, *, is_untyped: bool) -> tuple[bytes, Writer]:
+        writer = Writer(size_max)
+        try:
+            data = codec.encode(
+                writer.untyped(value) if is_untyped else writer.typed(value, self.shape)
+            )
+            if len(data) <= size_max:
+                return data, writer
+        except TooLarge:
+            pass
+        except (*codec.UNFIT, AttributeError):
+            return b"", writer
+        raise Unfit(f"would be larger than {size_max:,} bytes", self._where, size_max + 1)
+
+    # ---- receiving -----------------------------------------------------------------------------
+
+    def take(self, data: bytes) -> Any:
+        """An argument from anyone; raises if it does not fit, or if a part would be lost."""
+        if data[:1] == EXACT:
+            try:
+                return self._packer.unpack(data[1:])
+            except Unfit:  # the caller may have another text of the class
+                return self._packer.convert(data[1:], may_drop=False)
+        codec.check_depth(data)
+        value = self.decode(data)
+        if self.shape.has_fields:
+            self.check_fields(codec.decode(data))
+        return value
+
+    def check_fields(self, decoded: Any) -> None:
+        """Raise if an argument in plain form has a field that its class has not."""
+        if way := unknown_field(decoded, self.shape):
+            raise Unfit("is not a field", self._where + way[:100])
+
+    def read(self, data: bytes) -> Any:
+        """A result. The command has happened, so one that does not fit is given without types."""
+        if data[:1] == EXACT:
+            with suppress(Unfit, InvalidClass):
+                return self._packer.unpack(data[1:])
+            with suppress(Unfit, InvalidClass):
+                return self._packer.convert(data[1:], may_drop=True)
+            data = plain_packed(data[1:])
+            with suppress(Unfit, *codec.UNFIT):
+                return self.decode(data)
+        return codec.decode(data)
+
+
+def untyped(data: bytes) -> Any:
+    """A value in either form, without any class."""
+    return codec.decode(plain_packed(data[1:]) if data[:1] == EXACT else data)
+
+
+def _modules_of(cls: type) -> tuple[ModuleType, ...]:
+    try:
+        return code_of(cls).modules
+    except InvalidClass:  # a caller needs no source
+        return (sys.modules[cls.__module__],) if cls.__module__ in sys.modules else ()

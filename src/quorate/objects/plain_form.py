@@ -1,0 +1,298 @@
+"""Arguments and results in *plain form*: msgpack that every release and language can read.
+
+It does not say what types it holds; the receiver's annotation does. A ``Writer`` therefore notes
+whether the receiver would get back what was sent.
+
+Invariants:
+    * equal values give equal bytes in every process
+    * the work for a value is bounded by the size that it may have
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import deque
+from collections.abc import Collection, Iterable, Sequence
+from datetime import UTC, datetime, timezone
+from itertools import chain, repeat
+from typing import Any, Final, get_origin
+
+from msgspec import Struct, msgpack
+from msgspec import inspect as info
+
+from quorate.objects.codec import EXTENSIONS, SCALARS, encode, leaves
+from quorate.objects.declare import DROPS
+
+_DEPTH_MAX: Final = 100  # a result may wrap the deepest state
+_TOO_DEEP: Final = f"a value is nested more than {_DEPTH_MAX} levels deep"
+_TEXTS: Final = frozenset({str, bytes})
+_NUMBERS: Final = SCALARS - _TEXTS
+_HOOKS: Final = ("__post_init__", "__attrs_post_init__")
+_ARRAYS: Final[dict[type, type]] = {
+    info.ListType: list,
+    info.VarTupleType: tuple,
+    info.SetType: set,
+    info.FrozenSetType: frozenset,
+}
+
+
+class TooLarge(Exception):
+    """The value has more bytes than its ``Writer`` may make."""
+
+
+class Shape:
+    """What an annotation makes of a msgpack array and of a map; a union has one of each at most.
+
+    Attributes:
+        array, mapping: the class that it is decoded to; None if it is refused.
+        fitting: the classes whose instances fit the annotation as they are.
+        places: the items of a tuple of fixed length.
+        fields: of a dataclass, an attrs class or a TypedDict.
+        has_fields: there are fields at some depth.
+        is_repeated: it occurs more than once, perhaps inside itself.
+        is_flat: it has fields, and they have none.
+        is_closed: it bounds the depth of its values; set for a whole annotation only.
+        has_hook: decoding runs a ``__post_init__`` at some depth; set for a whole annotation only.
+    """
+
+    def __init__(self) -> None:
+        self.array: type | None = None
+        self.mapping: type | None = None
+        self.fitting: tuple[type, ...] = (object,)
+        self.item = self.key = self.value = self
+        self.places: list[Shape] | None = None
+        self.fields: dict[str, Shape] | None = None
+        self.has_hook = self.has_fields = self.is_flat = self.is_closed = self.is_repeated = False
+
+
+UNKNOWN: Final = Shape()
+"""No annotation says what is here, at any depth."""
+
+ANY: Final = Shape()
+ANY.array, ANY.mapping = list, dict
+
+
+def shape_of(hint: Any) -> Shape:
+    """The shape of an annotation that msgspec can decode."""
+    known: dict[int, Shape] = {}
+    root = _shape(info.type_info(hint), known)
+    # msgspec does not tell a Sequence from a list.
+    is_abstract = any((get_origin(each) or each) is Sequence for _, each in leaves(hint, ""))
+    root.is_closed = root is not ANY
+    for shape in known.values():
+        parts = (shape.item, shape.key, shape.value, *(shape.places or ()))
+        fields = (shape.fields or {}).values()
+        if shape.is_repeated or ANY in (*parts, *fields) or hasattr(shape.mapping, DROPS):
+            root.is_closed = False
+        shape.is_flat = shape.fields is not None and not any(it.has_fields for it in fields)
+        shape.fitting += (tuple,) * (is_abstract and shape.array is list)
+        root.has_hook |= any(hasattr(shape.mapping, name) for name in _HOOKS)
+    return root
+
+
+def _shape(found: info.Type, known: dict[int, Shape]) -> Shape:
+    options = list(_options(found))
+    if any(isinstance(each, info.AnyType) for each in options):
+        return ANY
+    if id(found) in known:  # only a record can contain itself
+        known[id(found)].has_fields = known[id(found)].is_repeated = True
+        return known[id(found)]
+    shape = known[id(found)] = Shape()
+    shape.item = shape.key = shape.value = UNKNOWN
+    for each in options:
+        if isinstance(each, info.CollectionType):
+            shape.array, shape.item = _ARRAYS[type(each)], _shape(each.item_type, known)
+        elif isinstance(each, info.TupleType):
+            shape.array, shape.places = tuple, [_shape(item, known) for item in each.item_types]
+        elif isinstance(each, info.NamedTupleType):
+            shape.array = get_origin(each.cls) or each.cls
+            shape.places = [_shape(field.type, known) for field in each.fields]
+        elif isinstance(each, info.DictType):
+            shape.mapping = dict
+            shape.key, shape.value = _shape(each.key_type, known), _shape(each.value_type, known)
+        elif isinstance(each, (info.DataclassType, info.TypedDictType)):
+            cls = get_origin(each.cls) or each.cls
+            shape.mapping = dict if isinstance(each, info.TypedDictType) else cls
+            shape.fields = {field.name: _shape(field.type, known) for field in each.fields}
+    shape.fitting = tuple(filter(None, (shape.array, shape.mapping)))
+    inner = (shape.item, shape.value, *(shape.places or ()))
+    shape.has_fields |= shape.fields is not None or any(each.has_fields for each in inner)
+    return shape
+
+
+def _options(found: info.Type) -> list[info.Type]:
+    if isinstance(found, info.Metadata):
+        return _options(found.type)
+    if isinstance(found, info.UnionType):
+        return [option for each in found.types for option in _options(each)]
+    return [found]
+
+
+def unknown_field(decoded: Any, shape: Shape) -> str:
+    """The way to a field that the annotation would drop, such as ``[].price``; else empty."""
+    if type(decoded) is not dict:
+        for at, each in enumerate(decoded if type(decoded) is list else ()):
+            inner = shape.item if shape.places is None else shape.places[at]
+            if inner.has_fields and (way := unknown_field(each, inner)):
+                return f"[]{way}"
+    elif shape.fields is None:
+        for each in decoded.values() if shape.value.has_fields else ():
+            if way := unknown_field(each, shape.value):
+                return f"[]{way}"
+    elif not (shape.is_flat and decoded.keys() <= shape.fields.keys()):
+        for name, each in decoded.items():
+            field = shape.fields.get(name)
+            if field is None:
+                if name not in getattr(shape.mapping, DROPS, ()):
+                    return f".{name}"
+            elif field.has_fields and (way := unknown_field(each, field)):
+                return f".{name}{way}"
+    return ""
+
+
+class Writer:
+    """Prepares values for ``codec.encode``; raises ``TooLarge``, or one of ``codec.UNFIT``.
+
+    Args:
+        size_max: of all its values. It counts one byte for a number, so the caller has to check
+            the real size too.
+
+    Attributes:
+        is_exact: the receiver will get values of the same types.
+        is_coerced: a value is not of its annotated class, and decoding will make it so.
+    """
+
+    __slots__ = ("_left", "is_coerced", "is_exact")
+
+    def __init__(self, size_max: int) -> None:
+        self._left = size_max
+        self.is_exact, self.is_coerced = True, False
+
+    def typed(self, value: Any, shape: Shape, depth: int = 0) -> Any:
+        """A value that is decoded with an annotation."""
+        kind = type(value)
+        if kind in _NUMBERS:
+            return value
+        if kind in _TEXTS:
+            self._count(len(value), 0)
+            return value
+        if kind is shape.mapping and kind is not dict and shape.fields is not None:
+            return self._record(value, shape.fields, depth)
+        if isinstance(value, (list, tuple, set, frozenset)):
+            if kind is not shape.array:
+                self._note_change(value, shape)
+            return self._array(value, shape, depth)
+        if isinstance(value, dict):
+            if kind is not shape.mapping:
+                self._note_change(value, shape)
+            return self._map(value, shape, depth)
+        if (names := _field_names(kind)) is not None:
+            self._note_change(value, shape)
+            return self._map({name: getattr(value, name) for name in names}, shape, depth)
+        return self._leaf(value, shape)
+
+    def _note_change(self, value: Any, shape: Shape) -> None:
+        self.is_exact = False
+        self.is_coerced |= not isinstance(value, shape.fitting)
+
+    def _record(self, value: Any, fields: dict[str, Shape], depth: int) -> Any:
+        found, size_bytes = {}, len(fields)
+        if depth > _DEPTH_MAX:
+            raise ValueError(_TOO_DEEP)
+        for name, inner in fields.items():
+            each = found[name] = getattr(value, name)
+            if type(each) in _TEXTS:
+                size_bytes += len(each)
+            elif type(each) not in _NUMBERS:
+                found[name] = self.typed(each, inner, depth + 1)
+        self._count(size_bytes, 0)
+        return found
+
+    def _are_scalars(self, values: Iterable[Any]) -> bool:
+        """Whether they need no preparation; if so, counts them."""
+        size_bytes = 0
+        for each in values:
+            if type(each) in _TEXTS:
+                size_bytes += len(each)
+            elif type(each) not in _NUMBERS:
+                return False
+        self._count(size_bytes, 0)
+        return True
+
+    def _array(self, value: Collection[Any], shape: Shape, depth: int) -> Any:
+        self._count(len(value), depth)
+        if self._are_scalars(value):
+            items = tuple(value)
+        else:
+            places = shape.places or ()
+            shapes = places if len(places) == len(value) else repeat(shape.item)
+            items = tuple(map(self.typed, value, shapes, repeat(depth + 1)))
+        return tuple(sorted(items, key=encode)) if isinstance(value, (set, frozenset)) else items
+
+    def _map(self, value: dict[Any, Any], shape: Shape, depth: int) -> Any:
+        self._count(2 * len(value), depth)
+        if type(value) is dict and self._are_scalars(chain(value, value.values())):
+            return value
+        typed, fields, depth = self.typed, shape.fields or {}, depth + 1
+        return {
+            typed(key, shape.key, depth): typed(each, fields.get(key, shape.value), depth)
+            for key, each in value.items()
+        }
+
+    def _leaf(self, value: Any, shape: Shape) -> Any:
+        if isinstance(value, Struct):
+            raise TypeError("a msgspec.Struct cannot be replicated; use a dataclass")
+        if shape is ANY:
+            self.is_exact &= type(value) is datetime and value.tzinfo is UTC
+        elif isinstance(value, datetime):
+            self.is_exact &= not value.fold and isinstance(value.tzinfo, timezone | None)
+            if offset := value.utcoffset():  # msgpack's timestamps have none
+                if offset.seconds % 60 == 0 and not offset.microseconds:
+                    return self.typed(value.isoformat(), shape)
+                self.is_exact = False
+        self._count(len(encode(value)), 0)
+        return value
+
+    def untyped(self, value: Any, depth: int = 0) -> Any:
+        """A value without an annotation, as ``codec.tagged`` prepares it."""
+        kind = type(value)
+        if kind in SCALARS or (kind is datetime and value.tzinfo):
+            return self.typed(value, ANY)
+        if kind is dict:
+            self._count(2 * len(value), depth)
+            return {
+                self._key(key, depth + 1): self.untyped(each, depth + 1)
+                for key, each in value.items()
+            }
+        if kind is not list and kind not in EXTENSIONS:
+            raise TypeError(f"a {kind.__name__} cannot be encoded without an annotation")
+        self._count(len(value), depth)
+        items = [self.untyped(each, depth + 1) for each in value]
+        if kind is list:
+            return items
+        if kind in (set, frozenset):
+            items.sort(key=encode)
+        arguments = [items, value.maxlen] if kind is deque else [items]
+        return msgpack.Ext(EXTENSIONS.index(kind), encode(arguments))
+
+    def _key(self, key: Any, depth: int) -> Any:
+        if type(key) is tuple:
+            self._count(len(key), depth)
+            return tuple(self._key(each, depth + 1) for each in key)
+        if type(key) not in SCALARS:
+            raise TypeError(f"a {type(key).__name__} cannot be a key without an annotation")
+        return self.typed(key, ANY)
+
+    def _count(self, size_bytes: int, depth: int) -> None:
+        self._left -= size_bytes
+        if self._left < 0:
+            raise TooLarge
+        if depth > _DEPTH_MAX:
+            raise ValueError(_TOO_DEEP)
+
+
+def _field_names(cls: type) -> list[str] | None:
+    if dataclasses.is_dataclass(cls):
+        return [each.name for each in dataclasses.fields(cls)]
+    fields = getattr(cls, "__attrs_attrs__", None)
+    return None if fields is None else [each.name for each in fields]

@@ -1,0 +1,86 @@
+"""Exceptions on their way from a method to its caller.
+
+An answer has the name of the class, the arguments and the attributes in plain form. If that is not
+exact, one more attribute has the exact form, so callers that do not know it still get their error.
+Nothing is imported or called by a name from the wire: an error is looked up among the exception
+classes that the caller has loaded.
+"""
+
+from __future__ import annotations
+
+import builtins
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+from quorate.errors import CallFailed, Refused
+from quorate.objects import codec
+from quorate.objects.carrier import Carrier
+from quorate.objects.plain_form import UNKNOWN, TooLarge, Writer
+from quorate.objects.values import Unfit
+from quorate.objects.wire import ANSWER_BYTES_MAX, RAISED
+
+_EXACT_PARTS: Final = "__quorate_exact__"
+
+
+def answer_for(error: BaseException, is_deliberate: bool, carrier: Carrier | None) -> bytes:
+    """The answer for an exception. Python's own messages are left out: they vary by version."""
+    name = type(error).__name__
+    if is_deliberate or type(error) is KeyError:
+        parts = [list(error.args), vars(error)]
+        plain, is_exact = _plain_parts(parts)
+        options = [plain] if plain else []
+        if carrier is not None and not is_exact:
+            with suppress(Unfit):
+                exact = carrier.pack_exact(parts, ANSWER_BYTES_MAX)
+                args, attributes = plain or ([], {})
+                options.insert(0, [args, {**attributes, _EXACT_PARTS: exact}])
+        for each in options:
+            if len(body := codec.encode([name, *each])) < ANSWER_BYTES_MAX:
+                return RAISED + body
+    return RAISED + codec.encode([name, None, {}])
+
+
+def _plain_parts(parts: list[Any]) -> tuple[Any, bool]:
+    """The arguments and attributes of an exception in plain form, or None; and if that is exact."""
+    for is_untyped in (True, False):
+        writer = Writer(ANSWER_BYTES_MAX)
+        with suppress(TooLarge, AttributeError, *codec.UNFIT):
+            plain = writer.untyped(parts) if is_untyped else writer.typed(parts, UNKNOWN)
+            codec.encode(plain)
+            return plain, is_untyped and writer.is_exact
+    return None, False
+
+
+def error_in(
+    answer: bytes, title: str, namespace: Mapping[str, Any], carrier: Carrier
+) -> Exception:
+    """The exception for an answer; its class is first looked for in ``namespace``."""
+    if answer[:1] != RAISED:
+        return CallFailed(f"{title}: {answer[1:].decode(errors='replace')}")
+    name, args, attributes = codec.decode(answer[1:])
+    if _EXACT_PARTS in attributes:
+        args, attributes = carrier.read(attributes[_EXACT_PARTS])
+    if args is None:
+        args = [f"in {title}; nothing changed, and the log of the node has the traceback"]
+    for kind in _candidates(name, namespace):
+        if isinstance(kind, type) and issubclass(kind, Exception):
+            try:
+                error = kind.__new__(kind, *args)  # its __init__ may take other arguments
+            except TypeError:
+                break
+            error.args = tuple(args)
+            vars(error).update(attributes)
+            return error
+    return Refused(f"{title} raised {name}({', '.join(map(repr, args))})")
+
+
+def _candidates(name: str, namespace: Mapping[str, Any]) -> Iterator[object]:
+    yield namespace.get(name)
+    yield getattr(builtins, name, None)
+    pending: list[type] = [Exception, Refused]
+    while pending:
+        kind = pending.pop()
+        if kind.__name__ == name:
+            yield kind
+        pending += type.__subclasses__(kind)
