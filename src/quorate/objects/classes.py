@@ -136,4 +136,4 @@ class ObjectClass:
         method, body = self.method_of(call)
         assert method is not None
         meter = Meter(2 * STEPS_MAX, is_replay=True)
-        within(call, meter, lambda: method.function(it, **method.take(body)))
+        within(call, meter, lambda: method.run(method.function, it, method.take(body)))

@@ -303,9 +303,9 @@ class Instance:
             self.error = None
             return OUT_OF_STEPS
         if answer or self.error is not None:
-            return answer or self._answer_error(kind)
+            return answer or self._answer_error(kind, method)
         try:
-            answer = method.answer(value, QUERY_BYTES_MAX if is_query else ANSWER_BYTES_MAX)
+            answer = method.answer(value, QUERY_BYTES_MAX if is_query else ANSWER_BYTES_MAX, body)
         except Unfit as error:
             if not error.size_bytes:
                 return failed(f"the result cannot be sent: {error}. Nothing changed")
@@ -322,10 +322,11 @@ class Instance:
         self.error = None
         try:
             arguments = method.take(body)
-        except BaseException:
-            return None, failed(f"the arguments do not fit the cluster's {method.usage}")
+        except BaseException as error:
+            why = f": {error}".removeprefix(f": {method.title}") if type(error) is Unfit else ""
+            return None, failed(f"the arguments do not fit the cluster's {method.usage}{why}")
         try:
-            return meter.callee(method.function)(it, **arguments), b""
+            return method.run(meter.callee(method.function), it, arguments), b""
         except NotYet as error:
             self.retry_ms = retry_ms_of(error)
             return None, PARKED
@@ -333,9 +334,9 @@ class Instance:
             self.error = error
             return None, b""
 
-    def _answer_error(self, kind: ObjectClass) -> bytes:
+    def _answer_error(self, kind: ObjectClass, method: Method) -> bytes:
         assert self.error is not None
-        return raised(self.error, kind.is_deliberate(self.error))
+        return raised(self.error, kind.is_deliberate(self.error), method)
 
     def _undo(self, meter: Meter) -> None:
         if not self.has_changed:

@@ -213,7 +213,7 @@ def withdraw(state: State, txn: Transaction, path: bytes, token: int, may_forget
     data = data_of(child) or b""
     if data[:1] == PARKED:
         _unlist(waiting, data[1:], child_path)
-    elif not may_forget:
+    elif not may_forget and data != WITHDRAWN:
         txn.zxid = state.zxid
         return data
     remove(state, txn.watches, txn.zxid, child_path, child)
