@@ -28,6 +28,6 @@ def test_the_page_works_from_the_first_object_to_the_upgrade(tmp_path: Path) -> 
         )
         _, left, state = (shell(*line.split()[2:]) for line in commands.splitlines())
         assert (left, json.loads(state)) == ("3\n", {"left": {"apple": 1, "pear": 3}})
-    (tmp_path / "shop.py").write_text(first.replace("class Stock:", "class StockV1:") + second)
+    (tmp_path / "shop.py").write_text(f"{first}\n{second}")
     with local_cluster(tmp_path, *up.split()[2:]) as port:
         wait_until(lambda: shell("call", "/stock", "value") == "400\n", 60, "version 2 answers")
