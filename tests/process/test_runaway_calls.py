@@ -1,0 +1,75 @@
+"""Callers that send endless loops and huge arguments harm nobody else."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+
+import quorate
+from support.harness import Cluster
+
+pytestmark = pytest.mark.process
+
+CALLERS = 8
+"""For each kind of call."""
+REFUSALS = 4
+"""Of each kind, before the test ends."""
+
+
+@dataclass
+class Hall:
+    seats: list[str] = field(default_factory=list)
+
+    @quorate.command
+    def spin(self, left: int) -> None:
+        while left:
+            self.seats.append("")
+            left -= 2
+
+    @quorate.command
+    def add(self, count: int) -> None:
+        self.seats += [""] * count
+
+    @quorate.command
+    def keep(self, names: list[str]) -> None:
+        self.seats += names * 3
+
+    @quorate.query
+    def power(self, exponent: int) -> int:
+        return sum(range(10**exponent))
+
+
+CALLS = {"spin": 3, "add": 2**58, "keep": ["x" * 9] * 90_000, "power": 15}
+
+
+async def abuse(cluster: Cluster) -> Counter[str]:
+    async def caller(name: str) -> None:
+        while min(refused[each] for each in CALLS) < REFUSALS:
+            with pytest.raises(quorate.CallFailed):
+                await getattr(hall, name)(CALLS[name])
+            refused[name] += 1
+
+    refused: Counter[str] = Counter()
+    async with (
+        quorate.connect(cluster.servers, session_timeout_ms=10_000) as holder,
+        quorate.connect(cluster.servers, session_timeout_ms=60_000) as other,
+    ):
+        hall = other.object("/hall", Hall)
+        await hall.add(1)
+        async with holder.lock("/lock"):  # raises HoldLost if it was lost
+            await asyncio.gather(*(caller(name) for name in [*CALLS] * CALLERS))
+        assert await hall.power(1) == 45
+        assert (await other.get("/hall")).stat.version == 1
+    return refused
+
+
+def test_a_lock_is_kept_while_callers_send_runaway_calls(tmp_path: Path) -> None:
+    """Each call fails alone and changes nothing, and all nodes go on."""
+    with Cluster(tmp_path, 3, ["--objects", f"{__file__}:Hall"]) as cluster:
+        cluster.start()
+        assert min(asyncio.run(abuse(cluster)).values()) >= REFUSALS
+        assert all(node.is_running() for node in cluster.nodes.values())
