@@ -20,6 +20,7 @@ from quorate.objects import codec, wire
 from quorate.objects.carrier import EXACT, untyped
 from quorate.objects.interface import Method, interface_of, raised
 from quorate.objects.values import Unfit
+from support.object_replicas import Replicas
 
 SIZE_MAX = wire.ANSWER_BYTES_MAX
 TEXT = """\
@@ -389,3 +390,23 @@ def test_an_exception_is_bounded_and_has_no_text_of_python(make: Make) -> None:
     method = make("None").method
     assert raised(ValueError(["x" * 60_000] * 60_000), True, method) == bare
     assert raised(ValueError("invalid literal"), False, method) == bare
+
+
+def test_replicas_run_and_replay_calls_in_either_form(make: Make) -> None:
+    """One of them is restored before every write."""
+    methods = """
+    def __init__(self): self.seen = []
+    def put(self, *pets: Cat | Dog, **notes):
+        self.seen += [*pets, notes]
+        return self.seen
+    def refuse(self): raise Wrong(self.seen[0])
+    def adopt(self, cat: Cat): pass"""
+    it = make("None", "class Box:", "class Box:" + methods)
+    replicas, dog, cat = Replicas(it.value("Box")), it.value("Dog('a')"), it.value("Cat('a')")
+    assert replicas.call("put", dog) == [dog, {}]
+    assert replicas.call("put", cat, dog) == [dog, {}, cat, dog, {}]
+    with pytest.raises(it.value("Wrong")) as caught:
+        replicas.call("refuse")
+    assert caught.value.args == (dog,)
+    with pytest.raises(quorate.CallFailed, match=r"adopt\(cat\): cat\.odd is not a field"):
+        replicas.call("adopt", {"name": "a", "odd": 1})

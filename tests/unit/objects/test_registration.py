@@ -18,10 +18,10 @@ from quorate.objects.classes import ObjectClass, register
 from quorate.objects.context import Random
 from quorate.objects.declare import DROPS
 from quorate.objects.determinism import ADVICE, findings
-from quorate.objects.instance import Instance, pack_call
 from quorate.objects.interface import interface_of
 from quorate.objects.loading import load_classes
 from quorate.objects.source import Source
+from support.object_replicas import Replicas
 from support.shop import Awkward, SharedStock, Stock
 
 Load = Callable[[str], ObjectClass]
@@ -130,7 +130,7 @@ self.names = {name.upper() for name in self.names}
 self.groups.setdefault("a", set()).add(hashlib.sha256(json.dumps(1).encode()).hexdigest())
 day = datetime.datetime.fromtimestamp(quorate.now(), datetime.UTC) + datetime.timedelta(1)
 return any(name for name in self.names), day, str(quorate.random().uuid())"""
-    assert Instance.new(load(box(body))).command(pack_call(b"run \x80", 1, 1, 1))[:1] == b"r"
+    assert Replicas(load(box(body)).cls).call("run")[0] is False
 
 
 def found_in(load: Load, text: str) -> list[str]:
@@ -224,10 +224,6 @@ def test_drops_names_the_fields_that_a_class_has_lost(load: Load) -> None:
     ("member", "words"),
     [
         ("many: list[Part] = field(default_factory=list)", r"Box.many\[\].conn: socket cannot"),
-        ("line: collections.deque[int] = None", "Box.line: .*deque"),
-        ("data: dict[str, typing.Any] = None", r"Box.data\[\]: Any"),
-        ("data: dict = None", "Box.data: dict does not say"),
-        ("either: str | bytes | uuid.UUID = ''", "Box.either: "),
         ("late: 'Missing' = None", "'Missing' is not defined"),
         ("size: int = 0.5", "Box.size has a value"),
         ("size: int", "give every field a default"),
@@ -244,6 +240,24 @@ def test_what_cannot_be_saved_or_sent_is_named(load: Load, member: str, words: s
     text = "@dataclass\nclass Part:\n    conn: socket.socket\n@dataclass\nclass Box:\n"
     with pytest.raises(quorate.InvalidClass, match=words):
         load(text + indent(member + "\ndef run(self): pass\n", "    "))
+
+
+@pytest.mark.parametrize(
+    "member",
+    [
+        "line: collections.deque[int] | None = None",
+        "data: dict[str, typing.Any] | None = None",
+        "either: str | bytes | uuid.UUID = ''",
+        "def put(self, *items): pass",
+        "def put(self, items=[]): pass",
+        "def put(self, items: typing.Iterable[int]): pass",
+        "def get(self) -> collections.Counter[str]: pass",
+    ],
+)
+def test_what_only_level_2_can_hold_is_accepted(load: Load, member: str) -> None:
+    """And is not offered at level 1."""
+    text = "@dataclass\nclass Box:\n" + indent(member + "\ndef run(self): pass", "    ")
+    assert load(text).level1 is None
 
 
 def test_fields_of_many_types_come_back_as_they_were(load: Load) -> None:
@@ -269,64 +283,62 @@ class Box:
 """)
     it = kind.cls()
     it.run()
-    back = kind.decode(kind.encode(it))
-    assert (back, list(back.by)) == (it, list(it.by))
+    for back in (
+        kind.load(kind.layout.save(it, 1_000)[0]),
+        kind.level1.load(kind.level1.encode(it)),
+    ):
+        assert (back, list(back.by)) == (it, list(it.by))
 
 
 @pytest.mark.parametrize(
-    ("body", "is_clean"),
+    "body",
     [
-        ("if self._size() < quorate.monotonic_ms(): raise ValueError", True),
-        ("if id:\n    self._grow()\n    return\nraise ValueError", True),
-        ("self.groups['missing']\nself._grow()", True),
-        ("self._grow(); raise ValueError", False),
-        ("if not self._grow():\n    raise ValueError", False),
-        ("if not id:\n    self._grow()\nraise ValueError", False),
-        ("items = self.items\nitems += [1]\nraise ValueError", False),
-        ("heapq.heappush(self.items, 1)\nraise ValueError", False),
-        ("sorted([1], key=self.items.append)\nraise ValueError", False),
-        ("len = self.items.append\nlen(1)\nraise ValueError", False),
-        ("for n in (0, 1):\n    if n:\n        raise ValueError\n    self._grow()", False),
-        ("try:\n    raise ValueError\nfinally:\n    self._grow()", False),
-        ("self.get()\nraise ValueError|def get(self): self._grow()", False),
-        ("self.get()\nraise ValueError|get = _grow", False),
-        ("self.size\nraise ValueError|@property\ndef size(self): self._grow()", False),
-        ("self[0]\nraise ValueError|def __getitem__(self, n): self._grow()", False),
+        "self._grow(); raise ValueError",
+        "items = self.items\nitems += [1]\nraise ValueError",
+        "heapq.heappush(self.items, 1)\nraise ValueError",
+        "sorted([1], key=self.items.append)\nraise ValueError",
+        "len = self.items.append\nlen(1)\nraise ValueError",
+        "try:\n    raise ValueError\nfinally:\n    self._grow()",
+        "self.get()\nraise ValueError|get = _grow",
+        "self.size\nraise ValueError|@property\ndef size(self): self._grow()",
+        "self[0]\nraise ValueError|def __getitem__(self, n): self._grow()",
     ],
 )
-def test_a_rebuild_is_saved_only_before_any_change(load: Load, body: str, is_clean: bool) -> None:
-    """In every case the command leaves no trace."""
+def test_a_refused_command_leaves_no_trace(load: Load, body: str) -> None:
+    """However well its source hides the change."""
     body, _, member = body.partition("|")
-    kind = load(box(body) + indent(member, "    ") + "\n")
-    instance = Instance.new(kind)
-    before = instance.living()
-    assert instance.command(pack_call(b"run \x80", 1, 1, 1))[:1] == b"x"
-    assert (instance.living(), instance.living() is before) == (kind.cls(), is_clean)
+    kind = load(box("if id: return self.items\n" + body) + indent(member, "    ") + "\n")
+    for level in (1, 2):
+        replicas = Replicas(kind.cls, level=level)
+        replicas.call("run", 1)
+        with pytest.raises(ValueError, match=r"^$"):
+            replicas.call("run")
+        assert replicas.call("run", 1) == []
 
 
-def test_the_fingerprint_follows_behaviour_and_not_layout(load: Load) -> None:
-    """A class keeps it when it is renamed to become a previous version."""
+def test_the_fingerprint_of_level_1_follows_behaviour_and_not_layout(load: Load) -> None:
+    """A class keeps it when it is renamed to become a previous version, and when it is metered."""
     text = "def twice(n): return 2 * n\n" + box("return f'{twice(LIMIT):>{id}}' + \"'\"")
-    first = load(text).fingerprint
+    first = load(text).level1.fingerprint
     assert first == 6921989089407017485  # the same in every release and version of Python
     assert (
-        load(text.replace("return f", '"""Doc."""  # why\n\n        return  f')).fingerprint
+        load(text.replace("return f", '"""Doc."""  # why\n\n        return  f')).level1.fingerprint
         == first
     )
     old = text.replace("Box", "BoxV1").replace("twice", "twice_v1")
-    new = load(old + "@quorate.upgrades(BoxV1)" + box("return 1"))
+    new = load(old + "@quorate.upgrades(BoxV1)" + box("return 1")).level1
     assert (new.version, new.previous.name, new.previous.fingerprint) == (2, "Box", first)
-    assert load("@quorate.version(2)" + box("return 1")).fingerprint == new.fingerprint
+    assert load("@quorate.version(2)" + box("return 1")).level1.fingerprint == new.fingerprint
     changes = [text.replace("2 *", "3 *"), "LIMIT = 6\n" + text, text.replace("= 0", "= 1")]
-    assert first not in [load(each).fingerprint for each in changes]
+    assert first not in [load(each).level1.fingerprint for each in changes]
 
 
 def test_without_a_conversion_fields_are_kept_and_never_dropped(load: Load) -> None:
-    """New fields get their defaults."""
+    """At level 1. New fields get their defaults."""
     old = box("pass").replace("Box", "BoxV1") + "@quorate.upgrades(BoxV1)"
-    kind = load(old + box("pass") + "    more: int = 7\n")
+    kind = load(old + box("pass") + "    more: int = 7\n").level1
     assert kind.convert(kind.previous.cls({"a"})) == kind.cls({"a"}, more=7)
-    kind = load(old + box("pass").replace("names", "labels"))
+    kind = load(old + box("pass").replace("names", "labels")).level1
     with pytest.raises(TypeError, match="names would be lost"):
         kind.convert(kind.previous.cls())
 
@@ -387,4 +399,4 @@ def test_the_blocking_classes_keep_their_fingerprints() -> None:
         "BoundedSemaphore": 6787789914701780939,
         "Barrier": 2272151026183828366,
     }
-    assert {name: register(getattr(blocking, name)).fingerprint for name in pinned} == pinned
+    assert {name: register(getattr(blocking, name)).level1.fingerprint for name in pinned} == pinned
