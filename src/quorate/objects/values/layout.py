@@ -229,11 +229,9 @@ def plain(base: bytes) -> bytes:
 
 
 def plain_packed(data: bytes) -> bytes:
-    """Like ``plain``, for what a ``Packer`` has packed. Raises Unfit."""
+    """Like ``plain``, for what a node's ``Packer`` has packed. Raises Unfit."""
     catalog = Catalog(())
-    view = Reader(catalog, as_views=True, is_foreign=True, has_loggers=False).packed(
-        data, "the value"
-    )
+    view = Reader(catalog, as_views=True).packed(data, "the value")
     try:
         return encode(Shower(catalog, is_untyped=False).show(view, None))
     except Entangled:
@@ -264,8 +262,11 @@ class Packer:
         return value
 
     def convert(self, data: bytes, *, may_drop: bool) -> Any:
-        """Like ``unpack``, for a value of other code. ``may_drop``: fields that this code lacks."""
-        reader = Reader(self._catalog, as_views=True, is_foreign=True, has_loggers=False)
+        """Like ``unpack``, for a value of other code. ``may_drop``: it is a node's result.
+
+        A result may lose the fields that this code lacks; an argument may not.
+        """
+        reader = Reader(self._catalog, as_views=True, is_foreign=not may_drop, has_loggers=may_drop)
         view = reader.packed(data, self._where)
         facts = None, facts_of(self._catalog)
         converter = Converter(self._catalog, facts, reader.orders, drops_fields=may_drop)

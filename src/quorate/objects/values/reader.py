@@ -134,6 +134,8 @@ class Reader:
             record = self._catalog.by_class.get(type(key))
             if record is not None and record.kind == f.RECORD and not is_by_identity(record.cls):
                 key = tuple(record.state(key).values())
+            elif type(key) is View:  # it may be converted to such a record
+                key = tuple(vars(key).values())
             if isinstance(key, tuple):
                 level += key
                 self._hashed += len(key)
