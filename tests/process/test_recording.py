@@ -50,6 +50,13 @@ class Diary:
         self.lines.append(line)
         return len(self.lines) // len(line)
 """
+SEARCH = """
+    @quorate.query
+    def search(self) -> None:
+        re.fullmatch("(a+)+", "a" * 99 + "b")
+
+import re
+"""
 
 
 def start(cluster):
@@ -264,8 +271,29 @@ def test_objects(tmp_path, monkeypatch, engine):
         node.terminate(60)
     assert spans_of(ring, *objects)[0]["checkpoints_compared"] == 1
     assert spans_of(ring, *objects, "--last", "0s")[0]["digest"] == logged_digest(node)
-    with pytest.raises(BadInput, match="needs --objects with the node's code of Diary version 1"):
+    with pytest.raises(BadInput, match="--objects with the node's code of Diary version 1"):
         replay(ring)
+
+
+def test_objects_after_an_edit_and_an_ended_query(tmp_path, monkeypatch):
+    """The kept code comes from the data directory, and the endless query is not run again."""
+    file = tmp_path / "edited_diary.py"
+    file.write_text(DIARY + SEARCH)
+    monkeypatch.syspath_prepend(tmp_path)
+    cls = load_classes(f"{file}:Diary")[0].cls
+    with Cluster(tmp_path, 1, ["--objects", f"{file}:Diary"]) as cluster:
+        cluster.start(60)
+        with quorate.connect_sync(cluster.servers) as client:
+            client.object("/diary", cls).add("x")
+        cluster.kill_all()
+        file.write_text(f"{DIARY}{SEARCH}# edited\n")
+        (ring,), node = start(cluster), cluster.nodes[1]
+        with quorate.connect_sync(cluster.servers) as client:
+            with pytest.raises(quorate.CallFailed):
+                client.object("/diary", cls).search()
+            assert client.object("/diary", cls).add("y") == 2
+        node.terminate(60)
+    assert spans_of(ring, "--data", str(node.data))[0]["digest"] == logged_digest(node)
 
 
 def test_up_records_and_opens_the_page(tmp_path):

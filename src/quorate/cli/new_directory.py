@@ -13,6 +13,7 @@ from quorate.consensus.membership import Configuration
 from quorate.errors import SettingsError, UsageError
 from quorate.node.settings.node_settings import cluster_text
 from quorate.node.settings.units import parse_cluster
+from quorate.storage.code_folder import CodeFolder
 from quorate.storage.real_disk import RealDisk
 from quorate.storage.transplant import NewDirectory, Source, require_empty, transplant
 
@@ -52,8 +53,10 @@ def describe_member(node_id: int, cluster: str) -> NewDirectory:
     )
 
 
-def make_directory(path: Path, new: NewDirectory, source: Source) -> int:
-    """Write the directory; returns the index of its last entry.
+def make_directory(
+    path: Path, new: NewDirectory, source: Source, code: CodeFolder | None = None
+) -> int:
+    """Write the directory, with a copy of ``code``; returns the index of its last entry.
 
     Raises:
         UsageError: the directory is not empty.
@@ -61,6 +64,9 @@ def make_directory(path: Path, new: NewDirectory, source: Source) -> int:
     """
     disk = RealDisk(path, require_empty)
     try:
-        return transplant(disk, new, source)
+        index = transplant(disk, new, source)
+        if code is not None:
+            code.copy_to(CodeFolder(path))
+        return index
     finally:
         disk.close()

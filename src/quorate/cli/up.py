@@ -19,7 +19,7 @@ import click
 from quorate.cli.ask import status_page
 from quorate.cli.local_cluster import LocalCluster, LocalNode
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
-from quorate.node.settings.object_settings import parse_classes
+from quorate.node.settings.object_settings import check_sources, parse_classes
 
 _POLL_SECONDS_STARTING = 0.05
 _POLL_SECONDS = 0.25
@@ -185,7 +185,8 @@ def command(
     that is sent SIGHUP reloads its files.
     """
     classes = ",".join(objects)
-    parse_classes(classes)  # one clear error instead of three dead nodes
+    # One clear error instead of three dead nodes.
+    check_sources(parse_classes(classes), *directory.glob("node-*/data"))
     certificates = _make_certificates(directory / "certs", nodes) if with_tls else None
     cluster = LocalCluster(directory, nodes, base_port, certificates, records=record)
     cluster.flags += ["--objects", classes] if classes else []

@@ -19,7 +19,7 @@ from quorate.client import Client, Sasl, connect, sync
 from quorate.client.address import milliseconds
 from quorate.embedded.local_copies import LocalCopies
 from quorate.embedded.node_thread import NodeThread
-from quorate.errors import NoQuorum, QuorateError, SettingsError, UsageError
+from quorate.errors import InvalidClass, NoQuorum, QuorateError, SettingsError, UsageError
 from quorate.node.settings.node_settings import BY_KEY, NodeSettings
 from quorate.node.settings.sources import DEFAULT, gather, suggestion
 from quorate.objects.classes import ObjectClass, register
@@ -108,6 +108,8 @@ def _node_settings(
     values["objects"] = _registered(objects) or values["objects"]
     try:
         return gathered.complete(is_embedded=True)
+    except InvalidClass:
+        raise
     except SettingsError as error:
         raise SettingsError(re.sub(r"(?<![\w-])--([a-z-]+)", _argument, str(error))) from None
 
@@ -121,7 +123,7 @@ def _registered(objects: object) -> tuple[ObjectClass, ...]:
     classes = list(objects) if isinstance(objects, Iterable) else None
     if classes is None or not all(isinstance(each, type) for each in classes):
         raise UsageError(f"objects is a list of classes, such as [Stock], not {objects!r}")
-    kinds = tuple(map(register, classes))
+    kinds = tuple(register(each, is_checked=False) for each in classes)
     Host(kinds)  # refuses two classes of one name
     return kinds
 

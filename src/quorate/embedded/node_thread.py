@@ -49,6 +49,7 @@ class NodeThread:
     """
 
     load_again: Callable[[], NodeSettings] | None = None
+    is_program = True
 
     def __init__(self, settings: NodeSettings) -> None:
         self.settings = settings

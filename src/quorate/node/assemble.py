@@ -6,6 +6,7 @@ import os
 import secrets
 from collections.abc import Callable
 from functools import partial
+from typing import TYPE_CHECKING
 
 from quorate import __version__
 from quorate.build_info import short_commit
@@ -27,10 +28,14 @@ from quorate.replication.log_state import LEVEL_MAX
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.service.settings import OUTPUT_BYTES_MAX, ServiceSettings
+from quorate.storage.code_folder import CODE_NAME
 from quorate.storage.identity import Identity, load_identity
 from quorate.storage.real_disk import RealDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
+
+if TYPE_CHECKING:
+    from quorate.node.classes.kept_code import KeptCode
 
 _BOOT_NONCE_BITS = 63
 
@@ -122,6 +127,20 @@ def open_store(
     return store, recovered
 
 
+def keep_code(settings: NodeSettings, recovered: Recovered, *, is_program: bool) -> KeptCode | None:
+    """Store the code that the node offers; None if it has never had a class.
+
+    Raises:
+        DiskFailed: it cannot be stored.
+    """
+    if not settings.objects and not (settings.data / CODE_NAME).is_dir():
+        return None
+    from quorate.node.classes.kept_code import KeptCode  # noqa: PLC0415 - only with classes
+
+    is_new = recovered.snapshot is None and not recovered.entries
+    return KeptCode(settings.data, settings.objects, is_program=is_program, is_new=is_new)
+
+
 def make_server(
     settings: NodeSettings,
     store: Store,
@@ -130,6 +149,7 @@ def make_server(
     clock: Clock,
     measures: Measures,
     build: Callable[..., CoordinationServer],
+    code: KeptCode | None = None,
 ) -> CoordinationServer:
     """Build the pure server from settings and what the disk held."""
     first = bootstrap.first_configuration()
@@ -141,7 +161,7 @@ def make_server(
         configuration=first,
         recovered=recovered,
         restore=lambda meta: read_ahead(store.open_snapshot(meta)),
-        settings=_server_settings(settings),
+        settings=_server_settings(settings, code),
         draw=secrets.randbelow,
         random_bytes=secrets.token_bytes,
         now_ms=clock.now_ms(),
@@ -161,7 +181,7 @@ def _identity(text: str) -> tuple[str, str]:
     return scheme, id_
 
 
-def _server_settings(settings: NodeSettings) -> ServerSettings:
+def _server_settings(settings: NodeSettings, code: KeptCode | None) -> ServerSettings:
     limits = settings.limits
     return ServerSettings(
         engine_name=settings.engine,
@@ -209,6 +229,9 @@ def _server_settings(settings: NodeSettings) -> ServerSettings:
             superusers=tuple(_identity(text) for text in settings.superusers),
             required_schemes=settings.required_schemes,
             objects=settings.objects,
+            find_class=code.find if code else None,
+            kept_names=code.names if code else (),
+            earlier_environment=code.earlier_environment if code else "",
             retired_classes=settings.retired_classes,
             skipped_calls=settings.skipped_calls,
         ),

@@ -11,6 +11,7 @@ import stat
 from pathlib import Path
 
 from quorate.errors import DiskFailed
+from quorate.storage.code_folder import CODE_NAME
 from quorate.storage.real_disk import LOCK_NAME
 
 _READ_WRITE = os.R_OK | os.W_OK
@@ -33,9 +34,10 @@ def check_access(path: Path) -> str:
         raise DiskFailed(f"the data directory {path} is a file; name a directory (--data)")
     if not os.access(path, _ALL):
         raise DiskFailed(_refusal(path, f"the data directory {path}"))
-    for file in sorted(path.iterdir()):
-        if _is_needed(file.name) and not os.access(file, _READ_WRITE) and file.exists():
-            what = f"{file.name} in the data directory {path}"
+    needed = [file for file in sorted(path.iterdir()) if _is_needed(file.name)]
+    for file in [*needed, *sorted((path / CODE_NAME).glob("*"))]:
+        if not os.access(file, _READ_WRITE) and file.exists():
+            what = f"{file.relative_to(path)} in the data directory {path}"
             raise DiskFailed(_refusal(file, what, directory=path))
     owner = path.stat().st_uid
     if os.geteuid() == 0 and owner != 0:
@@ -49,7 +51,8 @@ def check_access(path: Path) -> str:
 
 def _is_needed(name: str) -> bool:
     """Whether the node opens this file at start-up; unrelated and damaged files are ignored."""
-    return name == LOCK_NAME or (name.endswith(".q") and not name.startswith("damaged-"))
+    is_data = name.endswith(".q") and not name.startswith("damaged-")
+    return is_data or name in (LOCK_NAME, CODE_NAME)
 
 
 def nearest_existing(path: Path) -> Path:

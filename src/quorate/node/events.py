@@ -363,6 +363,26 @@ OBJECT_FROZEN = Event(
 CALL_SKIPPED = Event(
     "call_skipped", WARNING, "skipped call {id}: {method} on {path}", "`--skip-calls` took effect"
 )
+CLASS_ADVICE = Event(
+    "class_advice",
+    WARNING,
+    "{name}: {finding}",
+    "a finding of the source check in code that this node has offered before; new code is refused",
+    key="finding",
+)
+CLASS_KEPT = Event(
+    "class_kept",
+    INFO,
+    "the data needs other code of {name} than this node offers: imported {file}",
+    "normal after an edit, until the cluster has switched",
+    key="name",
+)
+CALLS_UNSAVED = Event(
+    "calls_unsaved",
+    WARNING,
+    "stopping without a snapshot of the objects: start again under the same Python and libraries",
+    "the disk is full, or the snapshot takes longer than `--drain-timeout`",
+)
 
 # ---- clocks and the feature level ----------------------------------------------------------------
 

@@ -10,7 +10,8 @@ freed by reference counting. So:
 
 A collection then visits a few times ``LOT`` objects, whatever the tree's size. The cost: a
 frozen cycle is never freed. Cycles either die young (exceptions and their frames) or are broken
-explicitly (connections: ``tests/unit/node/test_memory.py``).
+explicitly (connections: ``tests/unit/node/test_memory.py``). For those of replicated classes there
+is ``classes/cycles.py``.
 
 Higher thresholds alone would make full collections rarer, but no shorter.
 """
@@ -18,7 +19,7 @@ Higher thresholds alone would make full collections rarer, but no shorter.
 from __future__ import annotations
 
 import gc
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
@@ -30,6 +31,8 @@ LOTS: Final = 1
 
 They are cold by then: in a tree of a million znodes, 70,000 of them take 27 ms.
 """
+
+_conditions: list[Callable[[], bool]] = []
 
 
 def begin_loading() -> None:
@@ -62,6 +65,16 @@ def loading() -> Iterator[None]:
             gc.enable()
 
 
+@contextmanager
+def freezing_only_if(condition: Callable[[], bool]) -> Iterator[None]:
+    """Ask before the survivors of a collection are frozen."""
+    _conditions.append(condition)
+    try:
+        yield
+    finally:
+        _conditions.remove(condition)
+
+
 def _freeze_survivors(phase: str, info: dict[str, int]) -> None:
-    if phase == "stop" and info["generation"] > 0:
+    if phase == "stop" and info["generation"] > 0 and all(each() for each in _conditions):
         gc.freeze()

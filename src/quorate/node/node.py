@@ -2,7 +2,8 @@
 
 Start-up: threads, listeners (peers first), peer links, ticks.
 Shutdown (SIGTERM): stop accepting, transfer leadership, stop reading, answer pending requests,
-close, flush. Clients move to another node with their sessions; nothing acknowledged is lost.
+close, save objects, flush. Clients move to another node with their sessions; nothing acknowledged
+is lost.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import resource
 import time
 import traceback
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from quorate import __version__, build_info
@@ -32,7 +34,7 @@ from quorate.node.admin.readiness import why_not_ready
 from quorate.node.admin.server import AdminPages
 from quorate.node.admin.snapshot_pages import SnapshotPages
 from quorate.node.admin.zookeeper_pages import add_zookeeper_pages
-from quorate.node.assemble import make_hello, make_server
+from quorate.node.assemble import keep_code, make_hello, make_server
 from quorate.node.bootstrap import Bootstrap, located_by
 from quorate.node.client_listener import ClientBounds, ClientListener
 from quorate.node.clock import clock_of
@@ -120,7 +122,8 @@ class Node:
         self._measures = measures = Measures()
         self._recorder = _make_recorder(settings, bootstrap)
         build = CoordinationServer if self._recorder is None else self._recorder.make_server
-        server = make_server(settings, store, recovered, bootstrap, clock, measures, build)
+        self._code = code = keep_code(settings, recovered, is_program=owner.is_program)
+        server = make_server(settings, store, recovered, bootstrap, clock, measures, build, code)
         self._turn_logger = TurnLogger(settings.node_id)
         self._server = server
         bootstrap = located_by(bootstrap, settings.node_id, server.configuration())
@@ -284,6 +287,8 @@ class Node:
         self._peers.start()
         self._object_watch.start()  # the first turn may replay a call that never returns
         self._driver.start()
+        if self._code is not None:
+            self._code.start(self._server)
         self._watch.start()
         self._security.start()
         self._log_start()
@@ -577,6 +582,26 @@ class Node:
         self._clients.close_all()
         await self._wait_until(lambda: not len(self._clients), deadline)
         self._clients.abort_all()
+        if self._server.has_calls_to_replay():
+            await self._save_objects(deadline)
+
+    async def _save_objects(self, deadline: float) -> None:
+        """Take a snapshot, so that the next start runs no call again, whatever its Python."""
+        self._peers.close()  # else more calls would follow the snapshot
+        measures = self._measures
+        given_up = measures.snapshots_given_up
+
+        def is_done() -> bool:
+            if not self._server.has_calls_to_replay() or measures.snapshots_given_up > given_up:
+                return True
+            if not self._snapshots.is_saving:
+                self._ask_for_snapshot()
+            return False
+
+        with suppress(DiskFull):
+            await self._wait_until(is_done, deadline)
+        if self._server.has_calls_to_replay():
+            events.CALLS_UNSAVED.say()
 
     async def _transfer(self, others: set[int], deadline: float) -> None:
         """Transfer leadership; two attempts, because each stops writes for up to a timeout."""
@@ -616,6 +641,8 @@ class Node:
         self._watch.stop()
         self._object_watch.stop()
         self._driver.stop()
+        if self._code is not None:
+            self._code.stop(self._server)
         self._security.stop()
         self._scrubber.stop()
         self._preparer.stop()

@@ -5,15 +5,40 @@ from __future__ import annotations
 import sys
 import threading
 from time import monotonic
+from types import FrameType
 from typing import Final
 
 from quorate.node import events
-from quorate.objects.host import Host, call_id
+from quorate.objects.host import Host, Running, call_id
+from quorate.objects.running import within
 from quorate.objects.wire import method_of
 
 CHECK_SECONDS: Final = 0.25
 LATE_SECONDS: Final = 1
 WAITING_SECONDS: Final = 3
+
+_SHIPPED: Final = ("quorate.objects.shipped.", "quorate.objects.blocking")
+_NOT_USERS: Final = sys.stdlib_module_names | {"quorate"}
+
+
+def way_out(running: Running) -> str:
+    """What the operator does if this never returns."""
+    what, _, path, call = running
+    if what == "command":
+        return f"kill all nodes and start each with --skip-calls {call_id(path, call)}"
+    if what == "upgrade":
+        return "kill all nodes and start each with an upgrade method that returns"
+    return "kill this node and start it again"
+
+
+def users_frame(frame: FrameType | None) -> FrameType | None:
+    """The innermost frame of the running call that is neither quorate's nor Python's."""
+    while frame is not None and frame.f_code is not within.__code__:
+        module = str(frame.f_globals.get("__name__"))
+        if module.startswith(_SHIPPED) or module.partition(".")[0] not in _NOT_USERS:
+            return frame
+        frame = frame.f_back
+    return None
 
 
 class ObjectWatch:
@@ -31,7 +56,7 @@ class ObjectWatch:
 
     def start(self) -> None:
         """Start the thread, if the node has classes."""
-        if self._host.classes:
+        if self._host.has_code:
             self._watched = threading.get_ident()
             self._thread.start()
 
@@ -56,17 +81,15 @@ class ObjectWatch:
         if running is None or running is not self._running:
             self._running, self._since, self._late_seconds = running, monotonic(), LATE_SECONDS
         elif monotonic() - self._since >= self._late_seconds:
-            what, name, path, call = running
+            _, name, path, call = running
             frame = sys._current_frames()[self._watched]  # noqa: SLF001 - documented
-            remedy = "kill this node and start it again"
-            if what == "command":
-                remedy = f"kill all nodes and start each with --skip-calls {call_id(path, call)}"
+            frame = users_frame(frame) or frame
             events.CALL_LATE.say(
                 method=f"{name.decode()}.{method_of(call)}",
                 path=path.decode(),
                 seconds=self._late_seconds,
                 place=f"{frame.f_code.co_filename}:{frame.f_lineno}",
-                remedy=remedy,
+                remedy=way_out(running),
             )
             self._late_seconds *= 4
 

@@ -34,10 +34,12 @@ class Owner(Protocol):
     Attributes:
         log: polled for suppressed lines.
         load_again: reloads all settings.
+        is_program: the modules of replicated classes may be those of an application.
     """
 
     log: RateLimit | None
     load_again: Callable[[], NodeSettings] | None
+    is_program: bool
 
     def begin_loading(self) -> None:
         """Prepare for reading the snapshot and the log."""
@@ -66,6 +68,8 @@ class ProcessOwner:
         load_again: reloads all settings, for SIGHUP.
         stop_with_stdin: stop when standard input ends.
     """
+
+    is_program = False
 
     def __init__(
         self,
@@ -114,7 +118,8 @@ class ProcessOwner:
         signal.signal(signal.SIGHUP, lambda *_: loop.call_soon_threadsafe(node.reload))
         self._watch_stdin(lambda: node.stop("the parent process is gone"))
         try:
-            yield
+            with _guarding_calls(node):
+                yield
         finally:
             signal.signal(signal.SIGHUP, signal.SIG_IGN)
 
@@ -144,3 +149,20 @@ class ProcessOwner:
     def age_seconds(self) -> float:
         """The age of the process."""
         return process_age_seconds()
+
+
+@contextlib.contextmanager
+def _guarding_calls(node: Node) -> Iterator[None]:
+    """Guard the process against the loops and the garbage of replicated classes, if it has any."""
+    tree = node.server.service.tree
+    host = tree.host
+    if not host.has_code:
+        yield
+        return
+    from quorate.node.classes.cycles import Cycles  # noqa: PLC0415 - only with classes
+    from quorate.node.classes.signals import CallSignals  # noqa: PLC0415
+
+    signals = CallSignals(host, lambda: not node.server.is_serving())
+    cycles = Cycles(lambda: host.running is not None, lambda: len(tree.znodes))
+    with signals.installed(), cycles.installed():
+        yield

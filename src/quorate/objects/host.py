@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from hashlib import blake2b
 from traceback import format_exception
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from quorate.errors import ClassMissing, InvalidClass
 from quorate.objects.active import ActiveClass
@@ -21,10 +21,18 @@ if TYPE_CHECKING:
 REPORTS_MAX: Final = 20
 STEPS_PER_LOG_BYTE: Final = 4
 
+Running: TypeAlias = tuple[str, bytes, bytes, bytes]
+
 
 def call_id(path: bytes, call: bytes) -> str:
     """Names one call, alike on every node and after every restart."""
     return blake2b(path + call, digest_size=6).hexdigest()
+
+
+def run_query(instance: Any, call: bytes) -> bytes:
+    """The answer of an object to a query."""
+    answer: bytes = instance.query(call)
+    return answer
 
 
 class Marked(NamedTuple):
@@ -54,6 +62,8 @@ class Host:
         foreign_until_ms: calls up to this log time first ran under another Python or library.
         marked: the audit that is not sealed yet.
         running: what runs now (command, query or upgrade), class, path and call; for a watchdog.
+        label: runs a command for the node, given ``running``, the function and its arguments.
+        run_query: a recording replaces it, because a node may end a query by the clock.
         reports: events and their fields, for the node's log.
         waiting_for: by class, why it is not active, or not at the offered code.
         time_ms, date_ms: this node's estimate of the log's clock, for queries.
@@ -82,7 +92,9 @@ class Host:
         self.doubts: dict[bytes, int] = {}
         self.foreign_until_ms = -1
         self.marked: Marked | None = None
-        self.running: tuple[str, bytes, bytes, bytes] | None = None
+        self.running: Running | None = None
+        self.label: Callable[..., bytes] | None = None
+        self.run_query: Callable[[Any, bytes], bytes] = run_query
         self.reports: deque[tuple[str, dict[str, object]]] = deque(maxlen=REPORTS_MAX)
         self.waiting_for: dict[bytes, str] = {}
         self.time_ms = self.date_ms = self.replay_bytes = 0
@@ -90,6 +102,11 @@ class Host:
         self.observer: Callable[[bytes, bytes, bytes, int, int], None] | None = None
         self.find_kept = find_kept
         self._skipped = tuple(skipped)
+
+    @property
+    def has_code(self) -> bool:
+        """Whether this node offers or keeps any class."""
+        return bool(self.classes) or self.find_kept is not None
 
     def forget_objects(self) -> None:
         """Drop what is known about the objects of a tree that is being replaced."""
@@ -159,7 +176,10 @@ class Host:
             self.report("call_skipped", instance, path, call, id=call_id(path, call))
             return failed("it did not return, and an operator has skipped it; nothing changed")
         self.running = ("command", instance.name, path, call)
-        answer: bytes = instance.command(call, size_max, steps_used)
+        if (label := self.label) is None:
+            answer: bytes = instance.command(call, size_max, steps_used)
+        else:
+            answer = label(self.running, instance.command, call, size_max, steps_used)
         self.running = None
         self.replay_bytes += 1 + instance.steps // STEPS_PER_LOG_BYTE
         if instance.error is not None:
@@ -169,7 +189,7 @@ class Host:
     def query(self, instance: Any, path: bytes, call: bytes) -> bytes:
         """Run a query."""
         self.running = ("query", instance.name, path, call)
-        answer: bytes = instance.query(call)
+        answer = self.run_query(instance, call)
         self.running = None
         if instance.error is not None:
             self._note_error(instance, path, call, answer)

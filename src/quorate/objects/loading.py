@@ -16,6 +16,8 @@ from quorate.objects.host import Host
 def load_classes(text: str) -> tuple[ObjectClass, ...]:
     """Import and register a list like ``shop.py:Stock,Orders,mail.queues:Outbox``.
 
+    The caller decides on the findings of the source check.
+
     Raises:
         SettingsError: a class cannot be found or replicated.
     """
@@ -36,7 +38,7 @@ def load_classes(text: str) -> tuple[ObjectClass, ...]:
             raise SettingsError(
                 f"{where} has no class {name}; it has: {', '.join(known) or 'none'}"
             )
-        classes.append(register(cls))
+        classes.append(register(cls, is_checked=False))
     Host(classes)  # refuses two classes of one name
     return tuple(classes)
 

@@ -233,6 +233,8 @@ class ClassSwitches:
             if lacking := self.lacking(run, members, now_ms):
                 nodes = ", ".join([f"node {node}" for node in lacking])
                 why = "down, or started with other classes or code"
+                if (active := self._state.classes.get(name)) is not None and active.kind is None:
+                    why += f". Meanwhile this node serves no client: {active.why_missing()}"
                 host.waiting_for[name] = f"{change} waits for {nodes}: {why}"
                 self._trials.pop(name, None)
                 continue

@@ -56,7 +56,7 @@ _CLOSED = (1 << 31) - 1
 
 
 @contextmanager
-def _failing(operation: str, name: str) -> Iterator[None]:
+def failing(operation: str, name: str) -> Iterator[None]:
     """Turn an OSError of the block into DiskFailed."""
     try:
         yield
@@ -118,7 +118,7 @@ class RealFile(File):
 
     def write(self, offset: int, data: bytes) -> None:
         """Write all of ``data``; a short write is continued, an error is final."""
-        with _failing("write", self._name):
+        with failing("write", self._name):
             written = os.pwrite(self._descriptor, data, offset)
             if written == len(data):
                 return
@@ -128,7 +128,7 @@ class RealFile(File):
 
     def sync(self) -> None:
         """Make data and size durable (``fdatasync``)."""
-        with _failing("sync", self._name):
+        with failing("sync", self._name):
             os.fdatasync(self._descriptor)
 
     def write_through(self, offset: int, data: bytes) -> None:
@@ -141,7 +141,7 @@ class RealFile(File):
             self.write(offset, data)
             self.sync()
             return
-        try:  # not ``_failing``: this is on the path of every write of every client
+        try:  # not ``failing``: this is on the path of every write of every client
             written = os.pwritev(self._descriptor, (data,), offset, _DSYNC)
             self._has_write_through = True
             while written < len(data):
@@ -155,19 +155,19 @@ class RealFile(File):
 
     def truncate(self, size: int) -> None:
         """Set the size."""
-        with _failing("truncate", self._name):
+        with failing("truncate", self._name):
             os.ftruncate(self._descriptor, size)
 
     def size(self) -> int:
         """Current size in bytes."""
-        with _failing("stat", self._name):
+        with failing("stat", self._name):
             return os.fstat(self._descriptor).st_size
 
     def close(self) -> None:
         """Close; closing twice is harmless."""
         descriptor, self._descriptor = self._descriptor, _CLOSED
         if descriptor != _CLOSED:
-            with _failing("close", self._name):
+            with failing("close", self._name):
                 os.close(descriptor)
 
 
@@ -190,7 +190,7 @@ class RealDisk:
     ) -> None:
         self.path = Path(path)
         self._create_directory()
-        with _failing("open directory", str(self.path)):
+        with failing("open directory", str(self.path)):
             self._directory = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         self._lock = -1
         try:
@@ -205,7 +205,7 @@ class RealDisk:
 
         Without them a loss of power could take a whole data directory, and all votes in it.
         """
-        with _failing("create directory", str(self.path)):
+        with failing("create directory", str(self.path)):
             if self.path.is_dir():
                 return
             missing = [path for path in (self.path, *self.path.parents) if not path.exists()]
@@ -220,7 +220,7 @@ class RealDisk:
 
     def _take_lock(self) -> None:
         """Lock LOCK exclusively and write our process id to it, for diagnostics."""
-        with _failing("open", LOCK_NAME):
+        with failing("open", LOCK_NAME):
             flags = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC
             self._lock = os.open(LOCK_NAME, flags, 0o600, dir_fd=self._directory)
         try:
@@ -234,13 +234,13 @@ class RealDisk:
             ) from None
         except OSError as error:
             raise DiskFailed(f"cannot lock {LOCK_NAME}: {error}") from error
-        with _failing("write", LOCK_NAME):
+        with failing("write", LOCK_NAME):
             os.ftruncate(self._lock, 0)
             os.pwrite(self._lock, f"{os.getpid()}\n".encode("ascii"), 0)
 
     def names(self) -> list[str]:
         """All file names but LOCK, sorted."""
-        with _failing("list", str(self.path)):
+        with failing("list", str(self.path)):
             # List by descriptor, in case the locked directory was moved.
             names = _with_descriptor(lambda: os.listdir(self._directory))  # noqa: PTH208
         return sorted(name for name in names if name != LOCK_NAME)
@@ -251,7 +251,7 @@ class RealDisk:
         flags = os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW
         if create:
             flags |= os.O_CREAT | os.O_EXCL
-        with _failing("create" if create else "open", name):
+        with failing("create" if create else "open", name):
             descriptor = _with_descriptor(
                 lambda: os.open(name, flags, 0o600, dir_fd=self._directory)
             )
@@ -261,23 +261,23 @@ class RealDisk:
         """Rename, atomically replacing ``new``."""
         _check_name(old)
         _check_name(new)
-        with _failing("rename", f"{old} to {new}"):
+        with failing("rename", f"{old} to {new}"):
             os.rename(old, new, src_dir_fd=self._directory, dst_dir_fd=self._directory)
 
     def remove(self, name: str) -> None:
         """Remove a file."""
         _check_name(name)
-        with _failing("remove", name):
+        with failing("remove", name):
             os.unlink(name, dir_fd=self._directory)
 
     def sync_directory(self) -> None:
         """Make creations, renames and removals durable (``fsync`` of the directory)."""
-        with _failing("sync directory", str(self.path)):
+        with failing("sync directory", str(self.path)):
             os.fsync(self._directory)
 
     def free_bytes(self) -> int:
         """Free space available to this user, ignoring quotas."""
-        with _failing("stat", str(self.path)):
+        with failing("stat", str(self.path)):
             found = os.fstatvfs(self._directory)
         return found.f_bavail * found.f_frsize
 

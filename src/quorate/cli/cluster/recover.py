@@ -14,6 +14,7 @@ from quorate.cli.new_directory import describe_member, make_directory, member_op
 from quorate.errors import UsageError
 from quorate.identity.incarnations import before_era_after
 from quorate.replication.eras import newest_used
+from quorate.storage.code_folder import CodeFolder
 from quorate.storage.inspection import Inspection, Verdict, inspect_directory
 from quorate.storage.read_only import ReadOnlyDisk
 from quorate.storage.survivor import read_survivor
@@ -74,7 +75,7 @@ def recover(
         except click.Abort:
             click.echo("\nNothing was created. To skip the confirmation, pass --yes.", err=True)
             raise
-    index = make_directory(target, new, source)
+    index = make_directory(target, new, source, CodeFolder(directory))
     click.echo(
         f"{target} holds everything up to entry {last} (the log ends at {index}).\n"
         f"Start it: quorate serve --id {node_id} --data {target} --cluster {cluster}\n"

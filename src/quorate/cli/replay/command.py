@@ -18,6 +18,8 @@ from quorate.cli.replay.playback import Outcome, Playback, ended_us, select
 from quorate.cli.replay.text import Trace, date, describe_failure
 from quorate.cli.simulate.progress import Line
 from quorate.errors import UsageError
+from quorate.node.classes.kept_code import KeptClasses
+from quorate.node.recording.objects import Classes
 from quorate.node.recording.ring import code_checksum
 from quorate.node.settings.units import parse_duration_ms
 from quorate.objects.loading import load_classes
@@ -84,6 +86,13 @@ def _parse_step(text: str) -> tuple[int, int]:
     multiple=True,
     help="The replicated classes that the nodes ran with.",
 )
+@click.option(
+    "--data",
+    metavar="DIR",
+    multiple=True,
+    type=click.Path(exists=True, file_okay=False, path_type=Path),
+    help="A node's data directory, for the code of the classes that it keeps; only read.",
+)
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def command(
     directories: tuple[Path, ...],
@@ -94,6 +103,7 @@ def command(
     break_at: tuple[int, int] | None,
     show_data: bool,
     objects: tuple[str, ...],
+    data: tuple[Path, ...],
     as_json: bool,
 ) -> None:
     """Run recorded nodes again, offline, and check that they reach the same states.
@@ -117,7 +127,9 @@ def command(
     }:
         words = f"recorded with other sources (quorate {readable(release)}); the replay may differ"
         click.echo(f"quorate: {words}", err=True)
-    playback = Playback(spans, ended_us(spans, until_us), load_classes(",".join(objects)))
+    kept = [KeptClasses(path, is_program=False).find for path in data]
+    classes = Classes(load_classes(",".join(objects)), kept)
+    playback = Playback(spans, ended_us(spans, until_us), classes)
     playback.break_at = break_at or (0, 0)
     since_us = 0 if last_us is None else playback.until_us - last_us
     if trace:

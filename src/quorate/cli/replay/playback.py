@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from quorate.errors import BadInput, UsageError
+from quorate.node.recording.objects import NO_CLASSES, Classes
 from quorate.node.recording.replay import Replay, Step, read_spans
 from quorate.node.recording.ring import Segment
-from quorate.objects.classes import ObjectClass
 from quorate.service.server import CoordinationServer
 
 Span = list[Segment]
@@ -101,9 +101,7 @@ class Playback:
         break_at: the node and step before which the debugger starts.
     """
 
-    def __init__(
-        self, spans: Sequence[Span], until_us: int, classes: Sequence[ObjectClass] = ()
-    ) -> None:
+    def __init__(self, spans: Sequence[Span], until_us: int, classes: Classes = NO_CLASSES) -> None:
         self._classes = classes
         self.spans = spans
         self.until_us = until_us

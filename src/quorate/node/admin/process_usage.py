@@ -45,20 +45,25 @@ def count_descriptors() -> tuple[int | None, int]:
     return None, allowed
 
 
+def resident_bytes() -> int | None:
+    """The memory that the process occupies."""
+    with suppress(OSError, ValueError, IndexError):
+        pages = int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1])
+        return pages * os.sysconf("SC_PAGE_SIZE")
+    return None
+
+
 def read_process_usage(data: Path) -> ProcessUsage:
     """Sample the usage; disk space is that of the file system holding ``data``."""
     usage = resource.getrusage(resource.RUSAGE_SELF)
-    resident = free = size = None
-    with suppress(OSError, ValueError, IndexError):
-        pages = int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1])
-        resident = pages * os.sysconf("SC_PAGE_SIZE")
+    free = size = None
     with suppress(OSError):
         space = os.statvfs(data)
         free, size = space.f_bavail * space.f_frsize, space.f_blocks * space.f_frsize
     descriptors, descriptors_max = count_descriptors()
     return ProcessUsage(
         cpu_seconds=usage.ru_utime + usage.ru_stime,
-        resident_bytes=resident,
+        resident_bytes=resident_bytes(),
         open_descriptors=descriptors,
         descriptors_max=descriptors_max,
         started_seconds=_STARTED_SECONDS,

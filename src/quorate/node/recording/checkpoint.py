@@ -4,24 +4,28 @@ The server calls out for random numbers, to check credentials and to answer four
 answers are recorded, and a replay gives them back. So a replay needs no password and no user file.
 
 A checkpoint is the image of the server without these functions and without credentials. It
-holds a replicated object as a snapshot does, and its class by name, version and fingerprint.
+holds a replicated object as a base and the calls since, and its class by name (``objects.py``).
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from quorate.consensus.engine import Draw
 from quorate.node.recording.credentials import without_credentials
 from quorate.node.recording.image import Fields, ImageError, ImageWriter, constants, decode, encode
+from quorate.node.recording.objects import (
+    TRANSIENT,
+    Classes,
+    Given,
+    RecordedObjects,
+    replayed_query,
+)
 from quorate.node.recording.recorded_server import RecordedServer
 from quorate.node.recording.tape import ANSWER, FOLD, Tape
-from quorate.objects.host import REPORTS_MAX, Host
-from quorate.objects.instance import Instance
-from quorate.objects.running import Copy
 from quorate.protocol.connection import ClientConnection
 from quorate.protocol.four_letter import View
 from quorate.protocol.listings import Listings
@@ -30,17 +34,8 @@ from quorate.service.client import Client
 from quorate.service.server import CoordinationServer
 from quorate.service.settings import ServiceSettings
 
-if TYPE_CHECKING:
-    from quorate.objects.classes import ObjectClass
-
-TRANSIENT: dict[type, Callable[[], Fields]] = {
-    Instance: lambda: {"_it": None, "_copy": Copy(), "_data": None, "error": None},
-    Host: lambda: {"reports": deque(maxlen=REPORTS_MAX)},
-}
-"""Caches of users' objects, and lines for the log: checkpoints have these empty values instead."""
-
 _T = TypeVar("_T")
-_OUTSIDE = ("draw", "random_bytes", "prove", "format", "info", "find_user")
+_OUTSIDE = ("draw", "random_bytes", "prove", "format", "info", "find_user", "query", "find")
 
 
 class _RecordedListings:
@@ -67,9 +62,12 @@ class Source:
         self.tape = Tape()
         self._draw = self._recorded(draw)
         self._random_bytes = self._recorded(random_bytes)
+        self._objects = RecordedObjects(self.tape, arguments["settings"])
+        arguments["settings"] = self._objects.settings
         self.server = RecordedServer(draw=self._draw, random_bytes=self._random_bytes, **arguments)
         self.server.record_to(self.tape)
         service = self.server.service
+        service.tree.host.run_query = self._objects.query
         service.words.format = self._recorded(service.words.format)
         service.words.view.held = _RecordedListings(service.words.view.held, self.tape)
         self._check_credentials = service.authenticator.prove
@@ -100,21 +98,15 @@ class Source:
             ImageError: the server holds something that cannot be recorded.
         """
         words, authenticator = self.server.service.words, self.server.service.authenticator
+        host = self.server.service.tree.host
         outside = (
             *(self._draw, self._random_bytes, authenticator.prove),
             *(words.format, words.view.info, authenticator.find_user),
+            *(host.run_query, host.find_kept),
         )
-        given = _by_name(self.server.settings.service.objects)
+        given = self._objects.by_name()
         given.update(zip(_OUTSIDE, outside, strict=True))
         ImageWriter(emit, given, constants(), _EDITS).write(self.server)
-
-
-def _by_name(classes: Iterable[ObjectClass]) -> dict[str, object]:
-    versions = (each for kind in classes for each in kind.versions())
-    return {
-        f"--objects with the node's code of {each} ({each.fingerprint:x})": each
-        for each in versions
-    }
 
 
 def _without_transient(kind: type, fields: Fields) -> type:
@@ -167,13 +159,18 @@ class CheckpointLoader:
 
     Args:
         answer: returns the next recorded answer.
-        classes: those that the node was given with ``--objects``.
+        classes: those that the node ran.
     """
 
-    def __init__(self, answer: Callable[[], Any], classes: Iterable[ObjectClass]) -> None:
+    def __init__(self, answer: Callable[[], Any], classes: Classes) -> None:
         self._answer = answer
-        self._given: dict[str, object] = dict.fromkeys(_OUTSIDE, lambda *_: answer())
-        self._given.update(_by_name(classes), prove=self._prove)
+        self._given = Given(classes)
+        self._given.update(
+            dict.fromkeys(_OUTSIDE, lambda *_: answer()),
+            prove=self._prove,
+            query=lambda instance, call: replayed_query(instance, call, answer()),
+            find=lambda *_: self._given.found_class(answer()),
+        )
 
     def _prove(self, credentials: Credentials, _address: str, _frame: bytes) -> Any:
         identities, after = self._answer()

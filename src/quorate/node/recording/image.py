@@ -30,7 +30,9 @@ PACKAGES = ("consensus", "objects", "protocol", "replication", "service", "tree"
 
 _PREFIXES = (
     *(f"quorate.{package}." for package in PACKAGES if package != "objects"),
-    *("quorate.objects.host", "quorate.objects.instance"),  # the others load and inspect code
+    # The others load and inspect code.
+    *(f"quorate.objects.{name}" for name in ("active", "host", "rests", "running", "timers")),
+    *("quorate.objects.instance", "quorate.objects.level1.instance"),
 )
 _DICTS = (dict, Counter, OrderedDict, defaultdict)
 _CONTAINERS = (list, set, deque, *_DICTS)
@@ -313,9 +315,10 @@ class _Reader:
     def _whole(self, tag: int) -> Any:
         first = self.value()
         if tag == _GIVEN:
-            if first not in self._given:
-                raise ImageError(f"it needs {first}")
-            return self._given[first]
+            try:
+                return self._given[first]
+            except KeyError:
+                raise ImageError(f"it needs {first}") from None
         if tag == _NAMED:
             return _find(first)
         second = self.value()

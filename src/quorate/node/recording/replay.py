@@ -16,12 +16,12 @@ from typing import Any, NamedTuple
 from quorate import sources
 from quorate.errors import BadInput, QuorateError, RemoteProtocolError, UsageError
 from quorate.node.recording import tape
-from quorate.node.recording.checkpoint import TRANSIENT, CheckpointLoader
+from quorate.node.recording.checkpoint import CheckpointLoader
 from quorate.node.recording.image import ImageError, decode, first_difference
+from quorate.node.recording.objects import IGNORED, NO_CLASSES, Classes, differing_object
 from quorate.node.recording.recorded_server import RecordedServer
 from quorate.node.recording.ring import Segment, read_blocks, read_segments
 from quorate.node.recording.tape import Record
-from quorate.objects.classes import ObjectClass
 from quorate.service.server import CoordinationServer
 
 _METHODS = {
@@ -60,7 +60,7 @@ class Player:
         stop_reason: set if the node stopped with the state digest that the server has.
     """
 
-    def __init__(self, checkpoint: bytes, classes: Sequence[ObjectClass] = ()) -> None:
+    def __init__(self, checkpoint: bytes, classes: Classes = NO_CLASSES) -> None:
         if sources.is_compiled():
             raise UsageError(f"a replay needs the Python sources; set {sources.VARIABLE}=1")
         self._loader = CheckpointLoader(self._answer, classes)
@@ -121,8 +121,8 @@ class Player:
         Raises:
             Diverged: one differs.
         """
-        ignored = {kind: empty() for kind, empty in TRANSIENT.items()}
-        path = first_difference(self.server, self._loader.load(checkpoint), ignored)
+        node = self._loader.load(checkpoint)
+        path = first_difference(self.server, node, IGNORED) or differing_object(self.server, node)
         if path is not None:
             raise Diverged(f"{path} differs from the node's next checkpoint")
         self.checkpoints += 1
@@ -164,7 +164,7 @@ class Replay(Player):
         BadInput: a file is damaged, or does not fit this release.
     """
 
-    def __init__(self, segments: Sequence[Segment], classes: Sequence[ObjectClass] = ()) -> None:
+    def __init__(self, segments: Sequence[Segment], classes: Classes = NO_CLASSES) -> None:
         self._segments = segments
         first = segments[0]
         assert first.checkpoint is not None

@@ -29,7 +29,7 @@ from quorate.node.settings.client_limits import (
     words_text,
 )
 from quorate.node.settings.ensemble_settings import AS_LISTEN, ENSEMBLE_SETTINGS, NOT_ADVERTISED
-from quorate.node.settings.object_settings import OBJECT_SETTINGS, check_retired
+from quorate.node.settings.object_settings import OBJECT_SETTINGS, check_retired, check_sources
 from quorate.node.settings.setting import OneOf, Setting
 from quorate.node.settings.units import (
     Address,
@@ -477,6 +477,7 @@ def complete(
         told = _advertised_address(listen)
     known["client_address"] = "" if told == NOT_ADVERTISED else told
     settings = NodeSettings(**known)
+    check_sources(settings.objects, settings.data)
     check_retired(settings.retired_classes, settings.objects)
     _check(settings)
     if not listen and not is_embedded:

@@ -2,24 +2,39 @@
 
 from __future__ import annotations
 
+import os
 import re
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from quorate.errors import SettingsError
 from quorate.node.settings.setting import Setting
+from quorate.storage.code_folder import CODE_NAME
 
 if TYPE_CHECKING:
     from quorate.objects.classes import ObjectClass
 
 
 def parse_classes(text: str) -> tuple[ObjectClass, ...]:
-    """Import and check the classes in a list."""
+    """Import the classes in a list; ``check_sources`` comes next."""
     if text.strip() in ("", "none"):
         return ()
     from quorate.objects.loading import load_classes  # noqa: PLC0415 - loads msgspec
 
     return load_classes(text)
+
+
+def check_sources(classes: tuple[ObjectClass, ...], *directories: Path) -> None:
+    """Refuse a class with findings, unless one of these data directories keeps the same text.
+
+    A stricter check in a later release must not lock a cluster out of its data.
+    """
+    for kind in classes:
+        from quorate.node.classes.versions import file_of  # noqa: PLC0415 - only with classes
+
+        if not any(map(os.path.exists, (data / CODE_NAME / file_of(kind) for data in directories))):
+            kind.check_source()
 
 
 def check_retired(names: tuple[str, ...], classes: tuple[ObjectClass, ...]) -> None:

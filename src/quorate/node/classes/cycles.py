@@ -1,0 +1,88 @@
+"""Frees the reference cycles that users' code makes, which ``memory.py`` would freeze for good.
+
+Nothing is frozen while a call runs, and what is not frozen is collected after it. A cyclic state
+is frozen like any other, and may be dropped much later. For those, everything is collected once the
+process has doubled for another reason than the growth of its tree; that pause is as long as the
+tree is large.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Final, NamedTuple
+
+from quorate.node import memory
+from quorate.node.admin.process_usage import resident_bytes
+
+CHECK_SECONDS: Final = 1
+
+
+class Size(NamedTuple):
+    """Of the process. Blocks fall when garbage is freed; bytes also see a few large values."""
+
+    blocks: int
+    resident_bytes: int
+    znodes: int
+
+
+ZNODE: Final = Size(blocks=12, resident_bytes=1_500, znodes=1)
+"""More than a znode with its log entry takes."""
+
+
+def has_doubled(before: Size, now: Size) -> bool:
+    """Whether the process is twice as large as its earlier size and its new znodes explain."""
+    added = max(0, now.znodes - before.znodes)
+    blocks = before.blocks + added * ZNODE.blocks
+    size_bytes = before.resident_bytes + added * ZNODE.resident_bytes
+    return now.blocks > 2 * blocks or now.resident_bytes > 2 * size_bytes
+
+
+class Cycles:
+    """Collects on the node's loop, and so between calls.
+
+    Args:
+        is_calling: whether users' code runs now.
+        count_znodes: the size of the tree.
+    """
+
+    def __init__(self, is_calling: Callable[[], bool], count_znodes: Callable[[], int]) -> None:
+        self._is_calling, self._count_znodes = is_calling, count_znodes
+        self._loop = asyncio.get_running_loop()
+        self._is_due = False
+        self._before = self._size()
+        self._timer: asyncio.TimerHandle | None = None
+
+    @contextmanager
+    def installed(self) -> Iterator[None]:
+        """Take part in the collections that ``memory.begin_serving`` has set up."""
+        self._check()
+        try:
+            with memory.freezing_only_if(self._may_freeze):
+                yield
+        finally:
+            assert self._timer is not None
+            self._timer.cancel()
+
+    def _may_freeze(self) -> bool:
+        if not self._is_due and self._is_calling():
+            self._is_due = True
+            self._loop.call_soon_threadsafe(self._collect)
+        return not self._is_due
+
+    def _collect(self) -> None:
+        self._is_due = False
+        gc.collect()  # visits only what is not frozen, and freezes the survivors
+
+    def _size(self) -> Size:
+        return Size(sys.getallocatedblocks(), resident_bytes() or 0, self._count_znodes())
+
+    def _check(self) -> None:
+        self._timer = self._loop.call_later(CHECK_SECONDS, self._check)
+        if has_doubled(self._before, self._size()):
+            gc.unfreeze()
+            self._collect()
+            self._before = self._size()

@@ -1,0 +1,76 @@
+"""Cycles that users' code makes are freed, and a growing tree is still never walked."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import weakref
+from collections.abc import Iterator
+
+import pytest
+
+from quorate.node import memory
+from quorate.node.classes import cycles
+from quorate.node.classes.cycles import Cycles, Size, has_doubled
+
+
+class Ring:
+    def __init__(self) -> None:
+        self.next = self
+
+
+@pytest.fixture(autouse=True)
+def _serving() -> Iterator[None]:
+    thresholds = gc.get_threshold()
+    memory.begin_serving()
+    yield
+    gc.set_threshold(*thresholds)
+    gc.callbacks.remove(memory._freeze_survivors)
+    gc.unfreeze()
+
+
+def test_a_cycle_that_lives_through_a_long_call_is_freed_after_it() -> None:
+    """Also if more collections follow before the loop runs; then freezing goes on."""
+    calls = []
+
+    async def main() -> None:
+        with Cycles(lambda: bool(calls), lambda: 0).installed():
+            calls.append(Ring())
+            seen = weakref.ref(calls[0])
+            kept = [[] for _ in range(5 * memory.LOT)]
+            calls.clear()
+            kept += [[] for _ in range(5 * memory.LOT)]
+            await asyncio.sleep(0)
+            assert seen() is None
+            assert len(gc.get_objects()) < memory.LOT
+
+    asyncio.run(main())
+
+
+def test_a_frozen_cycle_is_freed_when_the_process_has_doubled(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """And not before."""
+    size_bytes = 100
+    monkeypatch.setattr(cycles, "resident_bytes", lambda: size_bytes)
+
+    async def main() -> None:
+        nonlocal size_bytes
+        watch, state = Cycles(lambda: False, lambda: 0), Ring()
+        seen = weakref.ref(state)
+        gc.collect()
+        del state
+        with watch.installed():
+            assert seen() is not None
+        size_bytes = 201
+        with watch.installed():
+            assert seen() is None
+
+    asyncio.run(main())
+
+
+def test_growth_of_the_tree_is_no_reason_to_walk_it() -> None:
+    """The same growth without new znodes is one."""
+    before = Size(200_000, 40 << 20, 10)
+    assert not has_doubled(before, Size(6_000_000, 600 << 20, 1_000_000))
+    assert has_doubled(before, Size(6_000_000, 40 << 20, 10))
