@@ -186,3 +186,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is restarting repeatedly"
           action: Read the last line before each start in its log.
+
+      - alert: QuorateObjectFrozen
+        expr: quorate_objects_frozen > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} has replicated objects that take no calls"
+          action: >-
+            Start the members that are down. If all run, set or delete the objects that
+            objects_frozen in /status names.

@@ -124,3 +124,14 @@ tests:
         eval_time: 12m
         exp_samples:
           - {labels: '{alertname="QuorateDegraded"}', value: 1}
+
+  - name: a frozen object pages
+    interval: 1m
+    input_series:
+      - {series: 'quorate_serving{cluster="c",instance="a"}', values: '1x10'}
+      - {series: 'quorate_objects_frozen{cluster="c",instance="a"}', values: '1x10'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="QuorateObjectFrozen"}', value: 1}

@@ -23,7 +23,7 @@ from quorate.objects.host import Marked
 from quorate.tree import audits
 from quorate.tree.audits import FREEZE, HASH_BYTES, MARK, NO_HASH, SEAL, SETTLE, Audit
 from quorate.tree.state import State
-from quorate.tree.znode import hash_record
+from quorate.tree.znode import data_size_of, hash_record
 
 MARK_EVERY_MS: Final = 250
 MARK_OBJECTS_MAX: Final = 500
@@ -70,6 +70,13 @@ def winner(votes: dict[int, Vote], voters: list[int]) -> int:
         return 0
     whole = agreed([vote.whole for vote in cast.values() if vote.state == best], 1)
     return min([node for node, vote in cast.items() if vote.whole == whole])
+
+
+def _size_of(state: State, path: bytes) -> int:
+    """About how many bytes a hash of this object covers."""
+    znode = state.objects.get(path)
+    paths = [] if znode is None else [path, *(znode.children or ())]
+    return len(path) + sum([data_size_of(state.znodes[each]) for each in paths])
 
 
 class Auditor:
@@ -195,8 +202,7 @@ class Auditor:
             if len(paths) >= MARK_OBJECTS_MAX or size >= MARK_BYTES_MAX:
                 break
             paths[path] = None
-            znode = state.objects.get(path)
-            cost = len(path) + (len(znode.data or b"") if znode is not None else 0)
+            cost = _size_of(state, path)
             size += cost
             if cost > MARK_EVERY_MS * BYTES_PER_MS:
                 waits[path] = now_ms + cost // BYTES_PER_MS
@@ -246,11 +252,10 @@ class Auditor:
         size = 0
         for path in islice(reversed(state.frozen), PATHS_MAX):
             key = (state.frozen[path].zxid, hash_record(path))
-            znode = state.objects.get(path)
             if size > MARK_BYTES_MAX and key not in known:
                 continue
             if key not in known:
-                size += len(znode.data or b"") if znode is not None else 0
+                size += _size_of(state, path)
             self._own_votes[key] = known.get(key) or self._vote(path)
             votes = {node: each[key] for node, each in self._votes.items() if key in each}
             votes[self._node_id] = self._own_votes[key]

@@ -147,6 +147,9 @@ _LEADERSHIP = (
            "a follower itself.", _clocks, ("member",)),
     Metric("quorate_feature_level", "gauge",
            "Cluster feature level, which every member must support.", _status("feature_level")),
+    Metric("quorate_objects_frozen", "gauge",
+           "Replicated objects whose copies differ without a majority; counted up to 20.",
+           lambda sources: len(sources.status["objects_frozen"])),
     Metric("quorate_peer_linked", "gauge", "1 if the link to the peer is established.", _links,
            ("peer",)),
 )  # fmt: skip
