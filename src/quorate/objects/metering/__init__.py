@@ -3,11 +3,12 @@
 ``instrument`` gives each function a second body, which runs while ``HERE.meter`` is set and reports
 to that ``Meter``. This guards against mistakes; it is not a sandbox.
 
-    reach, rewrite      find the functions, and give them the second body
-    budget, costs       count steps
-    journal, mutators   record changes and undo them
-    meter, readers      decide what an operator or a callable does
-    kinds               what is known about classes and functions
+    reach, rewrite, syntax          find the functions, and give them the second body
+    budget, costs                   count steps
+    journal, mutators, sequences    record changes and undo them
+    meter, rules                    decide what an operator or a callable does
+    readers, text, library          the callables that change nothing
+    kinds                           what is known about classes and functions
 
 Invariants:
     * steps and verdicts depend on the source text and the values only: not on the version of

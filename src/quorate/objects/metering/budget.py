@@ -6,7 +6,7 @@ import sys
 from collections.abc import Hashable, Iterator
 from decimal import Decimal
 from enum import Enum
-from itertools import chain, compress, repeat
+from itertools import chain, compress, islice, repeat
 from types import FunctionType, GeneratorType
 from typing import Any, Final, NoReturn
 
@@ -43,7 +43,9 @@ class Budget:
 
     __slots__ = ("is_opaque", "is_spent", "left", "spare", "steps")
 
+    # For instrumented code, whose module may give these names other meanings.
     TOO_DEEP: Final = RecursionError
+    LEN: Final = len
 
     steps: int
     left: int
@@ -130,7 +132,11 @@ class Budget:
             parts = list(base.__iter__(value))
             parts += dict.values(value) if isinstance(value, dict) else ()
         elif is_transparent(kind) and (is_copy or is_generated(member(kind, "__repr__"))):
-            parts = fields_of(value)
+            fields = getattr(kind, "__dataclass_fields__", None)
+            if fields is None or is_copy:
+                parts = fields_of(value)
+            else:
+                parts = [getattr(value, name, None) for name in fields if fields[name].repr]
         else:
             parts = list(value.args) if isinstance(value, BaseException) else []
         around.add(id(value))
@@ -151,9 +157,23 @@ class Budget:
 
     def lazy(self, items: Any, weight: int = 1) -> Any:
         """Pay for items as they are taken, by something that may stop early."""
-        if 0 <= costs.length(items) <= 8:
-            return self.turns(self.ordered(items, is_lazy=False), weight)
-        return self.paced(self.ordered(items), weight)
+        count = costs.length(items)
+        if count < 0:
+            return self.paced(items, weight)
+        if count <= 8:
+            self.charge(count * weight)
+            return self.ordered(items)
+        self.charge(16)
+        return chain.from_iterable(self._parts(iter(self.ordered(items)), count, weight))
+
+    def _parts(self, items: Iterator[Any], count: int, weight: int) -> Iterator[Iterator[Any]]:
+        part = 8
+        while count > part:
+            self.charge(part * weight)
+            yield islice(items, part)
+            count, part = count - part, min(2 * part, 4096)
+        self.charge(count * weight)
+        yield items  # whoever has made the container longer has paid for that
 
     def paced(self, items: Any, weight: int) -> Iterator[Any]:
         """An iterator that pays in advance for blocks of items, and otherwise runs in C."""
@@ -180,16 +200,15 @@ class Budget:
 
     def delegated(self, items: Any) -> Any:
         """The operand of ``yield from``."""
-        return items if type(items) is GeneratorType else self.lazy(items)
+        return items if hasattr(type(items), "send") else self.lazy(items)
 
-    def ordered(self, items: Any, *, is_lazy: bool = True) -> Any:
-        """Sort a set for a loop that may end early: the steps must not depend on the hash seed."""
+    def ordered(self, items: Any) -> Any:
+        """Sort a set for a loop: the steps must not depend on the hash seed."""
         if type(items) is not set and type(items) is not frozenset:
             return items
         is_plain = set(map(type, items)) in ({str}, {int}, {bytes})
         self.charge(15 + costs.sort(len(items)) * (1 if is_plain else 8))
-        in_order = sorted(items, key=None if is_plain else _rank)
-        return _while_unchanged(items, in_order) if is_lazy else in_order
+        return _while_unchanged(items, sorted(items, key=None if is_plain else _rank))
 
 
 def _while_unchanged(items: Any, in_order: list[Any]) -> Iterator[Any]:

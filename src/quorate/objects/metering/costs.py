@@ -61,6 +61,12 @@ def search(items: Any, wanted: Any) -> int:
     return length(items) >> 2 if type(wanted) in SCALARS else length(items) * 2
 
 
+def find(items: Any, wanted: Any, *_: Any) -> int:
+    """For ``index``, ``count`` and the like."""
+    is_quick = isinstance(items, range) and type(wanted) in (int, bool)
+    return 0 if is_quick else search(items, wanted)
+
+
 def sort(count: int) -> int:
     """To sort this many items."""
     return count * count.bit_length() >> 1

@@ -9,7 +9,7 @@ import re
 import typing
 from collections import Counter, OrderedDict, defaultdict, deque, namedtuple
 from collections.abc import Callable
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import date, datetime, time, timedelta, timezone, tzinfo
 from decimal import Decimal
 from fractions import Fraction
 from functools import lru_cache
@@ -71,8 +71,9 @@ _FIELDS: Final = (
     GetSetDescriptorType,
     type(vars(namedtuple("Pair", "first"))["first"]),  # noqa: PYI024
 )
-_GENERATORS: Final = frozenset(
-    ("dataclasses", "reprlib", "collections", "enum", "typing", "attr._make")
+_GENERATED: Final = re.compile(
+    r"(dataclasses|reprlib|enum|typing|attr\._make):.*|collections:namedtuple\..*"
+    r"|functools:_.._from_.."
 )
 
 
@@ -109,7 +110,8 @@ def is_generated(function: Any) -> bool:
     if code.co_filename == "<string>":
         is_tuple = function.__globals__.get("__name__", "").startswith("namedtuple_")
         return is_tuple or code.co_qualname.startswith("__create_fn__.")
-    return function.__globals__.get("__name__") in _GENERATORS and code.co_filename not in OWN_FILES
+    origin = f"{function.__globals__.get('__name__')}:{code.co_qualname}"
+    return bool(_GENERATED.fullmatch(origin)) and code.co_filename not in OWN_FILES
 
 
 def member(cls: type, name: str) -> Any:
@@ -132,7 +134,7 @@ def is_scalar(value: Any) -> bool:
         return True
     if type(value) is tuple or type(value) is frozenset:
         return len(value) <= 64 and all(map(is_scalar, value))
-    return isinstance(value, enum.Enum)
+    return isinstance(value, (enum.Enum, tzinfo))
 
 
 @cached

@@ -19,19 +19,19 @@ import statistics
 import sys
 import typing
 from collections import Counter, defaultdict
-from types import GeneratorType, SimpleNamespace
+from types import GeneratorType, MappingProxyType, SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
 from quorate.objects import context
 from quorate.objects.context import Random
 from quorate.objects.metering import costs
 from quorate.objects.metering.kinds import is_generated, is_scalar, is_transparent
-from quorate.objects.metering.mutators import Rule
-from quorate.objects.metering.readers import (
+from quorate.objects.metering.readers import mapping
+from quorate.objects.metering.rules import (
+    Rule,
     foreign,
     free,
     linear,
-    mapping,
     named_rules,
     priced,
     showing,
@@ -154,7 +154,7 @@ def _combining(meter: Meter, function: Any, /, *arguments: Any, **named: Any) ->
     else:
         width = max([0, *(widths or map(costs.length, (*given, *named.values())))])
     meter.charge(15 + width)
-    return meter.paced(function(*given, **named), 1 + (width >> 3))
+    return meter.paced(function(*given, **named), 2 + (width >> 2))
 
 
 def _item_getter(meter: Meter, getter: Any, it: Any, /) -> Any:
@@ -276,7 +276,7 @@ def _draw(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> Any:
     extra = {"randbytes": count >> 4, "sample": 30 * count}.get(method.__name__, 0)
     if method.__name__ == "sample":
         extra += sum(costs.walk(each, max(0, costs.length(each))) for each in given)
-    meter.charge(30 + extra + sum(costs.square(costs.bits(each)) for each in given))
+    meter.charge(50 + extra + sum(costs.square(costs.bits(each)) for each in given))
     if any(isinstance(each, defaultdict) for each in given):
         meter.is_opaque = True
     return method(*arguments, **named)
@@ -322,7 +322,7 @@ FUNCTIONS: Final[dict[Any, Rule]] = {
     **dict.fromkeys((dataclasses.fields, dataclasses.is_dataclass), linear),
     **dict.fromkeys((itertools.starmap, itertools.filterfalse), mapping),
     **dict.fromkeys((itertools.takewhile, itertools.dropwhile), mapping),
-    **dict.fromkeys((itertools.chain, itertools.compress, itertools.zip_longest), _merging),
+    **dict.fromkeys((itertools.compress, itertools.zip_longest), _merging),
     **dict.fromkeys((itertools.cycle, itertools.pairwise, heapq.merge), _merging),
     **dict.fromkeys((itertools.islice, itertools.groupby, itertools.tee), _keyed(1, 0)),
     **dict.fromkeys((heapq.nsmallest, heapq.nlargest), _keyed(6, 1)),
@@ -343,6 +343,7 @@ FUNCTIONS: Final[dict[Any, Rule]] = {
     **{getattr(logging, name): _output for name in _LEVELS},
     **dict.fromkeys((*_HASHES, hashlib.new), _hashing),
     print: _output,
+    itertools.chain: lambda meter, chain, /, *sources: chain(*map(meter.ordered, sources)),
     math.comb: priced(lambda n, k: _choices(n, max(0, min(k, n - k)))),
     math.prod: _product,
     json.loads: _parse,
@@ -370,6 +371,7 @@ METHODS: Final[dict[Any, dict[str, Rule]]] = {
     re.Pattern: named_rules(_matching, _SEARCHES),
     re.Match: named_rules(free, "start end span")
     | named_rules(foreign, "group groups groupdict expand __getitem__"),
+    MappingProxyType: named_rules(free, "get keys values items"),
     GeneratorType: named_rules(free, "send throw close __next__ __iter__"),
     **{
         type(make(usedforsecurity=False)): named_rules(_hashing, "update digest hexdigest copy")

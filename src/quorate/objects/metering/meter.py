@@ -25,7 +25,7 @@ from types import (
 from typing import Any, Final
 
 from quorate.objects.context import HERE
-from quorate.objects.metering import costs, kinds, library, mutators, readers
+from quorate.objects.metering import costs, kinds, library, mutators, readers, sequences
 from quorate.objects.metering.budget import STEPS_MAX, OutOfSteps
 from quorate.objects.metering.journal import Journal
 from quorate.objects.metering.kinds import (
@@ -36,16 +36,16 @@ from quorate.objects.metering.kinds import (
     is_transparent,
     member,
 )
-from quorate.objects.metering.mutators import Rule
-from quorate.objects.metering.readers import foreign, free
+from quorate.objects.metering.rules import Rule, foreign, free, linear, unbound
 from quorate.objects.values.factories import Template
 
 _OPERATORS: Final[dict[str, tuple[Any, Any, str]]] = {
     name: (getattr(operator, f"__{word}__"), getattr(operator, f"__i{word}__"), f"__i{word}__")
     for name, word in readers.OPERATORS.items()
 }
-_FUNCTIONS: Final = readers.FUNCTIONS | library.FUNCTIONS | mutators.FUNCTIONS
+_FUNCTIONS: Final = readers.FUNCTIONS | library.FUNCTIONS | sequences.FUNCTIONS
 _PYTHON_METHODS: Final = library.PYTHON_METHODS | mutators.PYTHON_METHODS
+_SHORT: Final = {k for k, rule in readers.METHODS[str].items() if rule in (free, linear)}
 _PLAIN_DICTS: Final = (dict, defaultdict, Counter)
 _HELPER: Final = contextmanager(iter).__code__
 _MANAGER: Final = type(contextmanager(lambda: iter(()))())
@@ -80,22 +80,22 @@ class Meter(Journal):
     def callee(self, function: Any) -> Any:
         """What to call in place of ``function``."""
         kind = type(function)
-        if kind is BuiltinFunctionType:
-            rule = _FUNCTIONS.get(function)
-            if rule is None:
-                it = function.__self__
-                if type(it) is ModuleType and function in readers.REVEALING:
-                    return self.opaque(function)
-                rule = methods_of(type(it)).get(function.__name__) or self._unknown(it)
-                if rule is readers.linear and len(it) < 64:
-                    return function
-        elif kind is FunctionType or kind is MethodType:
-            plain = function if kind is FunctionType else function.__func__
-            if type(plain) is FunctionType:
-                constants = plain.__code__.co_consts
-                if constants and constants[-1] is HERE:
-                    return function
+        plain = function.__func__ if kind is MethodType else function
+        if type(plain) is FunctionType:
+            constants = plain.__code__.co_consts
+            if constants and constants[-1] is HERE:
+                return function
             rule = self._for_function(function, plain)
+        elif kind is BuiltinFunctionType:
+            it = function.__self__
+            if type(it) is str and len(it) < 64 and function.__name__ in _SHORT:
+                return function
+            if type(it) is not ModuleType:
+                rule = methods_of(type(it)).get(function.__name__) or self._unknown(it)
+            elif function in readers.REVEALING:
+                return self.opaque(function)
+            else:
+                rule = _FUNCTIONS.get(function, foreign)
         elif isinstance(function, type):
             rule, steps = maker_of(function)
             self.left -= steps  # checked with the next block
@@ -113,29 +113,29 @@ class Meter(Journal):
         return foreign
 
     def _for_function(self, function: Any, plain: Any) -> Rule:
-        if type(plain) is not FunctionType:
-            return _rebound
         if function is plain and plain in _FUNCTIONS:
             return _FUNCTIONS[plain]
         if plain in _PYTHON_METHODS:
-            return readers.unbound if function is plain else _PYTHON_METHODS[plain]
+            return unbound if function is plain else _PYTHON_METHODS[plain]
         if plain.__code__ is _HELPER and is_instrumented(getattr(plain, "__wrapped__", None)):
             return free
         if plain.__code__.co_filename in kinds.OWN_FILES:
             self.is_opaque = True
         if function is plain:
             is_method = plain.__name__.startswith("__") and kinds.is_generated(plain)
-            return readers.unbound if is_method else foreign
+            return unbound if is_method else foreign
         return library.for_generated(function) or self._unknown(function.__self__)
 
     def _for_other(self, function: Any) -> Any:
+        """Costs nothing itself: which kind of object a method is differs between versions."""
         kind = type(function)
-        self.charge(6)
         if kind is MethodWrapperType or isinstance(function, BuiltinFunctionType):
             it = function.__self__
             rule = methods_of(type(it)).get(function.__name__) or self._unknown(it)
         elif kind is MethodDescriptorType or kind is WrapperDescriptorType:
-            rule = readers.unbound
+            rule = unbound
+        elif kind is MethodType:
+            rule = _rebound
         elif kind is partial:
             return partial(self.callee(function.func), *function.args, **function.keywords)
         elif kind is GenericAlias or isinstance(typing.get_origin(function), type):
@@ -226,20 +226,21 @@ class Meter(Journal):
 
     def binary(self, name: str, left: Any, right: Any) -> Any:
         """An operator, by its name in the syntax tree."""
-        if not (
+        if type(left) is float or (
             type(left) is int
             and type(right) is int
             and name != "Pow"
             and name != "LShift"
             and left.bit_length() + right.bit_length() < 192
         ):
-            return self.made(_OPERATORS[name][0](left, readers.operand(self, name, left, right)))
-        return _OPERATORS[name][0](left, right)
+            return _OPERATORS[name][0](left, right)
+        readers.operands(self, name, left, right)
+        return self.made(_OPERATORS[name][0](left, right))
 
     def in_place(self, name: str, left: Any, right: Any) -> Any:
         """An augmented assignment, without its store."""
-        if name == "Add" and type(left) is int and type(right) is int:
-            left += right
+        if type(left) is int and type(right) is int and name in ("Add", "Sub"):
+            left = left + right if name == "Add" else left - right
             return left if left.bit_length() < 512 else self.made(left)
         _, native, special = _OPERATORS[name]
         kind = type(left)
@@ -315,7 +316,8 @@ def maker_of(cls: type) -> tuple[Rule, int]:
     call = member(type(cls), "__call__")
     if cls in kinds.SCALARS or not is_transparent(cls) or type(call) is not WrapperDescriptorType:
         return (free if is_instrumented(call) else foreign), 0
-    steps = 4 + 2 * len(getattr(cls, "__match_args__", ()))
+    fields = getattr(cls, "__dataclass_fields__", None) or getattr(cls, "__attrs_attrs__", ())
+    steps = 6 + 2 * len(fields)
     for name in ("__init__", "__new__"):
         if type(getattr(cls, name)) is FunctionType and not issubclass(cls, Counter):
             return free, steps

@@ -27,7 +27,8 @@ from typing import Any, Final
 from quorate.errors import InvalidClass
 from quorate.objects.context import HERE
 from quorate.objects.metering import kinds
-from quorate.objects.metering.rewrite import MARK, Function, mark_of, rewritten
+from quorate.objects.metering.rewrite import MARK, mark_of, rewritten
+from quorate.objects.metering.syntax import Function
 
 _LOCK: Final = threading.RLock()
 _WORD: Final = re.compile(r"[^\W\d]\w*")

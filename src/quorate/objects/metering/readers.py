@@ -1,29 +1,22 @@
-"""Rules for built-in functions, operators and methods that change nothing.
-
-A rule takes the meter, the callable and its arguments. It pays, passes each callable argument
-through the meter, and makes the call.
-"""
+"""Rules for built-in functions, operators and methods that change nothing."""
 
 from __future__ import annotations
 
 import functools
 import operator
-import string
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from quorate.objects.metering import costs
+from quorate.objects.metering import costs, text
 from quorate.objects.metering.kinds import (
     ITEMS,
     KEYS,
     VALUES,
     family,
-    is_scalar,
     member,
 )
-from quorate.objects.metering.mutators import Rule
+from quorate.objects.metering.rules import Rule, free, linear, named_rules, priced, showing, walking
 
 if TYPE_CHECKING:
     from quorate.objects.metering.meter import Meter
@@ -44,89 +37,12 @@ OPERATORS: Final = {
     "BitAnd": "and",
 }
 
-# ---- kinds of rules ----------------------------------------------------------------------------
-
-
-def free(_meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    """Takes constant time. The meter hands out the callable itself."""
-    return function(*arguments, **named)
-
-
-def linear(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    """Takes time and memory in proportion to its receiver and its arguments."""
-    given = (getattr(function, "__self__", None), *arguments, *named.values())
-    meter.charge(14 + sum(map(costs.size, given)))
-    return function(*arguments, **named)
-
-
-def foreign(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    """Unknown. It cannot reach the state through scalars."""
-    if not all(map(is_scalar, (*arguments, *named.values()))):
-        meter.is_opaque = True
-    meter.charge(10)
-    return meter.made(linear(meter, function, *arguments, **named))
-
-
-def opaque(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    """May change anything."""
-    return meter.opaque(function)(*arguments, **named)
-
-
-def unbound(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    """A method that was taken from its class, such as ``object.__setattr__``."""
-    if not arguments or arguments[0] is None or function.__name__ == "__new__":
-        return function(*arguments, **named)
-    meter.charge(8)
-    return meter.callee(function.__get__(arguments[0]))(*arguments[1:], **named)
-
-
-def priced(price: Callable[..., int]) -> Rule:
-    """A rule from a function of the arguments; for a method, the receiver comes first."""
-
-    def rule(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-        it = getattr(function, "__self__", None)
-        given = (it, *arguments) if family(type(it)) else arguments
-        try:
-            steps = price(*given, **named)
-        except (TypeError, ValueError, AttributeError):
-            steps = 0  # the call itself says what is wrong
-        meter.charge(10 + max(0, steps))
-        return function(*arguments, **named)
-
-    return rule
-
-
-def walking(weight: int, steps: int = 8) -> Rule:
-    """Takes its iterable arguments to their ends, with ``weight`` more steps for each item."""
-
-    def rule(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-        meter.charge(steps)
-        if "iterable" in named:
-            named["iterable"] = meter.walked(named["iterable"], weight)
-        result = function(*[meter.walked(each, weight) for each in arguments], **named)
-        return meter.fresh(result) if function is list or function is dict else result
-
-    return rule
-
-
-def showing(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    """Turns its arguments into text."""
-    meter.charge(5)
-    for each in arguments or (getattr(function, "__self__", None),):
-        meter.shown(each)
-    if function is format and len(arguments) == 2 and isinstance(arguments[1], str):
-        meter.padded(arguments[1])
-    return function(*arguments, **named)
-
-
 # ---- operators ---------------------------------------------------------------------------------
 
 
-def operand(meter: Meter, name: str, left: Any, right: Any) -> Any:
+def operands(meter: Meter, name: str, left: Any, right: Any) -> None:
     """Pay for an operator whose result may be much larger than its operands."""
-    if type(left) is float or type(right) is float:
-        meter.charge(2)
-    elif name == "Pow":
+    if name == "Pow":
         meter.charge(12 + costs.power(left, right))
     elif name == "LShift":
         meter.charge(8 + costs.shift(left, right))
@@ -142,7 +58,6 @@ def operand(meter: Meter, name: str, left: Any, right: Any) -> Any:
         meter.charge(14 + costs.product(left, right))
     else:
         meter.charge(4)
-    return right
 
 
 def searched(meter: Meter, items: Any, wanted: Any) -> Any:
@@ -182,7 +97,7 @@ def _get_item(meter: Meter, method: Any, key: Any, /) -> Any:
 def _operator_method(name: str, *, is_reflected: bool) -> Rule:
     def rule(meter: Meter, method: Any, other: Any, /, *more: Any) -> Any:
         pair = (other, method.__self__) if is_reflected else (method.__self__, other)
-        operand(meter, name, *pair)
+        operands(meter, name, *pair)
         return meter.made(method(other, *more))
 
     return rule
@@ -234,7 +149,7 @@ def _locals(meter: Meter, _function: Any, /) -> dict[str, Any]:
 # ---- iterables ---------------------------------------------------------------------------------
 
 
-def _sorted(meter: Meter, _function: Any, items: Any, /, key: Any = None, **named: Any) -> Any:
+def _sorted(meter: Meter, _function: Any, items: Any, /, *, key: Any = None, **named: Any) -> Any:
     found = list(meter.walked(items))
     meter.charge(12 + costs.sort(len(found)))
     found.sort(key=meter.hooked(key), **named)
@@ -296,70 +211,7 @@ def _set_algebra(meter: Meter, method: Any, /, *others: Any) -> Any:
     return method(*[meter.walked(other, 1) for other in others])
 
 
-# ---- text --------------------------------------------------------------------------------------
-
-
-def _bytes(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
-    source = arguments[0] if arguments else named.get("source")
-    if isinstance(source, int):
-        meter.charge(max(0, source) >> 6)
-    elif arguments and not isinstance(source, (str, bytes, bytearray)):
-        arguments = (meter.walked(source), *arguments[1:])
-    return linear(meter, function, *arguments, **named)
-
-
-def _join(meter: Meter, method: Any, items: Any, /) -> Any:
-    parts = list(meter.walked(items))
-    total = len(parts) * len(method.__self__)
-    if set(map(type, parts)) <= {str, bytes, bytearray}:
-        total += sum(map(len, parts))
-    else:
-        total += sum(max(0, costs.length(part)) for part in parts)
-    meter.charge(16 + (len(parts) >> 1) + (total >> 6))
-    return method(parts)
-
-
-def _format(meter: Meter, method: Any, /, *arguments: Any, **named: Any) -> Any:
-    """For ``str.format`` and ``str.format_map``."""
-    is_map = method.__name__ == "format_map"
-    meter.charge(15 + (len(method.__self__) >> 4))
-    given: Any = arguments[0] if is_map and arguments else named
-    values = given if isinstance(given, dict) else {}
-    position = 0
-    for _, field, specification, _ in string.Formatter().parse(method.__self__):
-        if field is None:
-            continue
-        meter.padded(specification or "")
-        if "[" in field or isinstance(given, defaultdict):
-            meter.is_opaque = True  # a lookup may add a key
-        name = field.partition(".")[0].partition("[")[0]
-        at = position if not name else int(name) if name.isdecimal() else len(arguments)
-        position += not name
-        meter.shown(arguments[at] if at < len(arguments) else dict.get(values, name))
-        if specification and "{" in specification:
-            position += specification.count("{}")
-            widths = [*arguments[at + 1 : position], *values.values()] if not name else arguments
-            for width in (*widths, *(v for k, v in values.items() if f"{{{k}}}" in specification)):
-                meter.padded(str(width) if type(width) in (int, str) else "")
-    return method(*arguments, **named)
-
-
-def _translate(meter: Meter, method: Any, table: Any, /, *more: Any, **named: Any) -> Any:
-    if isinstance(table, defaultdict):
-        meter.is_opaque = True
-    longest = max(map(costs.length, dict.values(table)), default=1) if type(table) is dict else 1
-    meter.charge(10 + costs.size(table) + (len(method.__self__) * max(8, longest) >> 6))
-    return method(table, *more, **named)
-
-
-def _replace(text: Any, old: Any, new: Any, count: int = -1) -> int:
-    found = text.count(old) if count < 0 else min(count, text.count(old))
-    return int(costs.size(text) + (found >> 2) + costs.product(new, found))
-
-
-def _split(text: Any, sep: Any = None, maxsplit: int = -1) -> int:
-    parts = len(text) >> 2 if sep is None else text.count(sep)
-    return int(costs.size(text) + (parts if maxsplit < 0 else min(parts, maxsplit)))
+# ---- numbers -------------------------------------------------------------------------------------
 
 
 def _round(number: Any, ndigits: Any = None) -> int:
@@ -371,39 +223,10 @@ def _number(value: Any = 0, *_: Any, **__: Any) -> int:
     return costs.size(value) + (0 if type(value) is int else costs.square(costs.bits(value)))
 
 
-def _index(items: Any, wanted: Any, *_: Any) -> int:
-    is_quick = isinstance(items, range) and type(wanted) in (int, bool)
-    return 0 if is_quick else costs.search(items, wanted)
-
-
 # ---- tables ------------------------------------------------------------------------------------
 
 
-def named_rules(rule: Rule, names: str) -> dict[str, Rule]:
-    """One rule for several methods."""
-    return dict.fromkeys(names.split(), rule)
-
-
-_SEARCH: Final[dict[str, Rule]] = named_rules(priced(_index), "index count __contains__")
-_TEXT: Final[dict[str, Rule]] = {
-    **named_rules(free, "startswith endswith isascii"),
-    **named_rules(linear, "encode decode hex lower upper title capitalize casefold swapcase"),
-    **named_rules(linear, "strip lstrip rstrip removeprefix removesuffix partition rpartition"),
-    **named_rules(linear, "isalnum isalpha isdecimal isdigit isidentifier islower isnumeric"),
-    **named_rules(linear, "isprintable isspace istitle isupper copy"),
-    **named_rules(priced(_index), "find rfind index rindex count __contains__"),
-    **named_rules(priced(_split), "split rsplit"),
-    **named_rules(
-        priced(lambda text, width, fill=" ": costs.size(text) + costs.product(fill, width)),
-        "ljust rjust center zfill",
-    ),
-    **named_rules(_format, "format format_map"),
-    "splitlines": priced(lambda text, *_, **__: _split(text)),
-    "expandtabs": priced(lambda text, tabsize=8: len(text) * tabsize >> 6),
-    "replace": priced(_replace),
-    "join": _join,
-    "translate": _translate,
-}
+_SEARCH: Final[dict[str, Rule]] = named_rules(priced(costs.find), "index count __contains__")
 _SET: Final[dict[str, Rule]] = {
     **named_rules(_set_algebra, "union intersection difference symmetric_difference"),
     **named_rules(_set_algebra, "issubset issuperset isdisjoint"),
@@ -432,7 +255,7 @@ METHODS: Final[dict[Any, dict[str, Rule]]] = {
         **named_rules(free, "bit_length"),
         "to_bytes": priced(lambda _, length=1, *__, **___: length >> 6),
     },
-    **dict.fromkeys((str, bytes, bytearray), _TEXT),
+    **dict.fromkeys((str, bytes, bytearray), text.METHODS),
     **dict.fromkeys((list, deque), _SEARCH | named_rules(_copy, "copy")),
     **dict.fromkeys((tuple, range), _SEARCH),
     **dict.fromkeys((set, frozenset, KEYS, ITEMS), _SET),
@@ -444,7 +267,7 @@ CLASS_METHODS: Final[dict[str, Rule]] = {
     "fromkeys": _from_keys,
     "__new__": walking(1),
     "from_bytes": walking(0),
-    "from_iterable": lambda meter, method, items, /: method(meter.lazy(items)),
+    "from_iterable": lambda meter, method, items, /: method(meter.lazy(items, 2)),
 }
 
 FUNCTIONS: Final[dict[Any, Rule]] = {
@@ -458,7 +281,7 @@ FUNCTIONS: Final[dict[Any, Rule]] = {
     **dict.fromkeys((list, tuple, any, all), walking(0)),
     **dict.fromkeys((set, frozenset, dict), walking(1)),
     **dict.fromkeys((OrderedDict, Counter), walking(2, 25)),
-    **dict.fromkeys((bytes, bytearray), _bytes),
+    **dict.fromkeys((bytes, bytearray), text.make_bytes),
     **dict.fromkeys((min, max), _extreme),
     **dict.fromkeys((map, filter), mapping),
     **dict.fromkeys((setattr, delattr), _change_attribute),

@@ -1,10 +1,9 @@
 """Gives each function of a syntax tree a second body, which reports to the meter.
 
     def add(self, n):
-        if HERE.meter is None:
+        if (meter := HERE.meter) is None:
             self.total = self.total + size(n)
         else:
-            meter = HERE.meter
             meter.left -= 12
             if meter.left < 0: meter.fail()
             meter.attribute(self, "total").total = meter.made(self.total + meter.callee(size)(n))
@@ -18,14 +17,23 @@ from __future__ import annotations
 
 import ast
 import copy
-import operator
-from collections.abc import Iterator
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from quorate.objects.metering import costs
-
-N = TypeVar("N", bound=ast.AST)
-Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
+from quorate.objects.metering.syntax import (
+    Function,
+    N,
+    assignment,
+    attribute,
+    changed,
+    deletion,
+    has,
+    in_scope,
+    is_none,
+    literal,
+    placed,
+    variable,
+)
 
 MARK: Final = "\0quorate:"
 """Begins the string constant that stands for ``HERE``; the function's position follows."""
@@ -43,7 +51,10 @@ _WEIGHTS: Final[dict[type, int]] = {
     **dict.fromkeys((ast.Raise, ast.With, ast.Import, ast.ImportFrom), 80),
     ast.ClassDef: 40_000,
 }
-_HOOK_WEIGHTS: Final = {"callee": 28, "attribute": 40, "attribute_gone": 40, "walked": 32}
+_HOOK_WEIGHTS: Final = {
+    **dict.fromkeys(("callee", "in_place", "walked"), 28),
+    **dict.fromkeys(("attribute", "attribute_gone"), 48),
+}
 _HOOK_WEIGHT: Final = 14
 
 _UNCOUNTED: Final = frozenset(
@@ -52,13 +63,6 @@ _UNCOUNTED: Final = frozenset(
 """Python calls these as often as its version and the hash seed have it."""
 
 _PAID_BEFORE: Final = (ast.Mult, ast.Pow, ast.LShift, ast.Mod, ast.FloorDiv)
-_LITERAL: Final[dict[type, Any]] = {
-    ast.Add: operator.add,
-    ast.Sub: operator.sub,
-    ast.Mult: operator.mul,
-    ast.Pow: operator.pow,
-    ast.LShift: operator.lshift,
-}
 _DISPLAYS: Final = (ast.Constant, ast.Tuple, ast.List, ast.Set, ast.Dict)
 _UNTOUCHED: Final = ("annotation", "returns", "type_params", "pattern")
 _METER: Final = "@meter"
@@ -71,63 +75,7 @@ def mark_of(function: Function) -> str:
 
 def rewritten(statement: ast.stmt) -> Any:
     """A statement of a module, with all functions in it rewritten."""
-    return _Plain("", {}).visit(statement)
-
-
-def _with(node: N, **fields: Any) -> N:
-    new = copy.copy(node)
-    vars(new).update(fields)
-    return new
-
-
-def _at(new: Any, old: Any) -> Any:
-    """Give new nodes a place in the source."""
-    if not hasattr(new, "lineno"):
-        if "lineno" in new._attributes:  # noqa: SLF001 - documented by ast
-            ast.copy_location(new, old)
-        for child in ast.iter_child_nodes(new):
-            _at(child, old)
-    return new
-
-
-def _name(name: str) -> ast.Name:
-    return ast.Name(name, ast.Load())
-
-
-def _get(value: ast.expr, name: str) -> ast.Attribute:
-    return ast.Attribute(value, name, ast.Load())
-
-
-def _set(name: str, value: ast.expr) -> ast.Assign:
-    return ast.Assign([ast.Name(name, ast.Store())], value)
-
-
-def _in_scope(nodes: list[Any]) -> Iterator[ast.AST]:
-    for node in nodes:
-        yield node
-        if not isinstance(node, Function | ast.ClassDef):
-            yield from _in_scope(list(ast.iter_child_nodes(node)))
-
-
-def _has(nodes: list[Any], *kinds: type) -> bool:
-    return any(isinstance(node, kinds) for node in _in_scope(nodes))
-
-
-def _literal(node: ast.AST) -> int | None:
-    """The value of small arithmetic on integer literals, such as ``2**63 - 1``."""
-    if isinstance(node, ast.Constant):
-        return node.value if type(node.value) is int else None
-    if isinstance(node, ast.UnaryOp) and isinstance(node.op, ast.USub):
-        value = _literal(node.operand)
-        return None if value is None else -value
-    if not isinstance(node, ast.BinOp) or type(node.op) not in _LITERAL:
-        return None
-    left, right = _literal(node.left), _literal(node.right)
-    if left is None or right is None or max(abs(left), abs(right)) >> 128:
-        return None
-    if isinstance(node.op, (ast.Pow, ast.LShift)) and not 0 <= right <= 128:
-        return None
-    return int(_LITERAL[type(node.op)](left, right))
+    return ast.fix_missing_locations(_Plain("", {}).visit(statement))
 
 
 class _Plain:
@@ -142,7 +90,7 @@ class _Plain:
         if not isinstance(node, ast.AST) or not node._fields:
             return node
         if isinstance(node, (ast.Global, ast.Nonlocal)) and self.is_function:
-            return _at(ast.Pass(), node)  # declared once, above both bodies
+            return placed(ast.Pass(), node)  # declared once, above both bodies
         if isinstance(node, Function):
             return self.function(node)
         if isinstance(node, ast.ClassDef):
@@ -156,7 +104,7 @@ class _Plain:
         for name, value in ast.iter_fields(node):
             if name not in given and name not in _UNTOUCHED:
                 given[name] = self.visit(value)
-        return _with(node, **given)
+        return changed(node, **given)
 
     def cls(self, node: ast.ClassDef) -> Any:
         return self.children(node, body=_Plain(node.name, self.done).visit(node.body))
@@ -168,29 +116,39 @@ class _Plain:
 
 
 def _both_bodies(node: Function, owner: str, done: dict[ast.AST, Any]) -> Any:
-    here = _get(ast.Constant(mark_of(node)), "meter")
-    is_plain = ast.Compare(here, [ast.Is()], [ast.Constant(None)])
+    here = attribute(ast.Constant(mark_of(node)), "meter")
     plain = _Plain(owner, done, is_function=True)
     if isinstance(node, ast.Lambda):
         metered = _Metered(owner, done, here, may_assign=False)
         value = metered.visit(node.body)
         pay = metered.hook("charge", ast.Constant(2 + metered.weight // _PARTS))
         paid = ast.BoolOp(ast.Or(), [pay, value])
-        return _at(ast.IfExp(is_plain, plain.visit(node.body), paid), node.body)
+        return placed(ast.IfExp(is_none(here), plain.visit(node.body), paid), node.body)
     has_text = ast.get_docstring(node, clean=False) is not None
-    head, body = node.body[:has_text], node.body[has_text:] or [_at(ast.Pass(), node)]
-    head += [each for each in _in_scope(body) if isinstance(each, (ast.Global, ast.Nonlocal))]
-    metered = _Metered(owner, done, _name(_METER), may_assign=True)
-    overflow = ast.ExceptHandler(_get(_name(_METER), "TOO_DEEP"), None, [metered.do("overflow")])
+    head, body = node.body[:has_text], node.body[has_text:] or [placed(ast.Pass(), node)]
+    head += [each for each in in_scope(body) if isinstance(each, (ast.Global, ast.Nonlocal))]
+    metered = _Metered(owner, done, variable(_METER), may_assign=True)
+    overflow = ast.ExceptHandler(
+        attribute(variable(_METER), "TOO_DEEP"), None, [metered.do("overflow")]
+    )
     second: list[Any] = [ast.Try(metered.block(body, 2 * _PARTS), [overflow], [], [])]
+    if has(body, ast.Global):
+        second.insert(0, metered.do("opaque"))
     if node.name in _UNCOUNTED:
-        refund = metered.do("refund", _name("@left"))
-        second = [_set("@left", _get(_name(_METER), "left")), ast.Try(second, [], [], [refund])]
+        refund = metered.do("refund", variable("@left"))
+        second = [
+            assignment("@left", attribute(variable(_METER), "left")),
+            ast.Try(second, [], [], [refund]),
+        ]
     elif node.name == "__del__":
         apart = ast.withitem(metered.hook("apart"), ast.Name(_METER, ast.Store()))
         second = [ast.With([apart], second)]
-    choice = ast.If(is_plain, plain.visit(body), [_set(_METER, here), *second])
-    return [*head, _at(choice, _with(node, end_lineno=node.lineno, end_col_offset=node.col_offset))]
+    is_plain = is_none(ast.NamedExpr(ast.Name(_METER, ast.Store()), here))
+    choice = ast.If(is_plain, [deletion(_METER), *plain.visit(body)], second)
+    return [
+        *head,
+        placed(choice, changed(node, end_lineno=node.lineno, end_col_offset=node.col_offset)),
+    ]
 
 
 class _Metered(_Plain):
@@ -200,13 +158,17 @@ class _Metered(_Plain):
         self, owner: str, done: dict[ast.AST, Any], meter: ast.expr, *, may_assign: bool
     ) -> None:
         super().__init__(owner, done, is_function=True)
-        self.meter, self.may_assign = meter, may_assign
+        self._meter, self.may_assign = meter, may_assign
         self.weight = 0
         self.is_scan = False
 
+    @property
+    def meter(self) -> ast.expr:
+        return copy.deepcopy(self._meter)  # each use gets its own line
+
     def hook(self, name: str, *arguments: ast.expr) -> ast.Call:
         self.weight += _HOOK_WEIGHTS.get(name, _HOOK_WEIGHT)
-        return ast.Call(_get(self.meter, name), list(arguments), [])
+        return ast.Call(attribute(self.meter, name), list(arguments), [])
 
     def do(self, name: str, *arguments: ast.expr) -> ast.stmt:
         return ast.Expr(self.hook(name, *arguments))
@@ -214,11 +176,11 @@ class _Metered(_Plain):
     def visit(self, node: Any) -> Any:
         if isinstance(node, list) and node and isinstance(node[0], ast.stmt):
             return self.block(node)
-        if not isinstance(node, ast.AST) or _literal(node) is not None:
+        if not isinstance(node, ast.AST) or literal(node) is not None:
             return super().visit(node) if isinstance(node, list) else node
         self.weight += _WEIGHTS.get(type(node), 0)
         new = super().visit(node)
-        return [_at(each, node) for each in new] if isinstance(new, list) else _at(new, node)
+        return [placed(each, node) for each in new] if isinstance(new, list) else placed(new, node)
 
     def other(self, node: Any) -> Any:
         return getattr(self, f"on_{type(node).__name__.lower()}", self.children)(node)
@@ -239,9 +201,9 @@ class _Metered(_Plain):
             return new
         steps = ast.Constant(-(-weight // _PARTS))
         pay = ast.AugAssign(ast.Attribute(self.meter, "left", ast.Store()), ast.Sub(), steps)
-        is_over = ast.Compare(_get(self.meter, "left"), [ast.Lt()], [ast.Constant(0)])
-        check = ast.If(is_over, [ast.Expr(ast.Call(_get(self.meter, "fail"), [], []))], [])
-        return [_at(pay, body[0]), _at(check, body[0]), *new]
+        is_over = ast.Compare(attribute(self.meter, "left"), [ast.Lt()], [ast.Constant(0)])
+        check = ast.If(is_over, [ast.Expr(ast.Call(attribute(self.meter, "fail"), [], []))], [])
+        return [placed(pay, body[0]), placed(check, body[0]), *new]
 
     def weighed(self, node: Any) -> tuple[Any, int]:
         """Rewrite what runs once in each turn of a loop; also return its weight."""
@@ -257,7 +219,7 @@ class _Metered(_Plain):
 
     def on_for(self, node: ast.For | ast.AsyncFor) -> Any:
         items = self.visit(node.iter)
-        if type(node) is ast.For and _has(node.body, ast.Break, ast.Return, ast.Yield):
+        if type(node) is ast.For:
             items = self.hook("ordered", items)
         target, weight = self.weighed(node.target)
         body = self.block(node.body, 4 + weight)
@@ -266,25 +228,27 @@ class _Metered(_Plain):
     on_asyncfor = on_for
 
     def on_excepthandler(self, node: ast.ExceptHandler) -> Any:
-        resume = _at(self.do("resume"), node)
+        resume = placed(self.do("resume"), node)
         return self.children(node, body=[resume, *self.block(node.body, 10 * _PARTS)])
 
     def on_try(self, node: ast.Try) -> Any:
         last = node.finalbody
         if last:
-            last = [_at(self.do("resume"), last[0]), *self.block(last)]
+            last = [placed(self.do("resume"), last[0]), *self.block(last)]
         return self.children(node, finalbody=last)
 
     on_trystar = on_try
 
     def on_with(self, node: ast.With) -> Any:
-        name = "entered_lazily" if _has(node.body, ast.Yield, ast.YieldFrom) else "entered"
+        name = "entered_lazily" if has(node.body, ast.Yield, ast.YieldFrom) else "entered"
         items = [
             self.children(item, context_expr=self.hook(name, self.visit(item.context_expr)))
             for item in node.items
         ]
         guard = ast.Try(self.block(node.body), [], [], [self.do("resume")])
-        new = _with(node, items=[_at(item, node) for item in items], body=[_at(guard, node)])
+        new = changed(
+            node, items=[placed(item, node) for item in items], body=[placed(guard, node)]
+        )
         return [new, self.do("charge", ast.Constant(0))]  # a manager may swallow OutOfSteps
 
     def on_asyncwith(self, node: ast.AsyncWith) -> Any:
@@ -296,6 +260,8 @@ class _Metered(_Plain):
         subject = self.visit(node.subject)
         if any(isinstance(part, ast.MatchStar) or getattr(part, "rest", "") for part in parts):
             subject = self.hook("made", subject)
+        if any("__dict__" in getattr(part, "kwd_attrs", ()) for part in parts):
+            subject = self.hook("opaque", subject)
         return self.children(node, subject=subject)
 
     def on_assign(self, node: ast.Assign) -> Any:
@@ -312,14 +278,14 @@ class _Metered(_Plain):
 
     def on_augassign(self, node: ast.AugAssign) -> Any:
         target: Any = node.target
-        first: list[ast.stmt] = []
+        first, last = [], []
         for field in ("value", "slice"):
             if hasattr(target, field):  # evaluated once, and before the right side
-                first.append(_set(f"@{field}", self.visit(getattr(target, field))))
-                target = _with(target, **{field: _at(_name(f"@{field}"), target)})
-        old, operand = self.visit(_with(target, ctx=ast.Load())), self.visit(node.value)
+                first.append(assignment(f"@{field}", self.visit(getattr(target, field))))
+                last.append(deletion(f"@{field}"))
+                target = changed(target, **{field: placed(variable(f"@{field}"), target)})
+        old, operand = self.visit(changed(target, ctx=ast.Load())), self.visit(node.value)
         new = self.hook("in_place", ast.Constant(type(node.op).__name__), old, operand)
-        last = [ast.Delete([ast.Name(each.targets[0].id, ast.Del())]) for each in first]  # type: ignore[attr-defined]
         return [*first, ast.Assign([self.visit(target)], new), *last]
 
     def function(self, node: Function, **given: Any) -> Any:
@@ -328,10 +294,10 @@ class _Metered(_Plain):
         return super().function(node, **given)
 
     def decorators(self, found: list[ast.expr]) -> list[ast.expr]:
-        return [_at(self.hook("callee", self.visit(each)), each) for each in found]
+        return [placed(self.hook("callee", self.visit(each)), each) for each in found]
 
     def cls(self, node: ast.ClassDef) -> Any:
-        inner = _Metered(node.name, self.done, self.meter, may_assign=False)
+        inner = _Metered(node.name, self.done, self._meter, may_assign=False)
         inner.is_function = False
         new = self.children(node, body=inner.statements(node.body))
         self.weight += inner.weight
@@ -340,7 +306,12 @@ class _Metered(_Plain):
     # ---- expressions ---------------------------------------------------------------------------
 
     def on_call(self, node: ast.Call) -> Any:
-        new = self.children(node, func=_at(self.hook("callee", self.visit(node.func)), node.func))
+        function: ast.expr = self.hook("callee", self.visit(node.func))
+        if getattr(node.func, "id", "") == "len":  # too common to go through the hook
+            is_real = ast.Compare(node.func, [ast.Is()], [attribute(self.meter, "LEN")])
+            function = ast.IfExp(is_real, node.func, function)
+            self.weight -= 22
+        new = self.children(node, func=placed(function, node.func))
         self.weight += len(node.args)
         if isinstance(node.func, ast.Attribute) and node.func.end_lineno != node.lineno:
             new.lineno, new.col_offset = node.func.end_lineno or 0, 0  # as Python reports it
@@ -348,13 +319,13 @@ class _Metered(_Plain):
 
     def on_keyword(self, node: ast.keyword) -> Any:
         value = self.visit(node.value)
-        return _with(node, value=value if node.arg else _at(self.hook("walked", value), node))
+        return changed(node, value=value if node.arg else placed(self.hook("walked", value), node))
 
     def on_starred(self, node: ast.Starred) -> Any:
         value = self.visit(node.value)
         if isinstance(node.ctx, ast.Load):
-            value = _at(self.hook("walked", value), node)
-        return _with(node, value=value)
+            value = placed(self.hook("walked", value), node)
+        return changed(node, value=value)
 
     def on_list(self, node: Any) -> Any:
         self.weight += len(node.elts) * (5 if isinstance(node, ast.Set) else 1)
@@ -365,7 +336,7 @@ class _Metered(_Plain):
     def on_dict(self, node: ast.Dict) -> Any:
         self.weight += 5 * len(node.keys)
         values = [
-            self.visit(value) if key else _at(self.hook("walked", self.visit(value)), value)
+            self.visit(value) if key else placed(self.hook("walked", self.visit(value)), value)
             for key, value in zip(node.keys, node.values, strict=True)
         ]
         return self.children(node, values=values)
@@ -379,7 +350,7 @@ class _Metered(_Plain):
             it = self.hook(hook, it, ast.Constant(name))
         elif name == "__dict__":
             it = self.hook("opaque", it)
-        return _with(node, value=_at(it, node))
+        return changed(node, value=placed(it, node))
 
     def on_subscript(self, node: ast.Subscript) -> Any:
         it, key = self.visit(node.value), self.visit(node.slice)
@@ -397,10 +368,10 @@ class _Metered(_Plain):
             return self.hook("made", new)
         # Faster than the hook. Whatever is this small in some version of Python costs nothing.
         result = ast.NamedExpr(ast.Name("@made", ast.Store()), new)
-        size = ast.Call(_get(result, "__sizeof__"), [], [])
+        size = ast.Call(attribute(result, "__sizeof__"), [], [])
         self.weight -= 8
         is_small = ast.Compare(size, [ast.Lt()], [ast.Constant(64)])
-        return ast.IfExp(is_small, _name("@made"), self.hook("made", _name("@made")))
+        return ast.IfExp(is_small, variable("@made"), self.hook("made", variable("@made")))
 
     def on_unaryop(self, node: ast.UnaryOp) -> Any:
         new = self.children(node)
@@ -410,32 +381,32 @@ class _Metered(_Plain):
     def on_compare(self, node: ast.Compare) -> Any:
         new, test = self.children(node), node.ops[0]
         last = node.comparators[-1]
-        if len(node.ops) > 1 or (isinstance(last, _DISPLAYS) and not _has([last], ast.Starred)):
+        if len(node.ops) > 1 or (isinstance(last, _DISPLAYS) and not has([last], ast.Starred)):
             return new
         if isinstance(test, (ast.In, ast.NotIn)):
             found = self.hook("contains", new.left, new.comparators[0])
             return found if isinstance(test, ast.In) else ast.UnaryOp(ast.Not(), found)
-        if isinstance(test, (ast.Is, ast.IsNot)) or self.is_scan or _literal(last) is not None:
+        if isinstance(test, (ast.Is, ast.IsNot)) or self.is_scan or literal(last) is not None:
             return new
-        return _with(new, comparators=[_at(self.hook("compared", new.comparators[0]), last)])
+        return changed(new, comparators=[placed(self.hook("compared", new.comparators[0]), last)])
 
     def on_formattedvalue(self, node: ast.FormattedValue) -> Any:
-        value = _at(self.hook("shown", self.visit(node.value)), node)
+        value = placed(self.hook("shown", self.visit(node.value)), node)
         specification: Any = node.format_spec
-        if specification and _has([specification], ast.FormattedValue):
+        if specification and has([specification], ast.FormattedValue):
             padded = self.hook("padded", self.visit(specification))
-            specification = _at(ast.JoinedStr([ast.FormattedValue(padded, -1, None)]), node)
+            specification = placed(ast.JoinedStr([ast.FormattedValue(padded, -1, None)]), node)
         elif specification:
             text = "".join(part.value for part in getattr(specification, "values", [specification]))
             self.weight += _PARTS * (2 + costs.padding(text))
-        return _with(node, value=value, format_spec=specification)
+        return changed(node, value=value, format_spec=specification)
 
     def on_joinedstr(self, node: Any) -> Any:
         self.weight += sum(len(p.value) for p in node.values if not hasattr(p, "conversion")) >> 3
         return self.children(node)
 
     def on_yieldfrom(self, node: ast.YieldFrom) -> Any:
-        return _with(node, value=_at(self.hook("delegated", self.visit(node.value)), node))
+        return changed(node, value=placed(self.hook("delegated", self.visit(node.value)), node))
 
     def on_listcomp(self, node: Any) -> Any:
         """Each ``for`` pays for what runs in its turns, up to the next ``for``."""
@@ -453,10 +424,10 @@ class _Metered(_Plain):
             items = self.visit(loop.iter)
             self.may_assign = could_assign
             if loop.is_async:
-                tests.insert(0, _at(ast.UnaryOp(ast.Not(), self.hook("charge", steps)), node))
+                tests.insert(0, placed(ast.UnaryOp(ast.Not(), self.hook("charge", steps)), node))
             else:
-                items = _at(self.hook("lazy" if is_lazy else "turns", items, steps), loop.iter)
-            new.generators.insert(0, _with(loop, target=target, iter=items, ifs=tests))
+                items = placed(self.hook("lazy" if is_lazy else "turns", items, steps), loop.iter)
+            new.generators.insert(0, changed(loop, target=target, iter=items, ifs=tests))
         self.weight, self.is_scan = self.weight + outer, was_scan
         return self.hook("fresh", new) if isinstance(node, (ast.ListComp, ast.DictComp)) else new
 

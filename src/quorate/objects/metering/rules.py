@@ -1,0 +1,93 @@
+"""The common kinds of rules.
+
+A rule stands in for a callable that is not instrumented. It takes the meter, the callable and its
+arguments. It pays, passes each callable argument through the meter, and makes the call.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from quorate.objects.metering import costs
+from quorate.objects.metering.kinds import (
+    family,
+    is_scalar,
+)
+
+if TYPE_CHECKING:
+    from quorate.objects.metering.meter import Meter
+
+Rule = Callable[..., Any]
+
+
+def free(_meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+    """Takes constant time. The meter hands out the callable itself."""
+    return function(*arguments, **named)
+
+
+def linear(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+    """Takes time and memory in proportion to its receiver and its arguments."""
+    given = (getattr(function, "__self__", None), *arguments, *named.values())
+    meter.charge(14 + sum(map(costs.size, given)))
+    return function(*arguments, **named)
+
+
+def foreign(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+    """Unknown. It cannot reach the state through scalars."""
+    if not all(map(is_scalar, (*arguments, *named.values()))):
+        meter.is_opaque = True
+    meter.charge(18)
+    return meter.made(linear(meter, function, *arguments, **named))
+
+
+def unbound(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+    """A method that was taken from its class, such as ``object.__setattr__``."""
+    if not arguments or arguments[0] is None or function.__name__ == "__new__":
+        return function(*arguments, **named)
+    meter.charge(8)
+    return meter.callee(function.__get__(arguments[0]))(*arguments[1:], **named)
+
+
+def priced(price: Callable[..., int]) -> Rule:
+    """A rule from a function of the arguments; for a method, the receiver comes first."""
+
+    def rule(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+        it = getattr(function, "__self__", None)
+        given = (it, *arguments) if family(type(it)) else arguments
+        try:
+            steps = price(*given, **named)
+        except (TypeError, ValueError, AttributeError):
+            steps = 0  # the call itself says what is wrong
+        meter.charge(14 + max(0, steps))
+        return function(*arguments, **named)
+
+    return rule
+
+
+def walking(weight: int, steps: int = 8) -> Rule:
+    """Takes its iterable arguments to their ends, with ``weight`` more steps for each item."""
+
+    def rule(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+        meter.charge(steps)
+        if "iterable" in named:
+            named["iterable"] = meter.walked(named["iterable"], weight)
+        result = function(*[meter.walked(each, weight) for each in arguments], **named)
+        return meter.fresh(result) if function is list or function is dict else result
+
+    return rule
+
+
+def showing(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+    """Turns its arguments into text."""
+    meter.charge(5)
+    for each in arguments or (getattr(function, "__self__", None),):
+        meter.shown(each)
+    if function is format and len(arguments) == 2 and isinstance(arguments[1], str):
+        meter.padded(arguments[1])
+    return function(*arguments, **named)
+
+
+def named_rules(rule: Rule, names: str) -> dict[str, Rule]:
+    """One rule for several methods."""
+    return dict.fromkeys(names.split(), rule)

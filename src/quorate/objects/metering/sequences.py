@@ -1,0 +1,237 @@
+"""Rules for changing lists, deques and bytearrays; see mutators.py."""
+
+from __future__ import annotations
+
+import bisect
+import heapq
+from collections import deque
+from collections.abc import Callable
+from operator import index
+from typing import TYPE_CHECKING, Any, Final
+
+from quorate.objects.context import Random
+from quorate.objects.metering import costs
+from quorate.objects.metering.kinds import SIZED, family
+from quorate.objects.metering.rules import Rule
+
+if TYPE_CHECKING:
+    from quorate.objects.metering.meter import Meter
+
+
+def receiver(meter: Meter, method: Any) -> tuple[Any, Any]:
+    """Pay for a change; return the container and its built-in class."""
+    meter.charge(12)
+    it = method.__self__
+    return it, family(type(it))
+
+
+def gained(meter: Meter, it: Any, values: Any) -> None:
+    """Note that values were put into a container."""
+    meter.touched.append((it, () if isinstance(it, bytearray) else tuple(values)))
+
+
+def _moved(meter: Meter, it: Any, at: int) -> int:
+    """Pay for closing or opening a gap; return the position, counted from the start."""
+    count = costs.length(it)
+    at = max(0, at + count) if at < 0 else min(at, count)
+    meter.charge(min(at, count - at) >> 4 if isinstance(it, deque) else count - at >> 7)
+    return at
+
+
+def _append_to_list(meter: Meter, method: Any, value: Any, /) -> None:
+    meter.charge(7)
+    it = method.__self__
+    method(value)
+    meter.log.append((list.pop, it))
+    meter.touched.append((it, (value,)))
+
+
+def _append(meter: Meter, method: Any, value: Any, /) -> None:
+    it, base = receiver(meter, method)
+    is_left = method.__name__ == "appendleft"
+    if base is deque and base.__len__(it) == it.maxlen:
+        if not it.maxlen:
+            return
+        dropped = base.__getitem__(it, -1 if is_left else 0)
+        meter.log.append((base.append if is_left else base.appendleft, it, dropped))
+    method(value)
+    meter.log.append((base.popleft if is_left else base.pop, it))
+    gained(meter, it, (value,))
+
+
+def _extend(meter: Meter, method: Any, values: Any, /) -> None:
+    it, base = receiver(meter, method)
+    if base is bytearray or (base is list and type(values) in SIZED):
+        if base is bytearray and isinstance(values, (bytes, bytearray)):
+            meter.made(values)
+        else:
+            values = tuple(meter.walked(values))
+        count = base.__len__(it)
+        method(values)
+        meter.log.append((base.__delitem__, it, slice(count, None)))
+        gained(meter, it, values)
+        return
+    append = (base.appendleft if method.__name__ == "extendleft" else base.append).__get__(it)
+    rule = _append_to_list if base is list else _append
+    for value in tuple(base.__iter__(it)) if values is it else values:
+        rule(meter, append, value)
+
+
+def _insert(meter: Meter, method: Any, at: Any, value: Any, /) -> None:
+    it, base = receiver(meter, method)
+    at = _moved(meter, it, index(at))
+    method(at, value)
+    meter.log.append((base.__delitem__, it, at))
+    gained(meter, it, (value,))
+
+
+def _pop(meter: Meter, method: Any, /, *where: Any) -> Any:
+    it, base = receiver(meter, method)
+    where = tuple(map(index, where))
+    at = _moved(meter, it, where[0] if where else 0 if method.__name__ == "popleft" else -1)
+    value = method(*where)
+    meter.log.append((base.insert, it, at, value))
+    return value
+
+
+def _remove(meter: Meter, method: Any, value: Any, /) -> None:
+    it, base = receiver(meter, method)
+    try:
+        at = base.index(it, index(value) if base is bytearray else value)
+    except ValueError:
+        meter.charge(costs.search(it, value))
+        raise
+    meter.charge(costs.search(it, value) * at // base.__len__(it))
+    _delete_item(meter, base.__delitem__.__get__(it), at)
+
+
+def _set_item(meter: Meter, method: Any, at: Any, value: Any, /) -> None:
+    it, base = receiver(meter, method)
+    if type(at) is slice:
+        is_text = base is bytearray and isinstance(value, (bytes, bytearray))
+        values = meter.made(value) if is_text else tuple(meter.walked(value))
+        _splice(meter, it, at, lambda: method(at, values))
+    else:
+        at, values = index(at), (value,)
+        old = base.__getitem__(it, at)
+        method(at, value)
+        meter.log.append((base.__setitem__, it, at, old))
+    gained(meter, it, values)
+
+
+def _delete_item(meter: Meter, method: Any, at: Any, /) -> None:
+    it, base = receiver(meter, method)
+    if type(at) is slice:
+        _splice(meter, it, at, lambda: method(at))
+    else:
+        at = index(at)
+        old, position = base.__getitem__(it, at), _moved(meter, it, at)
+        method(at)
+        meter.log.append((base.insert, it, position, old))
+
+
+def _splice(meter: Meter, it: Any, where: slice, change: Callable[[], None]) -> None:
+    base, count = family(type(it)), costs.length(it)
+    old = meter.made(base.__getitem__(it, where))
+    start, _, step = where.indices(count)
+    meter.charge(16 + (count - start >> 7))
+    if step != 1:
+        meter.keep(it)
+    change()
+    if step == 1:
+        end = start + len(old) + costs.length(it) - count
+        meter.log.append((base.__setitem__, it, slice(start, end), old))
+
+
+def _rotate(meter: Meter, method: Any, count: Any = 1, /) -> None:
+    it, base = receiver(meter, method)
+    count = index(count)
+    meter.charge(min(abs(count), base.__len__(it)) >> 4)
+    method(count)
+    meter.log.append((base.rotate, it, -count))
+
+
+def _repeat(meter: Meter, method: Any, count: Any, /) -> Any:
+    it, base = receiver(meter, method)
+    meter.charge(2 * costs.product(it, index(count)))
+    meter.keep(it)
+    method(count)
+    gained(meter, it, () if base is bytearray else base.__iter__(it))
+    return it
+
+
+def rearrange(meter: Meter, method: Any, /) -> None:
+    """For ``clear`` and ``reverse``."""
+    it, _ = receiver(meter, method)
+    meter.keep(meter.made(it))
+    method()
+
+
+def _sort(meter: Meter, method: Any, /, *, key: Any = None, reverse: Any = False) -> None:
+    it, base = receiver(meter, method)
+    meter.charge(costs.sort(base.__len__(it)))
+    meter.keep(it)
+    method(key=meter.hooked(key), reverse=reverse)
+
+
+def _on_list(change: Rule) -> Rule:
+    """A function of the library may call any method of an argument that is not a plain list."""
+
+    def rule(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
+        meter.charge(12)
+        if arguments and type(arguments[0]) is list:
+            return change(meter, function, *arguments, **named)
+        return meter.opaque(function)(*arguments, **named)
+
+    return rule
+
+
+def _heap(meter: Meter, function: Any, heap: list[Any], /, *values: Any) -> Any:
+    if function is heapq.heapify:
+        meter.charge(2 * len(heap))
+        meter.keep(heap)
+    else:
+        meter.charge(len(heap).bit_length())
+        meter.keep_if_small(heap)
+    if values:
+        gained(meter, heap, values)
+    return function(heap, *values)
+
+
+def _insort(meter: Meter, function: Any, it: Any, /, x: Any, *bounds: Any, **named: Any) -> None:
+    meter.charge(len(it).bit_length())
+    key = meter.hooked(named.pop("key", None))
+    find = bisect.bisect_left if function is bisect.insort_left else bisect.bisect_right
+    _insert(meter, it.insert, find(it, x if key is None else key(x), *bounds, key=key, **named), x)
+
+
+def _shuffle(meter: Meter, method: Any, items: list[Any], /) -> None:
+    meter.charge(30 * len(items))
+    meter.keep(items)
+    method(items)
+
+
+_SEQUENCE: Final[dict[str, Rule]] = {
+    "append": _append,
+    "extend": _extend,
+    "insert": _insert,
+    "pop": _pop,
+    "remove": _remove,
+    "clear": rearrange,
+    "reverse": rearrange,
+    "__setitem__": _set_item,
+    "__delitem__": _delete_item,
+    "__imul__": _repeat,
+}
+METHODS: Final[dict[type, dict[str, Rule]]] = {
+    list: _SEQUENCE | {"append": _append_to_list, "sort": _sort},
+    bytearray: _SEQUENCE,
+    deque: _SEQUENCE
+    | {"appendleft": _append, "extendleft": _extend, "popleft": _pop, "rotate": _rotate},
+}
+PYTHON_METHODS: Final[dict[Any, Rule]] = {Random.shuffle: _on_list(_shuffle)}
+FUNCTIONS: Final[dict[Any, Rule]] = {
+    **dict.fromkeys((heapq.heappush, heapq.heappop, heapq.heapify), _on_list(_heap)),
+    **dict.fromkeys((heapq.heapreplace, heapq.heappushpop), _on_list(_heap)),
+    **dict.fromkeys((bisect.insort_left, bisect.insort_right), _on_list(_insort)),
+}

@@ -1,0 +1,92 @@
+"""Small tools for reading and building syntax trees."""
+
+from __future__ import annotations
+
+import ast
+import copy
+import operator
+from collections.abc import Iterator
+from typing import Any, Final, TypeVar
+
+N = TypeVar("N", bound=ast.AST)
+Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
+
+_LITERAL: Final[dict[type, Any]] = {
+    ast.Add: operator.add,
+    ast.Sub: operator.sub,
+    ast.Mult: operator.mul,
+    ast.Pow: operator.pow,
+    ast.LShift: operator.lshift,
+}
+
+
+def changed(node: N, **fields: Any) -> N:
+    """A shallow copy with other fields."""
+    new = copy.copy(node)
+    vars(new).update(fields)
+    return new
+
+
+def placed(new: Any, old: Any) -> Any:
+    """Give new nodes a place in the source."""
+    if not hasattr(new, "lineno"):
+        if "lineno" in new._attributes:  # noqa: SLF001 - documented by ast
+            ast.copy_location(new, old)
+        for child in ast.iter_child_nodes(new):
+            placed(child, old)
+    return new
+
+
+def variable(name: str) -> ast.Name:
+    """``name``"""
+    return ast.Name(name, ast.Load())
+
+
+def attribute(value: ast.expr, name: str) -> ast.Attribute:
+    """``value.name``"""
+    return ast.Attribute(value, name, ast.Load())
+
+
+def assignment(name: str, value: ast.expr) -> ast.Assign:
+    """``name = value``"""
+    return ast.Assign([ast.Name(name, ast.Store())], value)
+
+
+def deletion(name: str) -> ast.Delete:
+    """``del name``"""
+    return ast.Delete([ast.Name(name, ast.Del())])
+
+
+def is_none(value: ast.expr) -> ast.Compare:
+    """``value is None``"""
+    return ast.Compare(value, [ast.Is()], [ast.Constant(None)])
+
+
+def in_scope(nodes: list[Any]) -> Iterator[ast.AST]:
+    """The nodes and their parts, without what is inside functions and classes."""
+    for node in nodes:
+        yield node
+        if not isinstance(node, Function | ast.ClassDef):
+            yield from in_scope(list(ast.iter_child_nodes(node)))
+
+
+def has(nodes: list[Any], *kinds: type) -> bool:
+    """Whether there is such a node in the scope."""
+    return any(isinstance(node, kinds) for node in in_scope(nodes))
+
+
+def literal(node: ast.AST) -> int | None:
+    """The value of small arithmetic on integer literals, such as ``2**63 - 1``."""
+    if isinstance(node, ast.Constant):
+        return node.value if type(node.value) is int else None
+    if isinstance(node, ast.UnaryOp) and isinstance(node.op, ast.USub):
+        value = literal(node.operand)
+        return None if value is None else -value
+    if not isinstance(node, ast.BinOp) or type(node.op) not in _LITERAL:
+        return None
+    left, right = literal(node.left), literal(node.right)
+    if left is None or right is None or max(abs(left), abs(right)) >> 128:
+        return None
+    if isinstance(node.op, (ast.Pow, ast.LShift)) and not 0 <= right <= 128:
+        return None
+    return int(_LITERAL[type(node.op)](left, right))
