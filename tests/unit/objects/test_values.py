@@ -19,8 +19,10 @@ import pytest
 from msgspec import msgpack
 
 from quorate.errors import InvalidClass
+from quorate.objects import codec
 from quorate.objects.shipped.queue import Job
 from quorate.objects.values import Layout, Packer, Unfit, plain
+from quorate.objects.values.format import SET
 from support.value_layouts import HEAD, Load, box, load, picture
 
 __all__ = ["load"]
@@ -330,6 +332,22 @@ def test_the_limit_is_exact_and_a_base_is_small(load: Load) -> None:
     assert len(layout.save(it, MIB)[0]) < len(msgpack.encode(it)) / 2
 
 
+def test_get_agrees_with_the_encoding_of_level_1(load: Load) -> None:
+    """For every value that level 1 could hold under its annotation."""
+    compared = 0
+    for hint, value in HELD + ONLY_SAVED:
+        layout, it = holding(load, hint, value)
+        try:
+            expected = codec.encode(codec.ordered(it))
+            codec.decoder(layout.cls).decode(expected)
+        except (*codec.UNFIT, AttributeError):
+            continue
+        if not codec.why_unfit(layout.cls, "", may_be_any=False):
+            compared += 1
+            assert layout.shown(it) == expected, hint
+    assert compared > 20
+
+
 def test_get_shows_what_level_1_showed(load: Load) -> None:
     """Maps for instances and sorted arrays for sets; a plain class has extensions."""
     hint = "tuple[list[Dog], set[int], dict[Point, Color], Decimal, timedelta, dict[str, int]]"
@@ -392,6 +410,22 @@ def test_an_entangled_state_can_be_shown_and_set(load: Load) -> None:
     )
     base = layout.save(it, MIB)[0]
     assert layout.save(layout.from_shown(layout.shown(it)), MIB)[0] == base
+
+
+def test_a_key_with_mutable_parts_can_be_shown_and_set(load: Load) -> None:
+    """No key of msgpack can hold them."""
+    layout, it = holding(load, None, "{Node('a', Counter('ab')): 1, ring(): 2}")
+    assert picture(layout.from_shown(layout.shown(it))) == picture(it)
+
+
+def test_an_argument_cannot_make_hashing_endless(load: Load) -> None:
+    """A hash visits a shared part once for every way to it."""
+    layout, it = holding(load, None, "functools.reduce(lambda k, _: Key((k, k)), range(30), 0)")
+    packer = Packer(Any, "it", layout.catalog.modules)
+    tree = msgpack.decode(packer.pack([it.it], MIB))
+    tree[0][0] = SET
+    with pytest.raises(Unfit, match="too long to hash"):
+        packer.unpack(msgpack.encode(tree))
 
 
 def test_an_argument_is_checked_by_both_sides() -> None:

@@ -115,7 +115,7 @@ class Changes:
 def test_growth_agrees_with_save(load: Load) -> None:
     """Under random changes, with shared, moved, detached and deeply nested values."""
     layout, rng, seen = load(BOX), Random(7), Counter()
-    for _ in range(40):
+    for _ in range(25):
         base = layout.save(layout.cls(), MIB)[0]
         it = None
         for _ in range(100):

@@ -39,11 +39,12 @@ CLASS, TYPE, UP, EXACT, MAP = "__class__", "__type__", "__up__", "__exact__", "_
 EXTENSIONS: Final = (tuple, set, frozenset, deque)  # the position is the code
 
 _WORK_MAX: Final = 1 << 21
+_REPEAT_WORK: Final = 64  # a shared value costs no bytes in the base, but time here
 _NATIVE: Final = (datetime, date, time, timedelta, UUID)
 
 
 class Entangled(Exception):
-    """Written out in full, the shared values are too large or too deep."""
+    """Written out in full, the shared values are too large or too deep; or a key has mutable parts."""
 
 
 def natural(value: Any, catalog: Catalog) -> Any:
@@ -109,12 +110,13 @@ class Shower:
     def __init__(self, catalog: Catalog, *, is_untyped: bool) -> None:
         self._catalog, self._is_untyped = catalog, is_untyped
         self._above: list[int] = []
-        self._work = 0
+        self._seen: set[int] = set()
+        self._work, self._is_key = 0, False
         self._choices: dict[Any, Record | None] = {}
 
     def show(self, value: Any, spec: Spec | None, model: Any = ABSENT) -> Any:
         """What msgspec is given. ``model`` is the default of the place."""
-        kind = type(value)
+        kind: Any = type(value)
         if kind in SCALARS:
             self._spend(len(value) if kind is str or kind is bytes else 0)
             if (
@@ -127,10 +129,15 @@ class Shower:
         record = self._catalog.by_class.get(kind)
         if not (kind in f.TAGS or kind is View or (record and record.kind != f.MEMBER)):
             return self._atom(value, spec, model)
+        if self._is_key and (kind.__hash__ is None or id(value) in self._above):
+            raise Entangled
         if id(value) in self._above and not isinstance(value, (tuple, frozenset)):
             return {UP: len(self._above) - self._above.index(id(value))}
         if len(self._above) >= f.DEPTH_MAX:
             raise Entangled
+        if not isinstance(value, (tuple, frozenset)):
+            self._spend(_REPEAT_WORK * (id(value) in self._seen))
+            self._seen.add(id(value))
         self._above.append(id(value))
         if kind in f.MAPPINGS:
             found = self._mapping(value, spec, model)
@@ -209,9 +216,9 @@ class Shower:
             return items
         if self._is_untyped if spec is None else spec.is_any:
             arguments = [items, value.maxlen] if kind is deque else [items]
-            if spec is None or self._is_untyped:
+            if self._is_untyped and not self._is_key:
                 return Ext(EXTENSIONS.index(kind), encode(arguments))
-            return {TYPE: kind.__name__, "value": arguments}
+            return items if spec is None else {TYPE: kind.__name__, "value": arguments}
         if spec is not None and kind is deque and value.maxlen != getattr(model, "maxlen", None):
             return {TYPE: kind.__name__, "value": [items, value.maxlen]}
         return items
@@ -254,9 +261,9 @@ class Shower:
             found = tuple([self._key(each, spec) for each in key])
             self._above.pop()
             return found
-        is_untyped, self._is_untyped = self._is_untyped, False
+        self._is_key = True
         shown = self.show(key, spec)
-        self._is_untyped = is_untyped
+        self._is_key = False
         return _frozen(shown)
 
     def _instance(self, value: Any, record: Record | None, spec: Spec | None, model: Any) -> Any:

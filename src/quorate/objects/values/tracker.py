@@ -288,7 +288,7 @@ class Tracker:
         """What is inside values of one type, each with its spec and place."""
         if record is not None:
             fields = spec.fields_of(record)
-            if fields is None and spec.named and spec.required <= set(record.fields):
+            if fields is None and _stands_in(record, spec):
                 fields = spec.named
             if fields is not None:
                 columns = _columns(record, alike)
@@ -329,6 +329,12 @@ class Tracker:
         for key, inner in spec.named.items():
             found.append(([it[key] for it in alike if key in it], inner, f"{place}.{key}"))
         return [*found, (others, spec.values, f"{place}[]")]
+
+
+def _stands_in(record: Record, spec: Spec) -> bool:
+    """Whether a class has the fields of an annotated one, as ``AccountV1`` has."""
+    fields = set(record.fields)
+    return not fields.isdisjoint(spec.named) and spec.required <= fields
 
 
 def _joined(containers: Collection[Any]) -> Collection[Any]:

@@ -99,7 +99,7 @@ class Writer:
         return tree
 
     def size_of(self, values: Sequence[Any], keys: Sequence[Any]) -> int:
-        """At most how many bytes these values and keys add to a state; as ``base`` for factories."""
+        """At most how many bytes these values and keys add to a state. Replaces factories too."""
         self._is_state = True
         self.keys.note(keys)
         tree = self._all([*values, *keys], 1)
