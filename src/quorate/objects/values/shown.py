@@ -44,7 +44,7 @@ _NATIVE: Final = (datetime, date, time, timedelta, UUID)
 
 
 class Entangled(Exception):
-    """Written out in full, the shared values are too large or too deep; or a key has mutable parts."""
+    """In full, the shared values are too large or too deep; or a key has mutable parts."""
 
 
 def natural(value: Any, catalog: Catalog) -> Any:

@@ -322,12 +322,13 @@ def template_of(factory: Any, catalog: Catalog) -> bytes:
     Raises:
         Unfit: it may build something else another time.
     """
-    if callable(factory) and is_constant(factory, catalog):
-        try:
-            return Writer(catalog, _TEMPLATE_BYTES_MAX).packed(factory(), "")
-        except Exception:  # noqa: S110
-            pass
-    raise Unfit(
+    refusal = Unfit(
         "has a defaultdict whose factory cannot be encoded; "
         "use a type, or a lambda that builds a small constant"
     )
+    if not (callable(factory) and is_constant(factory, catalog)):
+        raise refusal
+    try:
+        return Writer(catalog, _TEMPLATE_BYTES_MAX).packed(factory(), "")
+    except Exception as error:
+        raise refusal from error
