@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Coroutine
-from typing import Any, Concatenate, Final, Generic, ParamSpec, TypeVar, cast, overload
+from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, cast, overload
 
 from quorate.errors import InvalidClass
 
@@ -29,7 +29,7 @@ class Shared:
     __slots__ = ()
 
 
-class Declared(Generic[S_co, P, R_co]):
+class Declared(Protocol[S_co, P, R_co]):  # type: ignore[misc]
     """A command or query as type checkers see it: awaitable on a ``Shared``, otherwise plain.
 
     It carries its class, so that ``handle.call`` refuses the methods of others. That parameter is
@@ -42,8 +42,6 @@ class Declared(Generic[S_co, P, R_co]):
     def __get__(self, it: Shared, owner: Any, /) -> Callable[P, Coroutine[Any, Any, R_co]]: ...
     @overload
     def __get__(self, it: object, owner: Any, /) -> Callable[P, R_co]: ...
-    def __get__(self, it: object, owner: Any, /) -> Any:
-        raise NotImplementedError  # it has no instances: the decorators return the function
 
 
 def command(method: Callable[Concatenate[S, P], R]) -> Declared[S, P, R]:

@@ -78,9 +78,12 @@ def error_in(
 def _candidates(name: str, namespace: Mapping[str, Any]) -> Iterator[object]:
     yield namespace.get(name)
     yield getattr(builtins, name, None)
-    pending: list[type] = [Exception, Refused]
+    found, pending = [], list[type]((Exception, Refused))
     while pending:
         kind = pending.pop()
-        if kind.__name__ == name:
-            yield kind
+        found += [kind] * (kind.__name__ == name)
         pending += type.__subclasses__(kind)
+    # A process that is a member also has the classes of kept code, which its program cannot catch.
+    own = str(namespace.get("__name__")).partition(".")[0]
+    tops = {kind: kind.__module__.partition(".")[0] for kind in found}
+    yield from sorted(tops, key=lambda kind: (tops[kind] != own, tops[kind].startswith("_kept")))

@@ -421,3 +421,11 @@ def test_replicas_run_and_replay_calls_in_either_form(make: Make) -> None:
     assert caught.value.args == (dog,)
     with pytest.raises(quorate.CallFailed, match=r"adopt\(cat\): cat\.odd is not a field"):
         replicas.call("adopt", {"name": "a", "odd": 1})
+
+
+def test_an_exception_is_never_that_of_kept_code(make: Make) -> None:
+    """An embedded member has both classes, and its program catches only one."""
+    modules = ("_kept1_errors", "errors", "_kept2_errors")
+    kinds = [type("Elsewhere", (quorate.Refused,), {"__module__": each}) for each in modules]
+    with pytest.raises(kinds[1]):
+        make("None").method.read(raised(kinds[0](), True))

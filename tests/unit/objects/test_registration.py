@@ -67,7 +67,7 @@ def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
         file = tmp_path / str(number) / f"boxes_{number}.py"
         file.parent.mkdir(exist_ok=True)
         file.write_text(HEAD + text, encoding="utf-8-sig", newline="\r\n")
-        return load_classes(f"{file}:Box")[0]
+        return register(load_classes(f"{file}:Box")[0].cls)
 
     yield load
     for number in range(next(numbers)):
