@@ -37,6 +37,11 @@ class Stuck:
         return sum(range(50)) < 0
 
 
+class Ring:
+    def __iter__(self):
+        return itertools.cycle("ab")
+
+
 def doubled(times):
     value = [0]
     for _ in range(times):
@@ -105,6 +110,7 @@ IN_C = {
     "product": lambda: list(itertools.product(range(100), repeat=20)),
     "permutations": lambda: set(itertools.permutations(range(30))),
     "in an iterator": lambda: -1 in itertools.count(),
+    "own iterable": lambda: list(Ring()),
     "filter": lambda: next(filter(None, itertools.repeat(0))),
     "islice": lambda: next(itertools.islice(range(HUGE), HUGE - 1, None)),
     "empty parts": lambda: next(itertools.chain.from_iterable(itertools.repeat(()))),

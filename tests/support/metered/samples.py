@@ -23,7 +23,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from types import MappingProxyType
-from typing import NamedTuple
+from typing import NamedTuple, TypedDict
 
 import quorate
 
@@ -46,6 +46,10 @@ class Pair(NamedTuple):
 
     def swapped(self):
         return Pair(self.right, self.left)
+
+
+class Row(TypedDict):
+    points: list[Point]
 
 
 @dataclass(order=True, slots=True)
@@ -339,7 +343,7 @@ def sample_text():
         "-".join(word.title() for word in "a b".split()).center(9).replace(" ", "."),  # noqa: SIM905
         re.sub(r"\d", lambda found: found.group() * 2, "a1"),
         re.compile(r"(?P<n>\w)=").match("a=").groupdict(),
-        re.search("b", "abc").span(),
+        (re.search("b", "abc").span(), re.match("a", "a" * 99).end()),
         hashlib.sha256(name.encode()).hexdigest()[:8],
         json.loads(json.dumps({"a": [1, None]}, sort_keys=True)),
         int.from_bytes((258).to_bytes(2)),
@@ -376,6 +380,7 @@ def sample_records():
     points = [Point(n % 3, n) for n in range(12)]
     return (
         sorted(points)[0],
+        Row(points=points[:1]),
         max(points, key=operator.attrgetter("y")),
         dataclasses.asdict(dataclasses.replace(points[1], y=9)),
         copy.deepcopy(points) == copy.copy(points),

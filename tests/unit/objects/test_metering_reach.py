@@ -7,6 +7,7 @@ import pickle
 import sys
 import traceback
 from collections.abc import Callable
+from pathlib import Path
 from types import ModuleType
 from typing import Any
 
@@ -14,8 +15,10 @@ import pytest
 
 from quorate import InvalidClass
 from quorate.objects.context import HERE
+from quorate.objects.kept.importing import import_class
 from quorate.objects.metering import instrument
 from quorate.objects.metering.kinds import is_instrumented
+from quorate.objects.own_files import code_of
 from support.metered import instrumented, metered
 
 Load = Callable[..., Any]
@@ -93,9 +96,9 @@ class Shop(Base):
 def load(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Load:
     """Makes a module of a text that is in no file; ``load.texts`` has all texts."""
 
-    def run(text: bytes, name: str = "shop") -> ModuleType:
+    def run(text: bytes, name: str = "shop", file: str = "") -> ModuleType:
         module = ModuleType(name)
-        module.__file__ = file = f"{request.node.name}/{name}.py"
+        module.__file__ = file = file or f"{request.node.name}/{name}.py"
         monkeypatch.setitem(sys.modules, name, module)
         exec(compile(text, file, "exec", dont_inherit=True), vars(module))
         run.texts[file] = text
@@ -152,6 +155,30 @@ def test_any_text_that_python_takes(load: Load, text: bytes, name: str) -> None:
     assert meter.used > 0
 
 
+def test_a_module_in_a_directory_without_a_file_of_its_own(load: Load) -> None:
+    """It is reached through the namespace package."""
+    shop = load(b"class Shop:\n    def run(self): folder.helpers.by_attribute()")
+    shop.folder = ModuleType("folder")
+    shop.folder.__path__, shop.folder.helpers = [], load(HELPERS, "helpers")
+    instrument(shop.Shop, load.texts)
+    assert is_instrumented(shop.folder.helpers.by_attribute)
+
+
+def test_a_kept_copy_takes_the_same_steps(load: Load, tmp_path: Path) -> None:
+    """Also for a shipped class that it names through a package."""
+    text = b"""from quorate.objects import shipped
+class Tally:
+    def count(self): return shipped.Counter().add(2)
+"""
+    (file := tmp_path / "tally.py").write_bytes(text)
+    cls = load(text, "tally", str(file)).Tally
+    copy = import_class(cls.__name__, code_of(cls).files, is_program=False)
+    for each in (cls, copy):
+        instrument(each, code_of(each).texts)
+    first, second = (metered(each().count)[1] for each in (cls, copy))
+    assert (first.used, first.is_opaque, second.is_opaque) == (second.used, False, False)
+
+
 def test_a_class_inside_a_test() -> None:
     """Its closure and ``super()`` work, although pytest has compiled other code for it."""
     start = 5
@@ -205,7 +232,7 @@ def test_tracebacks_name_the_same_lines(load: Load) -> None:
     shop = load(text).Shop
     instrument(shop, load.texts)
     error, _ = metered(shop().outer)
-    assert [each.lineno for each in traceback.extract_tb(error.__traceback__)[1:]] == [5, 8]
+    assert [line for _, line in traceback.walk_tb(error.__traceback__.tb_next)] == [5, 8]
     last = error.__traceback__.tb_next.tb_next
     assert dis.opname[last.tb_frame.f_code.co_code[last.tb_lasti]] == "RAISE_VARARGS"
 

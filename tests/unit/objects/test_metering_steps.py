@@ -34,10 +34,10 @@ STEPS = {
     "closures": 149,
     "classes": 228,
     "calls": 306,
-    "text": 1023,
+    "text": 1076,
     "numbers": 614,
-    "containers": 976,
-    "records": 1921,
+    "containers": 999,
+    "records": 1941,
     "iterators": 1665,
     "varying_work": 7469,
     "opaque_class": 5164,
@@ -112,6 +112,11 @@ class Work:
     def abandon(self):
         next(generator := self.lazily())
         return generator
+
+
+class Mortal:
+    def __del__(self) -> None:
+        vars(self)["total"] = sum(range(100))
 
 
 @pytest.mark.parametrize("name", SAMPLES)
@@ -204,6 +209,13 @@ def test_a_generator_that_outlives_its_call_changes_nothing() -> None:
     work = Work()
     metered(work.abandon)[0].close()
     assert (work.points, work.shown) == (["enter"], 0)
+
+
+def test_a_finalizer_does_not_show_in_the_call() -> None:
+    """The collector may run it during any call."""
+    instrumented(sys.modules[__name__], Mortal)
+    _, meter = metered(Mortal().__del__)
+    assert (meter.used, meter.has_changed) == (0, False)
 
 
 def test_output_does_not_show_in_the_call(

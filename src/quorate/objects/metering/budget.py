@@ -194,7 +194,7 @@ class Budget:
             self.charge(costs.walk(items, count) + count * weight)
         elif type(items) is GeneratorType and items.gi_code.co_consts[-1:] == (HERE,):
             return self.paced(items, weight) if weight else items
-        elif hasattr(type(items), "__next__"):
+        elif hasattr(type(items), "__next__") or _is_only_iterable(items):
             return self.paced(items, 2 + weight)
         return items
 
@@ -209,6 +209,13 @@ class Budget:
         is_plain = set(map(type, items)) in ({str}, {int}, {bytes})
         self.charge(15 + costs.sort(len(items)) * (1 if is_plain else 8))
         return _while_unchanged(items, sorted(items, key=None if is_plain else _rank))
+
+
+def _is_only_iterable(value: Any) -> bool:
+    """Whether an own class provides items, and nothing that ``dict`` or ``bytes`` would prefer."""
+    kind = type(value)
+    has_more = hasattr(kind, "keys") or hasattr(kind, "__bytes__")
+    return not has_more and is_instrumented(getattr(kind, "__iter__", None))
 
 
 def _while_unchanged(items: Any, in_order: list[Any]) -> Iterator[Any]:

@@ -242,7 +242,8 @@ _GENERATED: Final = {
 
 def _matching(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:
     """A regular expression. Backtracking cannot be counted."""
-    name, skip = function.__name__, not isinstance(getattr(function, "__self__", 0), re.Pattern)
+    name = function.__name__.removeprefix("prefix")  # since 3.15, match is also prefixmatch
+    skip = not isinstance(getattr(function, "__self__", None), re.Pattern)
     is_replacing = name in ("sub", "subn")
     text = next(iter(arguments[skip + is_replacing :]), named.get("string"))
     count = max(0, costs.length(text))
@@ -368,7 +369,7 @@ PYTHON_METHODS: Final[dict[Any, Rule]] = {
 }
 
 METHODS: Final[dict[Any, dict[str, Rule]]] = {
-    re.Pattern: named_rules(_matching, _SEARCHES),
+    re.Pattern: named_rules(_matching, f"{_SEARCHES} prefixmatch"),
     re.Match: named_rules(free, "start end span")
     | named_rules(foreign, "group groups groupdict expand __getitem__"),
     MappingProxyType: named_rules(free, "get keys values items"),

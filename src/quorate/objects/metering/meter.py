@@ -123,7 +123,7 @@ class Meter(Journal):
             self.is_opaque = True
         if function is plain:
             is_method = plain.__name__.startswith("__") and kinds.is_generated(plain)
-            return unbound if is_method else foreign
+            return unbound if is_method or plain.__name__ == "__init__" else foreign
         return library.for_generated(function) or self._unknown(function.__self__)
 
     def _for_other(self, function: Any) -> Any:
@@ -311,6 +311,8 @@ def maker_of(cls: type) -> tuple[Rule, int]:
     """The rule for calling a class, and the price of an instance."""
     if cls in _FUNCTIONS:
         return _FUNCTIONS[cls], 0
+    if typing.is_typeddict(cls):
+        return _FUNCTIONS[dict], 0
     if issubclass(cls, (BaseException, enum.Enum)):
         return free, 8
     call = member(type(cls), "__call__")

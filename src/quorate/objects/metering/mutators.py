@@ -173,6 +173,7 @@ def _each_member(change: Rule, name: str) -> Rule:
         single = getattr(set, name).__get__(it)
         for source in sources:
             for value in tuple(source) if source is it else source:
+                meter.charge(4)
                 change(meter, single, value)
 
     return rule

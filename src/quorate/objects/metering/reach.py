@@ -203,8 +203,7 @@ class _Search:
         if not kinds.is_instrumented(function):
             self.found.append((function, new))
         for part in ast.walk(node):
-            if isinstance(part, ast.Name):
-                yield function.__globals__.get(part.id)
+            yield _named(part, function.__globals__)
         yield from self.of_hints(function, function.__globals__)
 
     def of_class(self, cls: type) -> Iterator[Any]:
@@ -239,7 +238,7 @@ class _Search:
         """The classes in annotations: their instances arrive as arguments, or from the state."""
         try:
             hints = list(inspect.get_annotations(owner).values())
-        except NameError:
+        except Exception:  # newer versions of Python evaluate them only now
             fields = getattr(owner, "__dataclass_fields__", {})
             hints = [field.type for field in fields.values()]
         while hints:
@@ -268,6 +267,19 @@ class _Search:
         is_imported = getattr(module, "__dict__", {}).get(cls.__name__) is cls
         is_local = "." in cls.__qualname__
         return bool(self.names_of(cls)) or not (is_imported or (is_local and module))
+
+
+def _named(node: ast.AST, names: Mapping[str, Any]) -> Any:
+    """The value of a global, or of an attribute of any module: it may pass on an own function."""
+    if isinstance(node, ast.Name):
+        return names.get(node.id)
+    if isinstance(node, ast.Attribute):
+        module = _named(node.value, names)
+        if issubclass(type(module), ModuleType):
+            if "__file__" in vars(module):
+                return vars(module).get(node.attr)
+            return getattr(module, node.attr, None)  # a package of a kept copy
+    return None
 
 
 def _members(owner: Any) -> list[Any]:

@@ -186,7 +186,8 @@ def _zip(meter: Meter, _function: Any, /, *sources: Any, **named: Any) -> Any:
 def mapping(meter: Meter, function: Any, each: Any, /, *sources: Any, **named: Any) -> Any:
     """Calls its first argument for each item of the others."""
     meter.charge(8)
-    return function(meter.hooked(each), *[meter.lazy(items, 2) for items in sources], **named)
+    weight = 6 if isinstance(each, type) else 2
+    return function(meter.hooked(each), *[meter.lazy(items, weight) for items in sources], **named)
 
 
 def _default_dict(meter: Meter, function: Any, /, *arguments: Any, **named: Any) -> Any:

@@ -74,6 +74,7 @@ def _extend(meter: Meter, method: Any, values: Any, /) -> None:
     append = (base.appendleft if method.__name__ == "extendleft" else base.append).__get__(it)
     rule = _append_to_list if base is list else _append
     for value in tuple(base.__iter__(it)) if values is it else values:
+        meter.charge(5)
         rule(meter, append, value)
 
 
