@@ -20,6 +20,7 @@ PLANTED = planted_machines.PLANTED | planted_classes.PLANTED
 PLANTED["ForgetfulBank"] = load_machine_test(f"{BANK}:FORGETFUL"), ("frozen was ['", "both leave")
 CORRECT = planted_machines.CORRECT | planted_classes.CORRECT
 CORRECT["Bank"] = load_machine_test(f"{BANK}:BANK")
+KINDS = [planted_classes.Paid, planted_classes.Cancelled]
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -33,8 +34,11 @@ def elsewhere(tmp_path_factory):
 def test_a_bug_is_explained(quorate_cluster, name):
     """Within 50 seeds and 30 lines, with its cause, by a short scenario that fails anew."""
     test, words = PLANTED[name]
+    given = planted_classes.GIVEN.get(name, {})
+    if name in planted_classes.PLANTED:  # none needs a fault, and shrinking is quicker without
+        given = {"duration": "2s", "faults": "none", **given}
     with pytest.raises(pytest.fail.Exception) as failed:
-        quorate_cluster.check(test, shrink_time="200s")
+        quorate_cluster.check(test, shrink_time="200s", **given)
     report = str(failed.value)
     print(f"\n{name}: {len(report.splitlines())} lines\n{report}")
     assert [word for word in words if word not in report] == []
@@ -45,8 +49,32 @@ def test_a_bug_is_explained(quorate_cluster, name):
     assert page.with_suffix(".scenario").read_text().count("\nclient ") <= 8
 
 
+def test_a_class_inside_a_test_runs_in_other_processes(quorate_cluster):
+    """With the variables around it, and with a table of dataclasses among its constants."""
+    separator = ","
+
+    class Joins:
+        def __init__(self):
+            self.kinds = len(KINDS)
+
+        def join(self, name: str) -> str:
+            return separator.join({*"defgh", name})  # quorate: allow
+
+    with pytest.raises(pytest.fail.Exception, match="the order of a set"):
+        quorate_cluster.check(Joins, duration="1s", faults="none", shrink_time="1ms")
+
+
+def test_a_call_that_cannot_be_counted_is_interrupted(quorate_cluster):
+    """The report has the line, and says why a node would not end the call."""
+    commands = {"add": {"name": ["a" * 60 + "!"]}}
+    words = r"(?s)has not returned .*\(planted_classes.py:\d+\).*inside a regular expression"
+    with pytest.raises(pytest.fail.Exception, match=words):
+        quorate_cluster.check(planted_classes.Backtracks, commands=commands, shrink_time="1ms")
+
+
 @pytest.mark.parametrize("name", CORRECT)
 def test_a_correct_machine_passes(quorate_cluster, name):
     """No false alarm, although other processes have applied every command."""
-    for outcome in quorate_cluster.check(CORRECT[name], seeds=3, duration="2s"):
+    given = planted_classes.GIVEN.get(name, {})
+    for outcome in quorate_cluster.check(CORRECT[name], seeds=3, duration="2s", **given):
         assert outcome.figures["compared"] >= outcome.figures["acknowledged"]

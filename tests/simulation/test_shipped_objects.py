@@ -71,7 +71,7 @@ CHECKS = {
 
 @pytest.mark.parametrize("cls", CHECKS)
 def test_a_shipped_class_keeps_its_invariant_under_faults(quorate_cluster, cls):
-    """Replicas agree, encoding loses nothing, and no call fails except by a refusal."""
+    """Replicas agree, a restart loses nothing, and no call fails except by a refusal."""
     invariant, named = CHECKS[cls]
     commands = named and {getattr(cls, name): values for name, values in named.items()}
     quorate_cluster.check(cls, commands=commands, invariant=invariant, seeds=2, duration="3s")

@@ -175,5 +175,5 @@ def _is_followed(found: Any, module: str) -> bool:
 def _constant(value: Any) -> str:
     try:
         return codec.encode(codec.ordered(value)).hex() if not callable(value) else ""
-    except codec.UNFIT:
+    except (*codec.UNFIT, AttributeError):  # a table may hold a dataclass itself
         return hex(value) if isinstance(value, int) else ""

@@ -132,7 +132,7 @@ class IsolatedRuns:
     def _fails_in_new_process(self, failure: Failure) -> bool:
         if self._test is None or self._processes is None:
             return True  # the built-in workloads are deterministic
-        if failure.broken.name == "processes agree":
+        if failure.broken.name in ("processes agree", "restarts change nothing"):
             return True  # new processes found it
         if failure.broken.name == ENDLESS:
             raise UsageError("it takes too long")

@@ -2,26 +2,35 @@
 
 from __future__ import annotations
 
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Iterable, Mapping
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, tzinfo
 from decimal import Decimal
 from enum import Enum
-from typing import Annotated, Literal, NamedTuple, NewType, TypedDict
+from fractions import Fraction
+from ipaddress import IPv4Network, IPv6Address
+from pathlib import PurePosixPath
+from typing import Annotated, Generic, Literal, NamedTuple, NewType, TypedDict, TypeVar
 from uuid import UUID
+from zoneinfo import ZoneInfo
 
 import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.errors import NotYet, UsageError
+from quorate.errors import CallFailed, NotYet, UsageError
 from quorate.objects import monotonic_ms
 from quorate.objects.interface import interface_of
 from quorate.replication.state_machine import ApplyContext
 from quorate.simulation.machines.calls import format_call, parse_call
+from quorate.simulation.properties import Violation
 from quorate.simulation.workloads.machines import machine_test_of, words_of
 from quorate.simulation.world import Rng
-from support.planted_classes import SoldOut, Stock, TakesUnknownItem
+from support import planted_classes
+from support.planted_classes import Paid, SoldOut, Stock, TakesUnknownItem
 
 Code = NewType("Code", str)
 st.register_type_strategy(Code, st.just("registered"))
@@ -46,7 +55,32 @@ class Row(TypedDict):
     tags: frozenset[str]
 
 
+T = TypeVar("T")
+
+
+@dataclass
+class Box(Generic[T]):
+    items: list[T]
+
+
+@dataclass
+class Sum:
+    left: Sum | Paid
+    right: Sum | Paid
+
+
+class Person:
+    def __init__(self, name: str, age=0):
+        self.name, self.age = name, age
+
+
 class Shop:
+    def unions(self, term: Sum | Paid, box: Box[str], who: Person | Colour): ...
+    def containers(self, a: deque[str], b: Counter[str], c: defaultdict[str, list[int]]): ...
+    def abstract(self, a: Iterable[int], b: AbstractSet[str], c: Mapping[str, OrderedDict]): ...
+    def leaves(self, a: Fraction, b: IPv4Network | IPv6Address, c: PurePosixPath, d: range): ...
+    def zones(self, a: ZoneInfo, b: tzinfo, c: complex, d: bytearray, e: object): ...
+    def rest(self, x: int = 1, /, y: str = "", *names: str, z=0.5, **more: Paid): ...
     def records(
         self, order: Order, point: Point, row: Row, *, by: dict[int, tuple[bytes, ...]]
     ): ...
@@ -63,16 +97,47 @@ def drawn(cls, commands=None):
 
 def arguments(text):
     method, asked = parse_call(interface_of(Shop), text)
-    return method.arguments(asked.partition(b" ")[2])
+    return method.take(asked.partition(b" ")[2])
 
 
-@pytest.mark.parametrize("name", ["records", "values", "anything"])
+@pytest.mark.parametrize(
+    "name", ["records", "values", "anything", "unions", "containers", "abstract", "leaves", "zones"]
+)
 def test_arguments_follow_annotations(name):
     """Every drawn call decodes to values that are written as the same call."""
     calls = drawn(Shop, [name])
     assert len(calls) > 5
     for call in map(str.encode, calls):
         assert format_call(interface_of(Shop).methods[name], arguments(call)) == call
+
+
+def test_parameters_of_every_kind_get_arguments():
+    """Also ``*names`` and ``**more``."""
+    calls = [arguments(call.encode()) for call in drawn(Shop, Shop.rest)]
+    assert any(call["names"] and call["more"] for call in calls)
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        datetime(2023, 10, 29, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Berlin")),
+        deque([Colour.RED], maxlen=2),
+        Box([Point(0.5)]),
+    ],
+)
+def test_a_given_value_needs_no_annotation(value):
+    """It is written with its type."""
+    call = format_call(interface_of(Shop).methods["anything"], {"value": value})
+    assert repr(arguments(call)["value"]) == repr(value)
+
+
+def test_annotations_convert_plain_values():
+    """Scenarios of earlier releases are written so."""
+    text = b"records(Order(colour='red', parts=[]), (0.5,), {'tags': {'a'}}, by={})"
+    assert list(arguments(text).values())[:2] == [Order(Colour.RED, []), Point(0.5)]
+    text = b"values('%s', '0.10', '2023-11-13T22:13:22Z', 'PT2S', 'x')" % UUID(int=1).hex.encode()
+    a, b, c, d, _ = arguments(text).values()
+    assert (a.int, b, c.day, d.seconds) == (1, Decimal("0.10"), 13, 2)
 
 
 def test_strategies_and_bounds_are_used():
@@ -160,7 +225,38 @@ def test_a_parked_call_that_is_due_runs_before_the_next_command():
     assert machine.apply(b"count()", ApplyContext(time_ms=100)) == 1
 
 
+@pytest.mark.parametrize(
+    ("name", "calls"),
+    [
+        ("TakesUnknownItem", ["take('a')"]),
+        ("StoresFloat", ["take('a')"]),
+        ("ReturnsGenerator", ["each()"]),
+        ("GrowsWithoutEnd", ["add()", "add()"]),
+        ("LoopsForEver", ["pack(1)"]),
+        ("RecursesForEver", ["link('a', 'a')", "root('a')"]),
+        ("HidesDefaultdict", ["count('a', 'b')"]),
+    ],
+)
+def test_a_call_that_goes_wrong_is_explained(name, calls):
+    """With its cause, and with a line of the user's and not of the meter."""
+    cls, words = planted_classes.PLANTED[name]
+    test = machine_test_of(cls)
+    machine = test.machine()
+
+    def run():
+        for call in calls:
+            machine.apply(call.encode(), ApplyContext())
+            test.judge(machine, call)
+
+    with pytest.raises(Violation) as caught:
+        run()
+    assert [word for word in words if word not in caught.value.detail] == []
+    assert "meter" not in caught.value.detail
+
+
 def test_raises_makes_an_error_an_answer():
     """Without it, an error that the class did not raise itself is a bug."""
     machine = machine_test_of(TakesUnknownItem, raises=KeyError).machine()
     assert isinstance(machine.apply(b"take('a')", ApplyContext()), KeyError)
+    machine = machine_test_of(planted_classes.StoresFloat, raises=CallFailed).machine()
+    assert isinstance(machine.apply(b"take('a')", ApplyContext()), CallFailed)

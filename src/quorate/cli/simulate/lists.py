@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import textwrap
+from importlib import import_module
 
 import click
 
@@ -34,6 +35,7 @@ def claim_of(action: str) -> str:
 @given.as_json
 def properties(as_json: bool) -> None:
     """List the properties that runs are checked against."""
+    import_module("quorate.simulation.judges.classes")  # late, because it loads msgspec
     known = catalogue()
     if as_json:
         click.echo(

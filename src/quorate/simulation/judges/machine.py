@@ -14,10 +14,17 @@ from dataclasses import astuple
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from quorate.replication.state_machine import ApplyContext, StateMachine
+from quorate.simulation.machines.causes import after_a_restart, between_processes
 from quorate.simulation.machines.fields import Fields, contrast, differences, fields_of, text_of
 from quorate.simulation.machines.processes import Processes
-from quorate.simulation.machines.tracing import blame
-from quorate.simulation.machines.user_code import Stuck, mentions, shared_state, subject_of, where
+from quorate.simulation.machines.user_code import (
+    Stuck,
+    first_use,
+    mentions,
+    shared_state,
+    subject_of,
+    where,
+)
 from quorate.simulation.properties import Finding, Violation, safety
 
 if TYPE_CHECKING:
@@ -106,7 +113,7 @@ class MachineJudge:
             raise
         except Stuck as error:
             self._processes = None  # they would hang too
-            self.your_machine_returns(what, error)
+            self.your_machine_returns(what, error, on)
             raise
         except (Exception, SystemExit) as error:
             self.your_machine_raises_nothing(what, error, on)
@@ -118,7 +125,7 @@ class MachineJudge:
         try:
             yield
         except Violation as violation:
-            self.processes_agree()
+            self.compare_processes()
             if not violation.property.name.startswith(("your ", "digests ")):
                 self.instances_share_no_state(violation.detail)
             raise
@@ -146,6 +153,8 @@ class MachineJudge:
         with self._finding_causes():
             result = self._apply(instance, command, context)
             if is_first:
+                shown = self._test.show(command)
+                self.guarded("get", lambda: self._test.judge(instance.inner, shown), instance)
                 self._copy = self._copy or self._start(0)
                 self._apply(self._copy, command, context)
                 self._restore_copy(self._copy)
@@ -243,6 +252,13 @@ class MachineJudge:
             self._restore(self._older_copy, data, position, note)
         self._snapshot, self._copy, self._older_copy = data, new, copy
 
+    def compare_processes(self) -> None:
+        """Apply the commands so far in other processes."""
+        if self._processes is not None:
+            self.compared, differing, is_restart = self._processes.compare(self._seed, self._log)
+            if differing:
+                (self.restarts_change_nothing if is_restart else self.processes_agree)(*differing)
+
     # ---- explanations ----------------------------------------------------------------------------
 
     def _lost(self, instance: Instance) -> list[str]:
@@ -264,6 +280,17 @@ class MachineJudge:
             lines.append(f"context.local was true only on {local}; apply must not depend on it")
         return _finding([headline, f"{first.past}; {now.past}", *lines], first, now)
 
+    def _apart(self, one: dict[str, Any], other: dict[str, Any], *names: str) -> list[str]:
+        """How two processes differ after the last command that was compared."""
+        request = self._command(self.compared) if self.compared else "the start"
+        ours, theirs = contrast(one["last"][0], other["last"][0])
+        if ours == theirs:
+            headline = f"{request} left one state {names[0]} and another {names[1]}"
+        else:
+            headline = f"{request} gave {ours} {names[0]} and {theirs} {names[1]}"
+        form = f"{{}} is {{}} {names[0]} and {{}} {names[1]}"
+        return [headline, *differences(one["fields"], other["fields"], form)]
+
     # ---- properties ------------------------------------------------------------------------------
 
     @safety("the user's test")
@@ -275,7 +302,7 @@ class MachineJudge:
 
         def ask() -> bool | str | None:
             try:
-                return invariant(subject_of(instance.inner))
+                return invariant(self._test.for_invariant(instance.inner))
             except AssertionError as error:
                 return str(error).partition("\n")[0] or f"an assertion failed{where(error)}"
 
@@ -308,9 +335,13 @@ class MachineJudge:
         return self._test.show(bytes.fromhex(self._log[position - 1][0]))
 
     @safety(_CONTRACT)
-    def your_machine_returns(self, what: str, error: Stuck) -> str | None:
+    def your_machine_returns(self, what: str, error: Stuck, on: Instance | None) -> str | None:
         """Every call of the machine returns; an endless one would stop all nodes."""
-        return f"{what} has not returned after {error}{where(error)}"
+        lines = [f"{what} has not returned after {error}{where(error)}"]
+        if what == "apply" and on is not None and on.position < len(self._log):
+            lines.append(f"the command was {self._command(on.position + 1)}")
+        advice = self._test.advice()
+        return "\n".join([*lines, advice["stuck"]] if "stuck" in advice else lines)
 
     @safety(_CONTRACT)
     def digests_have_64_bits(self, digest: Any) -> str | None:
@@ -373,32 +404,23 @@ class MachineJudge:
         changed = [place for place, was in self._shared.items() if now.get(place) != was]
         if not changed:
             return None
-        return "\n".join(
-            [
-                *symptom.splitlines(),
-                *(f"{place} has changed, and all instances share it" for place in changed[:2]),
-            ]
-        )
+        lines = symptom.splitlines()
+        for place in changed[:2]:
+            lines += first_use(self._kind, place)
+            lines.append(f"{place} has changed, and all instances share it")
+        return "\n".join(lines)
 
     @safety("Schneider 1990")
-    def processes_agree(self) -> str | None:
+    def processes_agree(self, one: dict[str, Any], other: dict[str, Any]) -> str | None:
         """Nodes with different hash seeds, clocks and ids reach the same results and states."""
-        if self._processes is None:
-            return None
-        self.compared, differing = self._processes.compare(self._seed, self._log)
-        if not differing:
-            return None
-        one, other = differing
-        request = self._command(self.compared) if self.compared else "the start"
-        ours, theirs = contrast(one["last"][0], other["last"][0])
-        if ours == theirs:
-            headline = f"processes 1 and 2 have different digests after {request}"
-        else:
-            headline = f"{request} gave {ours} in process 1 and {theirs} in process 2"
-        form = "{} is {} in process 1 and {} in process 2"
-        lines = differences(one["fields"], other["fields"], form)
-        lines += blame(one["trace"], other["trace"], self._test.advice())
-        return "\n".join([headline, *lines])
+        lines = self._apart(one, other, "in process 1", "in process 2")
+        return "\n".join([*lines, *between_processes(one, other, self._test.advice())])
+
+    @safety("Schneider 1990")
+    def restarts_change_nothing(self, one: dict[str, Any], other: dict[str, Any]) -> str | None:
+        """An object goes on from a snapshot after a restart as it would have without one."""
+        lines = self._apart(one, other, "without a restart", "after one")
+        return "\n".join([*lines, *after_a_restart(one, other)])
 
 
 def _finding(lines: list[str], *seen: Seen) -> str:

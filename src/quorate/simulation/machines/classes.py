@@ -20,15 +20,23 @@ from quorate.objects.interface import Interface, Method
 from quorate.objects.wire import FAILED, PARKED, RAISED, pack_call
 from quorate.replication.state_machine import ApplyContext
 from quorate.simulation.clocks import WALL_ORIGIN_MS
+from quorate.simulation.judges.classes import ClassJudge
 from quorate.simulation.machines.arguments import calls_of, is_strategy, source_of
 from quorate.simulation.machines.calls import format_call, method_named, parse_call
 from quorate.simulation.machines.fields import clip
+from quorate.simulation.machines.processes import Processes
+from quorate.simulation.machines.user_code import Stuck
+from quorate.simulation.trial import Overdue
 from quorate.simulation.workloads.machines import MachineTest
 from quorate.simulation.world import Rng
 
 PARKED_MAX = 6
 """With more parked calls the oldest caller gives up."""
 _PATH = b"/object"
+_UNCOUNTED = (
+    "steps cannot be counted inside a regular expression or a library, so nothing ends this call "
+    "on a node; bound its input, or do the work in the caller"
+)
 Errors = type[Exception] | tuple[type[Exception], ...]
 
 
@@ -39,6 +47,7 @@ class ClassMachine:
         self._kind, self._raises = register(cls), raises
         self._time_ms, self._date_ms, self._seed = 0, WALL_ORIGIN_MS, 0
         self._instance = Instance.new(running(self._kind), _PATH, self._packed(b""))
+        self._judged = b""
         self._parked: list[tuple[bytes, int]] = []  # call, and when to try again; 0: after a change
 
     def quorate_subject(self) -> Any:
@@ -78,19 +87,31 @@ class ClassMachine:
         return pack_call(asked, self._time_ms, self._date_ms, self._seed)
 
     def run(self, text: bytes) -> Any:
-        """Run a command or query; raise an error that the class did not mean to raise."""
+        """Run a command or query; it is a violation if that fails other than on purpose."""
         method, asked = parse_call(self._kind.interface, text)
         call, instance = self._packed(asked), self._instance
-        answer = instance.query(call) if method.is_query else instance.command(call)
-        if answer[:1] == FAILED:
-            raise CallFailed(f"{method.title}: {answer[1:].decode()}")
-        if answer[:1] == RAISED:
-            error = instance.error
-            assert error is not None
+        run = partial(instance.query if method.is_query else instance.command, call)
+        answer, judge, shown = run(), ClassJudge(instance), clip(text.decode())
+        error, instance.error = instance.error, None
+        if isinstance(error, (Stuck, Overdue, KeyboardInterrupt)):  # a node answers everything
+            raise error
+        if answer[:1] == FAILED and not issubclass(CallFailed, self._raises):
+            judge.your_calls_can_be_carried_out(shown, answer, run)
+        if answer[:1] == RAISED and error is not None:
             is_meant = self._kind.is_deliberate(error) and not isinstance(error, AssertionError)
             if not is_meant and not isinstance(error, self._raises):
-                raise error
+                judge.your_calls_raise_only_on_purpose(shown, error)
         return _result(method, answer)
+
+    def judge(self, after: str) -> None:
+        """Check the present state."""
+        if self._judged != (base := self._instance.base()):
+            self._judged = base
+            ClassJudge(self._instance).your_state_survives_get_and_set(after)
+
+    def copy(self) -> Any:
+        """An equal object, which may be changed."""
+        return self._kind.load(self._instance.base())
 
     def _state(self) -> bytes:
         clock = self._time_ms, self._date_ms, self._seed
@@ -131,7 +152,16 @@ class _ClassTest(MachineTest):
         return clip(request.decode())
 
     def advice(self) -> dict[str, str]:
-        return {"clock": "quorate.now()", "random": "use quorate.random()"}
+        return {"clock": "quorate.now()", "random": "use quorate.random()", "stuck": _UNCOUNTED}
+
+    def judge(self, machine: Any, after: str) -> None:
+        machine.judge(after)
+
+    def for_invariant(self, machine: Any) -> Any:
+        return machine.copy()  # even reading a defaultdict changes it
+
+    def processes(self) -> Processes:
+        return Processes(self.machine, self.cls.__module__, restarts=True)
 
     def why_invalid(self, request: bytes, *, is_question: bool) -> str | None:
         try:

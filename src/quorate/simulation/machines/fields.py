@@ -137,6 +137,19 @@ def _is_short(items: Any) -> bool:
     return len(items) <= 8 and all(isinstance(item, _SCALARS) for item in items)
 
 
+def parts_of(name: str, value: Any) -> Iterator[tuple[str, Any]]:
+    """A value and the first of those inside it, each with the attribute that leads to it."""
+    pending, seen = [(name, value)], {id(value)}
+    for outer, it in islice(pending, FIELDS_MAX):
+        yield outer, it
+        inner = list(attributes_of(it).items())
+        if isinstance(it, (dict, *_SEQUENCES)):
+            items = it.values() if isinstance(it, dict) else it
+            inner += [(outer, each) for each in islice(items, FIELDS_MAX)]
+        pending += [pair for pair in inner if id(pair[1]) not in seen]
+        seen.update(id(each) for _, each in inner)
+
+
 def differences(one: Fields, other: Fields, form: str) -> list[str]:
     """A line for each of the first fields that differ; ``form`` places path and both values."""
     paths = [path for path in one | other if one.get(path) != other.get(path)]

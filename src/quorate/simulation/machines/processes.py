@@ -18,6 +18,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -30,6 +31,7 @@ INTERPRETERS = 5
 SEEDS_PER_PAIR = 10
 DRAWS = 10
 """How often a log is applied if the machine uses random numbers, which can agree by chance."""
+RESTARTS_MAX = 12
 SECONDS_MAX = 120
 
 
@@ -53,7 +55,7 @@ class _Interpreters:
             settings = {
                 "PYTHONPATH": os.pathsep.join(_path()),
                 "PYTHONHASHSEED": str(number),
-                "TZ": "WEST+12" if number == 1 else "EAST-13:45",  # never the same date
+                "TZ": _zone(number),
             }
             with theirs:
                 process = subprocess.Popen(
@@ -93,8 +95,23 @@ def _path() -> list[str]:
     return [str(entry or Path.cwd()) for entry in sys.path]
 
 
+def _zone(number: int) -> str:
+    return "WEST+12" if number == 1 else "EAST-13:45"  # never the same date
+
+
 def _pair(seed: int) -> tuple[int, int]:
     return 1, 2 + seed // SEEDS_PER_PAIR % (INTERPRETERS - 1)
+
+
+def _first_difference(one: dict[str, Any], other: dict[str, Any]) -> int | None:
+    pairs = enumerate(zip(one["steps"], other["steps"], strict=False))
+    return next((count for count, (ours, theirs) in pairs if ours != theirs), None)
+
+
+def _explained(ways: list[Any], answers: list[Any], log: list[Any]) -> list[dict[str, Any]]:
+    """Trace the log up to the difference, and keep the step in which that was first seen."""
+    pairs = zip(ways, answers, strict=True)
+    return [way(log, explain=True) | {"last": seen["steps"][len(log)]} for way, seen in pairs]
 
 
 class Comparison(NamedTuple):
@@ -102,11 +119,13 @@ class Comparison(NamedTuple):
 
     Attributes:
         commands: how many both applied, up to the first difference.
-        differing: if they differ, what ``interpreter.replay`` returned in each; else empty.
+        differing: if they differ, the answer of ``interpreter.replay`` in each; else empty.
+        is_restart: they differ only in that the second was restarted.
     """
 
     commands: int
     differing: list[dict[str, Any]]
+    is_restart: bool = False
 
 
 class Processes:
@@ -115,14 +134,15 @@ class Processes:
     Args:
         machine: makes an empty machine.
         module: name of the module that defines it.
+        restarts: also compare with a process that is restarted from snapshots.
 
     Attributes:
         problem: why other processes cannot run it; "" if they can. Known after ``prepare``.
     """
 
-    def __init__(self, machine: Callable[[], Any], module: str) -> None:
+    def __init__(self, machine: Callable[[], Any], module: str, *, restarts: bool) -> None:
         self.problem = ""
-        self._machine = machine
+        self._machine, self._module, self._restarts = machine, module, restarts
         self._owner = sys.modules.get(module), Path.cwd()
         self._target = ""
 
@@ -137,7 +157,8 @@ class Processes:
             for number in _pair(seed):
                 _interpreters.start(number)
             if is_new:
-                self._replay(seed, 0, [], explain=False)
+                for number in _pair(seed):
+                    self._replay(number, f"{seed}/0", [])
         except (QuorateError, OSError) as error:
             self.problem = str(error)
 
@@ -147,24 +168,28 @@ class Processes:
         if self.problem:
             return Comparison(0, [])
         for draw in range(DRAWS):
-            answers = self._replay(seed, draw, log, explain=False)
-            one, other = (each["steps"] for each in answers)
-            for count, steps in enumerate(zip(one, other, strict=True)):
-                if steps[0] != steps[1]:
-                    explained = self._replay(seed, draw, log[:count], explain=True)
-                    pairs = zip(explained, steps, strict=True)
-                    return Comparison(count, [each | {"last": step} for each, step in pairs])
-            if not answers[0]["is_random"]:
+            ways = [partial(self._replay, each, f"{seed}/{draw}") for each in _pair(seed)]
+            first = ways[0](log)
+            second = ways[1](log)
+            if (count := _first_difference(first, second)) is not None:
+                one, other = _explained(ways, [first, second], log[:count])
+                is_zone = ways[1](log[:count], zone=_zone(1))["steps"] == one["steps"]
+                return Comparison(count, [one | {"is_zone": is_zone}, other])
+            if not first["is_random"]:
                 break
-        return Comparison(sum(digest is not None for _, digest in one[1:]), [])
+        if self._restarts and log:
+            ways[1] = partial(ways[0], stride=-(-len(log) // RESTARTS_MAX))
+            second = ways[1](log)
+            if count := _first_difference(first, second):
+                return Comparison(count, _explained(ways, [first, second], log[:count]), True)
+        return Comparison(sum(digest is not None for _, digest in first["steps"][1:]), [])
 
-    def _replay(
-        self, seed: int, draw: int, log: list[Any], *, explain: bool
-    ) -> list[dict[str, Any]]:
-        return [
-            _interpreters.ask(number, self._target, seed=f"{seed}/{draw}", log=log, explain=explain)
-            for number in _pair(seed)
-        ]
+    def _replay(self, number: int, seed: str, log: list[Any], **how: Any) -> dict[str, Any]:
+        usual = {"module": self._module, "zone": _zone(number), "stride": 0, "explain": False}
+        answer: dict[str, Any] = _interpreters.ask(
+            number, self._target, seed=seed, log=log, **usual | how
+        )
+        return answer
 
     def call(self, function: Callable[[], Any]) -> Any:
         """Call a function in an interpreter that has only imported it; it must return JSON.

@@ -151,13 +151,30 @@ def _functions(file: str) -> dict[str, CodeType]:
 
 
 def _local_class(module: Any, qualified_name: str, names: dict[str, Any]) -> Any:
-    """Run the ``class`` statement without the function around it."""
+    """Run the ``class`` statement in a function of its own.
+
+    That has the variables and the name of the real one, by which the meter knows the methods.
+    """
     node: Any = _syntax(module.__file__)
     future = [each for each in node.body if getattr(each, "module", "") == "__future__"]
     for name in qualified_name.replace(".<locals>", "").split("."):
         (node,) = (each for each in ast.walk(node) if getattr(each, "name", "") == name)
     scope = vars(module) | names
-    code = compile(ast.Module([*future, node], []), module.__file__, "exec", dont_inherit=True)
-    exec(code, scope)  # noqa: S102 - the user's own source file
-    scope[node.name].__qualname__ = qualified_name
-    return scope[node.name]
+    codes = _functions(module.__file__).values()
+    body = next(each for each in codes if each.co_qualname == qualified_name)
+    given = {name: names[name] for name in body.co_freevars if name in names}
+    around: Any = ast.parse(f"def around({', '.join(given)}): return {node.name}").body[0]
+    around.body.insert(0, node)
+    code = compile(ast.Module([*future, around], []), module.__file__, "exec", dont_inherit=True)
+    made: dict[str, Any] = {}
+    code = _renamed(code, qualified_name.removesuffix(node.name))
+    exec(code, scope, made)  # noqa: S102 - the user's own source file
+    cls = scope[node.name] = made["around"](**given)
+    cls.__qualname__ = qualified_name
+    return cls
+
+
+def _renamed(code: CodeType, prefix: str) -> CodeType:
+    inner = (_renamed(it, prefix) if isinstance(it, CodeType) else it for it in code.co_consts)
+    name = code.co_qualname.replace("around.<locals>.", prefix, 1)
+    return code.replace(co_consts=tuple(inner), co_qualname=name)

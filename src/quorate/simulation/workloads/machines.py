@@ -115,13 +115,20 @@ class MachineTest:
         """What is wrong with a request in a scenario file; a state machine takes any bytes."""
         return None
 
+    def judge(self, machine: Any, after: str) -> None:
+        """Check what else must hold of a new state; for a state machine, nothing."""
+
+    def for_invariant(self, machine: Any) -> Any:
+        """What the invariant is given."""
+        return subject_of(machine)
+
     def for_replay(self) -> MachineTest:
         """The test without its generators, which a scenario does not need."""
         return replace(self, commands=_no_request, questions=self.questions and _no_request)
 
     def processes(self) -> Processes:
         """Runs the machine with other hash seeds, clocks and ids."""
-        return Processes(self.machine, type(subject_of(self.machine())).__module__)
+        return Processes(self.machine, type(subject_of(self.machine())).__module__, restarts=False)
 
 
 def _no_request(_: Rng) -> bytes:
@@ -282,7 +289,7 @@ class MachineWorkload(ReplicaWorkload):
 
     def judge(self) -> None:
         """Judge the whole run."""
-        self._judge.processes_agree()
+        self._judge.compare_processes()
         super().judge()
 
     def counters(self) -> dict[str, int]:
