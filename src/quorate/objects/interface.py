@@ -13,6 +13,7 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Mapping, Sequence
 from copy import deepcopy
+from datetime import datetime
 from functools import lru_cache
 from inspect import Parameter
 from types import GenericAlias
@@ -80,7 +81,9 @@ class Method:
             and not any(_is_mutable(each.default) for each in parameters)
         )
         self.fits_level_1 = self._is_plain and self._result.is_plain
-        self._wants_exact = bool(self._result.shape.fitting)  # else the plain form is exact
+        self._wants_exact = bool(self._result.shape.fitting) or any(  # else the plain form is exact
+            leaf is datetime for _, leaf in codec.leaves(self._result.hint, "")
+        )
         if self._is_plain:
             self._by_name, self._by_position = map(self._decoder, (False, True))
 
