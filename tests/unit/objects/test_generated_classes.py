@@ -1,0 +1,154 @@
+"""Classes from a grammar of everyday idioms behave on replicas as they do in a plain program.
+
+``story(seed).texts`` are the class of a failing seed and its edits.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from itertools import zip_longest
+from pathlib import Path
+from typing import Any
+
+import newest_python
+import pytest
+
+from quorate.objects.metering import Meter
+from quorate.objects.values import Layout, Tracker
+from support import ROOT
+from support.class_grammar import PATHS, Story, story
+from support.object_replicas import DATE_MS
+from support.plain_objects import PARKED, Plain, is_expected, load
+from support.story_replica import STEP_MS, replicated
+
+Workers = Sequence["subprocess.Popen[str]"]
+
+
+def expected(told: Story, directory: Path) -> list[tuple[str, str]]:
+    """What is observed, and how it must be: from modules that no replica has registered."""
+    modules = [load(text, directory, f"plain_{told.seed}_{n}") for n, text in enumerate(told.texts)]
+    objects = {path: Plain(modules[0].Shop) for path in PATHS}
+    seen, parked = [], []
+    for token, (what, *details) in enumerate(told.steps, 1):
+        for module in modules:
+            module.now = lambda token=token: (DATE_MS + token * STEP_MS) / 1000
+        if what == "switch":
+            for each in objects.values():
+                each.switch(modules[details[0]].Shop)
+                each.wake()
+        elif what == "call":
+            path, name, *args = details
+            outcome = objects[path].call(name, tuple(args), {}, token)
+            seen.append((f"step {token}, {details}", outcome))
+            seen.append((f"state after step {token}, {details}", objects[path].state()))
+            parked += [(path, token)] * (outcome == PARKED)
+    seen += [(f"parked step {n}", objects[path].answers.get(n, PARKED)) for path, n in parked]
+    return seen + [(f"end of {path}", each.state()) for path, each in objects.items()]
+
+
+def difference(wanted: list[tuple[str, str]], seen: list[str], number: int) -> str:
+    """The first one; only replica 0 tells its state after each step."""
+    wanted = [each for each in wanted if number == 0 or not each[0].startswith("state")]
+    for (what, right), told in zip(wanted, seen, strict=False):
+        if not is_expected(told, right):
+            at = max(0, len(os.path.commonprefix([told, right])) - 200)  # noqa: RUF071
+            return f"replica {number}, {what}:\n{told[at:][:3000]}\nplain:\n{right[at:][:500]}"
+    assert len(wanted) == len(seen)
+    return ""
+
+
+@contextmanager
+def started(pythons: Sequence[str | Path], directory: Path) -> Iterator[Workers]:
+    """A process for each replica, each with its own hash seed. They end when their input does."""
+    paths = os.pathsep.join([str(ROOT / "src"), str(ROOT / "tests")])
+    with ExitStack() as stack:
+        yield [
+            stack.enter_context(
+                subprocess.Popen(
+                    [python, "-m", "support.story_replica", str(n), directory / str(n)],
+                    env=os.environ
+                    | {"PYTHONPATH": paths, "PYTHONHASHSEED": str(n + 1), "QUORATE_PURE": "1"},
+                    stdin=subprocess.PIPE,
+                    stdout=subprocess.PIPE,
+                    text=True,
+                )
+            )
+            for n, python in enumerate(pythons)
+        ]
+
+
+def fault_in(told: Story, workers: Workers, directory: Path) -> str:
+    for worker in workers:
+        print(json.dumps(told), file=worker.stdin, flush=True)
+    wanted = expected(told, directory)
+    reports = [json.loads(worker.stdout.readline()) for worker in workers]
+    for number, (seen, notes) in enumerate(reports):
+        if found := difference(wanted, seen, number):
+            return found
+        for own, first in zip_longest(notes, reports[0][1]):
+            if own != first:
+                return f"replica {number} has {own}\nreplica 0 has {first}"
+    return ""
+
+
+def check(seeds: range, pythons: Sequence[str | Path], directory: Path) -> None:
+    with started(pythons, directory) as workers:
+        for told in map(story, seeds):
+            found = fault_in(told, workers, directory)
+            assert not found, "\n".join([f"seed {told.seed}, {found}", *told.texts])
+
+
+def test_replicas_do_what_a_plain_instance_does(tmp_path: Path) -> None:
+    """Results, exceptions and states are those of an instance that is copied before each call.
+
+    The replicas also agree on the bytes of every answer and on their audits, whatever their hash
+    seeds, snapshots and restarts.
+    """
+    check(range(60), [sys.executable] * 3, tmp_path)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("other", range(3))
+def test_replicas_on_two_pythons_do_what_a_plain_instance_does(other: int, tmp_path: Path) -> None:
+    """The same holds for 1,000 more classes, when one of the replicas has the newest Python."""
+    if not newest_python.FINISHED.exists():
+        pytest.skip("quorate is not installed on the newest Python: make newest-python")
+    pythons: list[str | Path] = [sys.executable] * 3
+    pythons[other] = newest_python.INSTALLATION / "bin" / "python"
+    check(range(1000 + other, 2000, 3), pythons, tmp_path)
+
+
+def _forget_undo(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Meter, "undo", lambda _: None)
+
+
+def _trust_every_change(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Tracker, "growth", lambda *_: 0)
+
+
+def _split_shared_values(patch: pytest.MonkeyPatch) -> None:
+    def split(layout: Layout, base: bytes, whole: Any = Layout.load) -> Any:
+        it = whole(layout, base)[0]
+        it.spare = whole(layout, base)[0].spare
+        return it, layout.save(it, 1 << 20)[1]
+
+    patch.setattr(Layout, "load", split)
+
+
+@pytest.mark.parametrize("plant", [_forget_undo, _trust_every_change, _split_shared_values])
+def test_a_planted_fault_is_found(
+    plant: Callable[[pytest.MonkeyPatch], None],
+    monkeypatch: pytest.MonkeyPatch,
+    tmp_path: Path,
+) -> None:
+    """The comparison notices a lost undo, an unchecked type, and a shared value that is split."""
+    plant(monkeypatch)
+    assert any(
+        difference(expected(told, tmp_path), replicated(told, 0, tmp_path)[0], 0)
+        for told in map(story, range(60))
+    )
