@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import inspect
 import json
-import re
 import signal
 import threading
 from collections.abc import Iterator
@@ -21,7 +20,6 @@ from quorate.objects.shipped import Semaphore
 from support import plain_counter, shop
 from support.harness import PATIENCE, Cluster, Node, SteadyCluster, run_quorate, wait_until
 from support.plain_counter import Counter, Tables, TenCounter
-from support.ports import HOST
 from support.shop import Awkward, SharedStock, SoldOut, Stock, StockV2
 
 pytestmark = pytest.mark.process
@@ -309,8 +307,11 @@ def test_or_5_or_7_rf_8_the_log_is_compacted_and_every_node_replaced(tmp_path: P
 
 
 @pytest.mark.short
-def test_a_rolling_upgrade_switches_at_the_end_and_cannot_be_undone(tmp_path: Path) -> None:
-    """Old clients go on calling, and a parked call is served by the new version."""
+def test_a_rolling_upgrade_switches_at_the_end(tmp_path: Path) -> None:
+    """Old clients go on calling, and a parked call is served by the new version.
+
+    One node that goes back to the old version goes on running the new one.
+    """
     with SteadyCluster(tmp_path, 3, V1) as cluster, ThreadPoolExecutor(1) as pool:
         cluster.start(60)
         with (
@@ -328,46 +329,22 @@ def test_a_rolling_upgrade_switches_at_the_end_and_cannot_be_undone(tmp_path: Pa
                 node.options = V2
                 cluster.start(60)
             assert (gift.result(60), stock.total_before()) == (0, 7)
-        wait_until(lambda: status(node)["snapshots_saved"], PATIENCE, "the switch is in a snapshot")
-        assert status(node)["objects"][0]["version"] == 2
-        node.terminate(60)
-        for old in (node, cluster.newcomer(4)):  # from its snapshot, and from the log
-            old.options = V1
-            old.start()
-            assert old.wait(60) == 2
-            assert "cannot be downgraded" in old.log
-            assert "Traceback" not in old.log
-
-
-def test_a_command_that_never_returns_is_named_and_skipped(tmp_path: Path) -> None:
-    """Its caller is told; a backup taken afterwards restores without the setting."""
-    options = ["--objects", f"{shop.__file__}:Awkward"]
-    backup = str(tmp_path / "backup")
-    with Cluster(tmp_path, 1, options) as cluster, ThreadPoolExecutor(1) as pool:
-        cluster.start(60)
-        node = cluster.nodes[1]
-        with quorate.connect_sync(node.server, session_timeout_ms=60_000) as client:
-            awkward = client.object("/o", Awkward)
-            awkward.grow(5)
-            with pytest.raises(ZeroDivisionError):
-                awkward.divide(0)
-            spinning = pool.submit(awkward.spin)
-            pattern = r"Awkward.spin on /o .*shop.py:\d+.* (--skip-calls \w+)"
-            advice = wait_until(
-                lambda: re.search(pattern, node.log), PATIENCE, "the call is named"
-            )[1]
-            assert "self.number /= by" in node.log
-            node.kill()
-            node.options = [*options, *advice.split()]
+            node.terminate(60)
+            node.options = V1
             cluster.start(60)
-            with pytest.raises(quorate.CallFailed, match="skipped"):
-                spinning.result(60)
-        saved = run_quorate("snapshot", "save", backup, "--admin", f"{HOST}:{node.admin_port}")
-        assert saved.returncode == 0, saved.stderr
-    with Cluster(tmp_path / "restored", 1, options) as cluster:
-        place = ("--data", str(cluster.nodes[1].data), "--id", "1", "--cluster", cluster.members)
-        restored = run_quorate("snapshot", "restore", backup, *place)
-        assert restored.returncode == 0, restored.stderr
-        cluster.start(60)
-        with quorate.connect_sync(cluster.servers) as client:
-            assert client.object("/o", Awkward).grow(1) == 6
+        with quorate.connect_sync(node.server) as client:
+            assert client.object("/stock", StockV2).total_before() == 7
+
+
+def test_a_bug_is_logged_and_an_endless_loop_fails(cluster: Cluster) -> None:
+    """Neither changes the object or stops a node."""
+    node = cluster.leader()
+    with quorate.connect_sync(node.server, session_timeout_ms=30_000) as client:
+        awkward = client.object("/bugs", Awkward)
+        number = awkward.draw()[0]
+        with pytest.raises(ZeroDivisionError):
+            awkward.divide(0)
+        with pytest.raises(quorate.CallFailed, match="steps"):
+            awkward.spin()
+        assert (awkward.meddle(), awkward.tag(set())) == (number, set())
+    node.wait_logged("self.number /= by")
