@@ -323,7 +323,7 @@ def test_a_rolling_upgrade_switches_at_the_end(tmp_path: Path) -> None:
             stock.put("apple", 7)
             gift = pool.submit(stock.take, "gift")
             for node in cluster.nodes.values():
-                with pytest.raises(quorate.CallFailed, match="version 1"):
+                with pytest.raises(quorate.CallFailed, match="only these methods"):
                     stock.total_before()
                 node.terminate(60)
                 node.options = V2

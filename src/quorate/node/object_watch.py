@@ -10,7 +10,6 @@ from typing import Final
 
 from quorate.node import events
 from quorate.objects.host import Host, Running, call_id
-from quorate.objects.running import within
 from quorate.objects.wire import method_of
 
 CHECK_SECONDS: Final = 0.25
@@ -18,6 +17,7 @@ LATE_SECONDS: Final = 1
 WAITING_SECONDS: Final = 3
 
 _SHIPPED: Final = ("quorate.objects.shipped.", "quorate.objects.blocking")
+_OUTERMOST: Final = "quorate.node.process"
 _NOT_USERS: Final = sys.stdlib_module_names | {"quorate"}
 
 
@@ -33,8 +33,7 @@ def way_out(running: Running) -> str:
 
 def users_frame(frame: FrameType | None) -> FrameType | None:
     """The innermost frame of the running call that is neither quorate's nor Python's."""
-    while frame is not None and frame.f_code is not within.__code__:
-        module = str(frame.f_globals.get("__name__"))
+    while frame is not None and (module := str(frame.f_globals.get("__name__"))) != _OUTERMOST:
         if module.startswith(_SHIPPED) or module.partition(".")[0] not in _NOT_USERS:
             return frame
         frame = frame.f_back

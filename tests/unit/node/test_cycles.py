@@ -11,7 +11,7 @@ import pytest
 
 from quorate.node import memory
 from quorate.node.classes import cycles
-from quorate.node.classes.cycles import Cycles, Size, has_doubled
+from quorate.node.classes.cycles import Cycles, Size, with_new_znodes
 
 
 class Ring:
@@ -47,7 +47,7 @@ def test_a_cycle_that_lives_through_a_long_call_is_freed_after_it() -> None:
     asyncio.run(main())
 
 
-def test_a_frozen_cycle_is_freed_when_the_process_has_doubled(
+def test_a_frozen_cycle_is_freed_when_the_process_has_grown(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """And not before."""
@@ -62,7 +62,7 @@ def test_a_frozen_cycle_is_freed_when_the_process_has_doubled(
         del state
         with watch.installed():
             assert seen() is not None
-        size_bytes = 201
+        size_bytes = 151
         with watch.installed():
             assert seen() is None
 
@@ -70,7 +70,8 @@ def test_a_frozen_cycle_is_freed_when_the_process_has_doubled(
 
 
 def test_growth_of_the_tree_is_no_reason_to_walk_it() -> None:
-    """The same growth without new znodes is one."""
-    before = Size(200_000, 40 << 20, 10)
-    assert not has_doubled(before, Size(6_000_000, 600 << 20, 1_000_000))
-    assert has_doubled(before, Size(6_000_000, 40 << 20, 10))
+    """The same growth is one if znodes only replace others."""
+    small, large = Size(200_000, 40 << 20, 10), Size(6_000_000, 600 << 20, 1_000_000)
+    assert with_new_znodes(small, small, large) == large
+    once_large = small._replace(znodes=large.znodes)
+    assert with_new_znodes(once_large, small, large) == once_large

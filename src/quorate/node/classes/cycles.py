@@ -2,7 +2,7 @@
 
 Nothing is frozen while a call runs, and what is not frozen is collected after it. A cyclic state
 is frozen like any other, and may be dropped much later. For those, everything is collected once the
-process has doubled for another reason than the growth of its tree; that pause is as long as the
+process has grown by half for another reason than the growth of its tree; that pause is as long as the
 tree is large.
 """
 
@@ -19,6 +19,7 @@ from quorate.node import memory
 from quorate.node.admin.process_usage import resident_bytes
 
 CHECK_SECONDS: Final = 1
+GROWTH_MAX: Final = 1.5
 
 
 class Size(NamedTuple):
@@ -33,12 +34,12 @@ ZNODE: Final = Size(blocks=12, resident_bytes=1_500, znodes=1)
 """More than a znode with its log entry takes."""
 
 
-def has_doubled(before: Size, now: Size) -> bool:
-    """Whether the process is twice as large as its earlier size and its new znodes explain."""
-    added = max(0, now.znodes - before.znodes)
-    blocks = before.blocks + added * ZNODE.blocks
-    size_bytes = before.resident_bytes + added * ZNODE.resident_bytes
-    return now.blocks > 2 * blocks or now.resident_bytes > 2 * size_bytes
+def with_new_znodes(base: Size, last: Size, now: Size) -> Size:
+    """``base`` plus as much of the growth since the last check as a larger tree explains."""
+    added = max(0, now.znodes - base.znodes)
+    grown = zip(base, last, now, ZNODE, strict=True)
+    blocks, size_bytes, _ = (b + min(max(0, n - old), added * each) for b, old, n, each in grown)
+    return Size(blocks, size_bytes, base.znodes + added)
 
 
 class Cycles:
@@ -53,7 +54,7 @@ class Cycles:
         self._is_calling, self._count_znodes = is_calling, count_znodes
         self._loop = asyncio.get_running_loop()
         self._is_due = False
-        self._before = self._size()
+        self._base = self._last = self._size()
         self._timer: asyncio.TimerHandle | None = None
 
     @contextmanager
@@ -82,7 +83,11 @@ class Cycles:
 
     def _check(self) -> None:
         self._timer = self._loop.call_later(CHECK_SECONDS, self._check)
-        if has_doubled(self._before, self._size()):
+        now = self._size()
+        base = self._base = with_new_znodes(self._base, self._last, now)
+        self._last = now
+        is_larger = now.resident_bytes > GROWTH_MAX * base.resident_bytes
+        if is_larger or now.blocks > GROWTH_MAX * base.blocks:
             gc.unfreeze()
             self._collect()
-            self._before = self._size()
+            self._base = self._last = self._size()

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import faulthandler
 import signal
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from time import thread_time
@@ -30,6 +29,8 @@ QUERY_SECONDS: Final = 0.25
 STUCK_SECONDS: Final = 3
 NAMED_PER_TICK: Final = 100
 """Commands that get a frame with their name; on a busy node the others save its cost."""
+
+_STDERR: Final = 2
 
 
 class CallSignals:
@@ -54,7 +55,7 @@ class CallSignals:
         signal.set_wakeup_fd(signal.set_wakeup_fd(-1), warn_on_full_buffer=False)
         self._dumps_stack = signal.getitimer(signal.ITIMER_PROF) == (0, 0)  # else: --profile
         if self._dumps_stack:
-            faulthandler.register(signal.SIGPROF, sys.stderr, all_threads=False)
+            faulthandler.register(signal.SIGPROF, _STDERR, all_threads=False)
             self._host.label = self._label
         signal.signal(signal.SIGVTALRM, self._tick)
         signal.setitimer(signal.ITIMER_VIRTUAL, TICK_SECONDS, TICK_SECONDS)
