@@ -26,7 +26,7 @@ COMMANDS = {
     "against": "2 min     this checkout against another: is a change faster?",
     "installed": "2 min     an installed node against this checkout",
     "objects": "1 min     replicated objects beside setData, PySyncObj and a Redis script",
-    "object-costs": "2 min     CPU of a command in a node; pauses while 100,000 objects are upgraded",
+    "object-costs": "2 min     CPU of a command in a node; pauses of an upgrade of 100,000 objects",
     "read-modes": "2 min     what linearizable reads cost",
     "recording": "80 s      what --record costs, and whether its replay has the node's digest",
     "client-cpu": "1 min     CPU of a read in the client's process, ours and kazoo's",

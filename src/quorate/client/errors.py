@@ -15,6 +15,7 @@ The branches are those of ``quorate.errors``; catch the branch, or the single er
     │   │   ├── EphemeralParent        ephemeral znodes have no children
     │   │   ├── QuotaExceeded          a quota would be exceeded
     │   │   ├── CallFailed             a call does not fit its replicated class, or exceeds a limit
+    │   │   ├── UnfitData              also a UsageError: the znode cannot take the data of a set
     │   │   └── Unsupported            this service does not support the request
     │   ├── AuthFailed                 the service did not accept your credentials
     │   ├── Unreachable                no node answered in time; no write was sent
@@ -82,6 +83,7 @@ __all__ = [
     "TimedOutBefore",
     "TimedOutMeanwhile",
     "TimedOutUnreachable",
+    "UnfitData",
     "Unreachable",
     "Unsupported",
     "UsageError",
@@ -90,6 +92,10 @@ __all__ = [
 
 class InvalidAcl(UsageError):
     """An access control list that the service cannot use; nothing happened."""
+
+
+class UnfitData(Refused, UsageError):
+    """A ``set`` whose data the znode cannot take, such as a wrong state for an object."""
 
 
 class NoNode(Refused):
@@ -242,6 +248,9 @@ def error_of(code: int, name: str, path: str, part: int | None = None) -> Quorat
         if refusal is NoNode and name == "create":
             reason = "its parent does not exist"
         return refusal(f"{where}: {reason}", path, part)
+    if code == ErrorCode.BAD_ARGUMENTS and name == "set" and part is None:
+        reason = "the service rejected the arguments as invalid; for an object, its log says why"
+        return UnfitData(f"{where}: {reason}", path)
     if code in _MISTAKES:
         mistake, reason = _MISTAKES[code]
         return mistake(f"{where}: {reason}")

@@ -69,7 +69,11 @@ class Carrier:
         except Unfit:
             if not data:
                 raise
-            return data  # the annotation decides what it becomes
+        # The annotation decides what it becomes: a subclass that only the sender has, its base.
+        if self.shape.has_fields and unknown_field(codec.decode(data), self.shape):
+            with suppress(*codec.UNFIT):
+                return self.plain(self.decode(data), size_max) or data
+        return data
 
     def pack_exact(self, value: Any, size_max: int) -> bytes:
         """A value in exact form. Raises Unfit."""

@@ -5,7 +5,7 @@ It needs annotations but no source code. ``carrier.py`` describes the two forms 
     arguments   a msgpack map or array of plain forms; or EXACT and a map of each one's bytes
     result      either form; exact only if the arguments begin with EXACT or with msgpack's widest
                 map header, or if there is no plain one. Earlier releases read that header, but do
-                not write it.
+                not write it. Their unknown fields are dropped, as they expect; others' are refused.
 """
 
 from __future__ import annotations
@@ -127,7 +127,7 @@ class Method:
             if " - at " not in reason and not isinstance(error, Unfit):
                 reason = reason.replace(" field ", " argument ")
             raise UsageError(f"{self.usage}: {reason.removeprefix('Object ')}") from None
-        if self._wants_exact and body[:1] != EXACT:
+        if (self._wants_exact or self._with_fields) and body[:1] != EXACT:
             body = _MAP_32 + len(given).to_bytes(4) + body[1 if len(given) < 16 else 3 :]
         return self._prefix + body
 
@@ -202,7 +202,7 @@ class Method:
             codec.check_depth(body)
         is_array = b"\x90" <= body < b"\xa0" or body[:1] == b"\xdc"
         arguments = asdict((self._by_position if is_array else self._by_name)(body))
-        if self._with_fields:
+        if self._with_fields and (is_array or body[:1] == _MAP_32):
             given = codec.decode(body)
             if type(given) is list:
                 given = dict(zip(arguments, given, strict=False))

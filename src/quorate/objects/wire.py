@@ -27,7 +27,8 @@ LATER: Final = INACTIVE + b"~"  # text: why nothing happened; send the call agai
 UNSURE: Final = b"u"  # text: the command was applied, but this node cannot vouch for its answer
 
 OUT_OF_STEPS: Final = (
-    FAILED + b"it needs more steps or memory than one call may have; do less in it. Nothing changed"
+    FAILED + b"it needs more steps or memory than a call may have, or recurses too deeply; "
+    b"nothing changed"
 )
 
 WITHDRAW: Final = b".withdraw"

@@ -274,12 +274,13 @@ class State:
 
     def _replace_object(self, path: bytes, znode: ObjectZnode, data: bytes, date_ms: int) -> bytes:
         active: ActiveClass = znode.instance.active
-        call = pack_call(b"", self.time_ms, date_ms, self.zxid)
+        call = pack_call(b"set ", self.time_ms, date_ms, self.zxid)
         try:
             new = active.instance_type().of_data(active, path, data, call)
         except (MemoryError, ClassMissing):
             raise
-        except Exception:  # the class cannot decode it
+        except Exception as error:  # the class cannot decode it
+            self.host.report("call_failed", znode.instance, path, call, error=str(error)[:500])
             raise Refused(ErrorCode.BAD_ARGUMENTS) from None
         base: bytes = new.history.base
         self.host.replay_bytes += len(base)

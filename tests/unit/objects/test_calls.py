@@ -213,6 +213,20 @@ def test_a_parked_call_ends_with_its_session_or_when_withdrawn() -> None:
     assert (replicas.get().stat.num_children, replicas.call("total")) == (0, 4)
 
 
+def test_withdrawing_a_call_that_the_nodes_have_withdrawn_removes_it() -> None:
+    """Its client sends it again, and must leave no child behind."""
+    replicas = Replicas(Stock)
+    replicas.call("put", "apple", 0)
+    stranger, parked = replicas.session, replicas.call("take", "apple")
+    replicas.session = owner = replicas.open(("digest", "ann:x"))
+    replicas.send(requests.set_acl(b"/o", "/o", quorate.CREATOR_ACL, None))
+    replicas.call("put", "apple")
+    replicas.session = stranger
+    answer = replicas.send(calls.command(b"/o", "/o", b"", wire.WITHDRAW, parked.token))
+    replicas.session = owner
+    assert (answer, replicas.get().stat.num_children) == (wire.WITHDRAWN, 0)
+
+
 def test_or_2_a_call_that_is_sent_again_happens_once() -> None:
     """Results and parked calls alike."""
     replicas = Replicas(Stock)
@@ -277,8 +291,10 @@ def test_set_data_replaces_the_state_and_a_failed_multi_does_not() -> None:
     remove = [requests.delete(p.encode(), p, None) for p in (parked[0].path, parked[1].path, "/o")]
     with pytest.raises(quorate.NoNode):
         replicas.send(requests.Multi([set_stock(apple=9), *remove, create("/no/parent")]))
-    with pytest.raises(quorate.UsageError):
+    with pytest.raises(quorate.UsageError) as caught:
         replicas.send(set_stock(apple="many"))
+    assert isinstance(caught.value, quorate.Refused)
+    assert "Stock.left" in replicas.tree.host.reports[-1][1]["error"]
     replicas.send(set_stock(apple=1))
     assert [replicas.outcome(each, "take") for each in parked] == [0, parked[1]]
     replicas.send(requests.Multi(remove))

@@ -6,6 +6,7 @@ import importlib
 import sys
 import tracemalloc
 from collections.abc import Callable, Iterator
+from dataclasses import make_dataclass
 from decimal import Decimal
 from itertools import count
 from pathlib import Path
@@ -273,9 +274,21 @@ def test_a_result_of_a_class_that_the_caller_lacks_is_not_an_error(make: Make) -
 def test_an_unknown_field_is_refused_at_any_depth(make: Make, hint: str, given: Any) -> None:
     """Given by name or by position."""
     method = make(hint).method
-    for body in ({"value": given}, [given]):
+    for body in (b"\xdf\0\0\0\1" + codec.encode({"value": given})[1:], codec.encode([given])):
         with pytest.raises(Unfit, match=r"\.odd is not a field"):
-            method.take(codec.encode(body))
+            method.take(body)
+
+
+def test_a_subclass_that_only_the_caller_has_arrives_as_the_annotated_class(make: Make) -> None:
+    """From this client, and from that of 7f81bcd, which sends all its fields."""
+    node = make("Cat")
+    cat = node.value("Cat('a')")
+    tabby = make_dataclass("Tabby", [("stripes", int, 3)], bases=(type(cat),))("a")
+    for body in (
+        node.method.encode([tabby], {}).partition(b" ")[2],
+        codec.encode({"value": tabby}),
+    ):
+        assert node.method.take(body) == {"value": cat}
 
 
 @pytest.mark.parametrize(
