@@ -3,6 +3,7 @@
     to the leader   ~4 | zxid of the mark | a hash for each of its objects
     to the leader   ~5 | paths that the sender doubts, separated by zero bytes
     to all          ~6 | for each frozen object: zxid of the freeze | hashes of path, object, state
+    to the leader   ~7 | paths of calls that no seal has confirmed for long, likewise separated
 
 Numbers have 64 bits. This is soft state: a lost report delays a step, and the log decides.
 
@@ -22,6 +23,8 @@ from quorate.errors import ClassMissing, RemoteProtocolError
 from quorate.objects.host import Marked
 from quorate.tree import audits
 from quorate.tree.audits import FREEZE, HASH_BYTES, MARK, NO_HASH, SEAL, SETTLE, Audit
+from quorate.tree.objects import ABSENT_PATHS_MAX
+from quorate.tree.paths import is_valid_path
 from quorate.tree.state import State
 from quorate.tree.znode import data_size_of, hash_record
 
@@ -40,6 +43,7 @@ PATHS_MAX: Final = 200
 HASHES: Final = (~4).to_bytes(8, signed=True)
 DOUBTS: Final = (~5).to_bytes(8, signed=True)
 VOTES: Final = (~6).to_bytes(8, signed=True)
+OVERDUE: Final = (~7).to_bytes(8, signed=True)
 _VOTE: Final = Struct(">qQ8s8s")
 
 
@@ -91,13 +95,15 @@ class Auditor:
         self._node_id = node_id
         self._state = state
         self._epoch = 0
-        self._mark_due_ms = self._tell_due_ms = self._freeze_due_ms = 0
+        self._mark_due_ms = self._tell_due_ms = self._freeze_due_ms = self._remind_due_ms = 0
+        self._unsealed: dict[bytes, int] = {}  # the oldest, as they were ``LATE_MS`` ago
         self._proposed_ms: int | None = None  # of the mark that is not sealed yet
         self._marked_zxid = self._reported_zxid = self._sealed_zxid = 0
         self._not_before_ms: dict[bytes, int] = {}
         self._hashes: dict[int, tuple[int, bytes]] = {}
         self._doubted: dict[bytes, None] = {}
         self._own_votes: dict[tuple[int, int], Vote] = {}
+        self._voted_on = state.objects  # a restore replaces it
         self._votes: dict[int, dict[tuple[int, int], Vote]] = {}
         self._settled_ms: dict[tuple[int, int], int] = {}
 
@@ -120,7 +126,17 @@ class Auditor:
                 votes = [_VOTE.pack(*key, *vote) for key, vote in self._own_votes.items()]
                 notice = VOTES + b"".join(votes)
                 notices += [(node, notice) for node in others]
+        if is_led and now_ms >= self._remind_due_ms:
+            self._remind_due_ms = now_ms + LATE_MS
+            if paths := self._overdue():
+                notices.append((leader, OVERDUE + b"\0".join(paths)))
         return notices
+
+    def _overdue(self) -> list[bytes]:
+        """The leader lists only the calls that it has run itself, and a rest may differ by node."""
+        before = self._unsealed
+        self._unsealed = dict(islice(self._state.host.unsealed.items(), PATHS_MAX))
+        return [path for path, zxid in self._unsealed.items() if before.get(path) == zxid]
 
     def has_report(self) -> bool:
         """Whether the leader waits for ``take_notices``."""
@@ -149,6 +165,11 @@ class Auditor:
         elif kind == DOUBTS:
             if len(self._doubted) < 10 * PATHS_MAX:
                 self._doubted.update(dict.fromkeys(body.split(b"\0")[:PATHS_MAX]))
+        elif kind == OVERDUE:
+            state, unsealed = self._state, self._state.host.unsealed
+            if len(unsealed) < len(state.objects) + ABSENT_PATHS_MAX:
+                for path in filter(is_valid_path, body.split(b"\0")[:PATHS_MAX]):
+                    unsealed.setdefault(path, state.zxid)
         elif len(body) % _VOTE.size:
             raise RemoteProtocolError(f"a notice of {len(notice)} bytes is not a list of votes")
         else:
@@ -247,7 +268,8 @@ class Auditor:
     def _settles(self, voters: list[int], now_ms: int) -> list[Audit]:
         """Vote on the newest frozen objects; propose this node's copy where it wins."""
         state, runs = self._state, []
-        known, self._own_votes = self._own_votes, {}
+        known = self._own_votes if self._voted_on is state.objects else {}
+        self._own_votes, self._voted_on = {}, state.objects
         self._settled_ms = {key: ms for key, ms in self._settled_ms.items() if ms > now_ms}
         size = 0
         for path in islice(reversed(state.frozen), PATHS_MAX):

@@ -9,14 +9,14 @@ from typing import Final
 
 from quorate.replication.log_state import LEVEL_WITH_OBJECTS
 from quorate.replication.replica import Replica
-from quorate.service.auditor import DOUBTS, HASHES, VOTES, Auditor
+from quorate.service.auditor import DOUBTS, HASHES, OVERDUE, VOTES, Auditor
 from quorate.service.batch import Run, Wake
 from quorate.service.class_switches import OFFERS, ClassSwitches
 from quorate.service.settings import ServiceSettings
 from quorate.tree.object_calls import FROZEN_PATIENCE_MS
 from quorate.tree.state import State
 
-NOTICES: Final = (OFFERS, HASHES, DOUBTS, VOTES)
+NOTICES: Final = (OFFERS, HASHES, DOUBTS, VOTES, OVERDUE)
 """How the notices for ``receive`` begin."""
 
 RETRY_MS: Final = 1_000

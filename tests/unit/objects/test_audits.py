@@ -136,6 +136,32 @@ def test_a_replay_that_differs_is_outvoted_even_by_one_node(
     assert (totals(members), members.repaired()) == ([2] * 3, restarted)
 
 
+def test_a_follower_has_a_call_audited_that_the_leader_has_put_off() -> None:
+    """The method rests on the leader alone, which therefore knows of no change."""
+    members = Members(Moody)
+    members.call("add", [1, 1, 1])
+    members.wait()
+    members.tree.state.rests.charge(b"Moody.add", 1_000_000, members.time_ms)
+    assert isinstance(members.call("add", [1, 1, 1]), Later)
+    members.wait(3_000)
+    assert (totals(members), members.repaired()) == ([2] * 3, [1])
+    assert not any(tree.host.unsealed for tree in members.trees)
+
+
+def test_a_vote_does_not_outlive_the_copy_that_a_snapshot_replaces() -> None:
+    """Node 1 has voted for the right copy when it gets the wrong one of node 3."""
+    members = Members(Moody)
+    members.silent = {2}
+    members.call("add", [1, 1, 7])
+    members.wait(2_000)
+    members.tree.restore(list(members.trees[2].snapshot()))
+    members.tree.bind_classes()
+    members.tree.host.doubts[b"/o"] = 1
+    members.silent = set()
+    members.wait()
+    assert totals(members) == [1] * 3
+
+
 def test_a_single_node_notices_that_its_replay_differs(monkeypatch: pytest.MonkeyPatch) -> None:
     """The doubt is part of its snapshots."""
     members = Members(Moody, size=1)
