@@ -31,6 +31,7 @@ from quorate.errors import (
     CorruptData,
     DiskFailed,
     DiskFull,
+    ReleaseTooOld,
     RemoteProtocolError,
     StorageError,
     UnknownFormat,
@@ -149,7 +150,7 @@ class Host:
         on_members: called with a new configuration, before that turn's messages are sent.
         on_moment: called as ``on_moment(moment, node)``; see ``ambush.py``.
         on_down: called when the process crashes, is killed or stops itself.
-        on_class_missing: called with the reason when it has stopped for lack of a class.
+        on_class_missing: called with the error when it has stopped for lack of other code.
         on_read: called with the core and each peer message, before the core reads it.
         on_up: called when a delayed start completes.
         backfill: fetches the entries missing from a damaged log during start-up.
@@ -208,7 +209,7 @@ class Host:
         self.on_members: Callable[[Host, Configuration], None] = lambda _host, _members: None
         self.on_open: Callable[[Host], None] = lambda _: None
         self.on_down: Callable[[Host], None] = lambda _: None
-        self.on_class_missing: Callable[[Host, str], None] | None = None
+        self.on_class_missing: Callable[[Host, Exception], None] | None = None
         self.on_read: Callable[[Any, int, int, bytes], None] | None = None
         self.on_up: Callable[[Host], None] = lambda _: None
         self.backfill = VirtualBackfill(node_id, world)
@@ -290,6 +291,9 @@ class Host:
             self._lack_class(error)
             return False
         except StorageError as error:
+            if isinstance(error, ReleaseTooOld) and self.on_class_missing is not None:
+                self._lack_class(error)
+                return False
             self.core = self._store = None
             self._cancel_start()
             if self.disk.is_dead:
@@ -424,13 +428,13 @@ class Host:
         self.disk.restart()
         self._down()
 
-    def _lack_class(self, error: ClassMissing) -> None:
+    def _lack_class(self, error: ClassMissing | ReleaseTooOld) -> None:
         """Stop because the cluster's data needs other code, if the workload expects that."""
         if self.on_class_missing is None:
             raise error
         self.disk.restart()
         self._down()
-        self.on_class_missing(self, str(error))
+        self.on_class_missing(self, error)
 
     def retire(self, reason: str) -> None:
         """Stop permanently: this node or its peers refuse its data directory."""
@@ -663,7 +667,7 @@ class Host:
                 self.on_turn(self, turn)
                 if not again:
                     break
-        except ClassMissing as error:
+        except (ClassMissing, ReleaseTooOld) as error:
             self._lack_class(error)
         finally:
             self._driving = False

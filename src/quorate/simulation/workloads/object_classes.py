@@ -1,18 +1,28 @@
-"""The replicated class of the ``objects`` workload, in two versions.
+"""The replicated class of the ``objects`` workload, in three texts.
 
 It does on purpose what is hardest to replicate: it raises after a change, and depends on the time,
-on random numbers, on the order of a dict and on a shared reference.
+on random numbers, on the order of a dict and on a shared reference. ``spin``, ``stare`` and
+``shaky`` break the rules for such classes.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import Final, Self
 
-from quorate.objects import NotYet, Refused, command, monotonic_ms, query, random, upgrades
+from quorate.objects import NotYet, Refused, command, monotonic_ms, query, random, upgrades, version
+
+EFFECTS: Final[dict[int, int | str]] = {}
+"""By its tag, what the node that runs now makes of a ``shaky`` command."""
 
 
 class SoldOut(Refused):
     """The item was never in stock."""
+
+
+def _run_away() -> None:
+    while True:
+        bytes(100_000)  # many steps in little real time
 
 
 @dataclass
@@ -26,7 +36,9 @@ class StockV1:
     is_sealed: bool = False
     padding: bytes = b""
     tally: list[int] = field(default_factory=lambda: [0])
-    alias: list[int] = field(default_factory=list)  # the same list, until the next base
+    alias: list[int] = field(default_factory=list)  # the same list, after a ``put``
+    origin: int = 0  # tells apart the states that clients have set
+    salt: int = 0  # drawn by the conversion
 
     def _count(self) -> int:
         self.changes += 1
@@ -54,7 +66,10 @@ class StockV1:
     @command
     def grab(self, item: str, count: int) -> int:
         """Fail with a KeyError, or wait, after the first change."""
-        self.changes += 1
+        if count % 2:
+            self.changes += 1
+        else:  # makes the call opaque, so that undoing it needs a rebuild
+            vars(self)["changes"] = self.changes + 1
         self.left[item] -= count
         if self.left[item] < 0:
             raise NotYet
@@ -70,7 +85,7 @@ class StockV1:
 
     @command
     def pad(self, size: int) -> int:
-        """Set the size: only a large object keeps calls beside its base."""
+        """Set the size: at feature level 1 only a large object keeps calls beside its base."""
         self.padding = bytes(size)
         return self._count()
 
@@ -79,6 +94,31 @@ class StockV1:
         """Make the conversion fail, or let it succeed again."""
         self.is_sealed = not self.is_sealed
         return self._count()
+
+    @command
+    def shaky(self, item: str, count: int, tag: int) -> int:
+        """Take items, or put one if ``count`` is 0, unless this node does otherwise."""
+        effect = EFFECTS.get(tag)
+        if effect is None:
+            return self.take(item, count) if count else self.put(item, 1)
+        if isinstance(effect, int):
+            self.stamp += effect
+            return self.put(item, 1)
+        if effect == "spin":
+            _run_away()
+        raise NotYet if effect == "wait" else SoldOut(item)
+
+    @command
+    def spin(self) -> int:
+        """Change the object, and never return."""
+        self.put("x", 1)
+        _run_away()
+        return 0
+
+    @query
+    def stare(self) -> int:
+        """The same as a query."""
+        return self.spin()
 
     @query
     def look(self) -> tuple[int, str]:
@@ -97,9 +137,27 @@ class Stock(StockV1):
         return super().put(item, count + 1)
 
     @classmethod
-    def upgrade(cls, old: StockV1) -> Stock:
+    def upgrade(cls, old: StockV1) -> Self:
         """Convert an object; this changes the old one before it may fail."""
         old.left = {item: count + 2 for item, count in old.left.items()}
         if old.is_sealed:
             raise ValueError("sealed")
-        return cls(old.left, old.changes + 1, old.stamp, old.held_until_ms, padding=old.padding)
+        new = cls(old.left, old.changes + 1, old.stamp + monotonic_ms(), old.held_until_ms)
+        new.padding, new.origin, new.salt = old.padding, old.origin, random().randrange(1_000)
+        return new
+
+
+@version(2)
+@dataclass
+class StockV3(Stock):
+    """A plain edit of ``Stock``: another field, another ``put``, and ``upgrade`` left in place."""
+
+    note: str = ""
+
+    @command
+    def put(self, item: str, count: int) -> int:
+        """Add items."""
+        return super().put(item, count + 1)
+
+
+TEXTS: Final = (StockV1, Stock, StockV3)

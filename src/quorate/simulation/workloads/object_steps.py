@@ -8,7 +8,8 @@ Invariant: the same rng and scenario give the same steps.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Any, Final
 
 from quorate.simulation.draft import MS, SECOND
@@ -17,13 +18,21 @@ from quorate.simulation.units import parse_duration_us, parse_whole
 from quorate.simulation.world import Rng
 
 FAULTS: Final = ("kill", "pause", "deafen")
+INSTALLS: Final = ("downgrade", "upgrade", "edit")
+"""In the order of ``object_classes.TEXTS``."""
+CHOICES: Final = {
+    "EFFECT": ("value", "refusal", "wait", "spin"),
+    "WHEN": ("live", "replay", "always"),
+}
 USAGE: Final = {
     **dict.fromkeys(("put", "take", "grab"), "PATH ITEM COUNT"),
     "hold": "PATH MILLISECONDS",
     "pad": "PATH BYTES",
-    **dict.fromkeys(("seal", "look", "withdraw"), "PATH"),
+    **dict.fromkeys(("seal", "look", "withdraw", "spin", "stare", "split"), "PATH"),
+    **dict.fromkeys(("set", "forbid", "permit"), "PATH"),
+    **dict.fromkeys(("shaky", "first"), "PATH ITEM COUNT NODE EFFECT WHEN"),
     **dict.fromkeys(FAULTS, "TIME"),
-    **dict.fromkeys(("upgrade", "downgrade"), "NODE TIME"),
+    **dict.fromkeys((*INSTALLS, "renew"), "NODE TIME"),
 }
 NUMBER_MAX: Final = 100_000
 
@@ -49,7 +58,9 @@ def parse_step(words: Sequence[str]) -> tuple[str, list[Any]]:
 def _argument(name: str, text: str) -> str | int:
     if name == "PATH" and not _PATH.fullmatch(text):
         raise ValueError("PATH must be directly below the root, such as /stock")
-    if name in ("PATH", "ITEM"):
+    if name in CHOICES and text not in CHOICES[name]:
+        raise ValueError(f"{name} must be one of {', '.join(CHOICES[name])}")
+    if name in ("PATH", "ITEM", *CHOICES):
         return text
     if name == "TIME":
         if (duration_us := parse_duration_us(text)) < 0:
@@ -61,7 +72,7 @@ def _argument(name: str, text: str) -> str | int:
 
 
 def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
-    """Draw calls, faults of clients, and a rolling upgrade that ends before the middle."""
+    """Draw calls, faults of clients, rolling restarts with other code, and faults of the class."""
     steps: list[Step] = []
     duration_us = scenario.duration_us
 
@@ -80,15 +91,45 @@ def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
         fault = f"{rng.pick((*FAULTS, 'deafen'))} {rng.draw(rng.pick((100, 500, 2_000)))}ms"
         add(at_us, _call(rng), fault, f"withdraw {rng.pick(_PATHS)}")
     nodes = range(1, scenario.nodes + scenario.spares + 1)
-    for place, node in enumerate(rng.some(nodes, len(nodes)), len(nodes)):
-        add(place * duration_us // (4 * len(nodes)), f"upgrade {node} {rng.draw(100)}ms")
+
+    def roll(verb: str, quarter: int) -> None:
+        for place, node in enumerate(rng.some(nodes, len(nodes)), quarter * len(nodes)):
+            add(place * duration_us // (4 * len(nodes)), f"{verb} {node} {rng.draw(100)}ms")
+
+    roll(rng.pick(("upgrade", "upgrade", "edit")), 1)
+    if rng.chance(0.3):
+        roll("renew", rng.draw(4))
+    for quarter in (2, 3):
+        if rng.chance(0.4):
+            roll(rng.pick(INSTALLS), quarter)
     if rng.chance(0.3):
         add(rng.between(duration_us // 2, duration_us), f"downgrade {rng.pick(nodes)} 10ms")
     if rng.chance(0.1):
         add(duration_us // 4, "seal /b")
         add(duration_us // 2 + rng.draw(SECOND), "seal /b")
+    for at_us, texts in _mishaps(rng, scenario):
+        add(at_us, *texts)
     add(max(0, duration_us - 100 * MS), "hold /b 200", "hold /b 1")  # only a timer can wake this
     return sorted(steps, key=lambda step: step.at_us)
+
+
+def _mishaps(rng: Rng, scenario: Scenario) -> Iterator[tuple[int, list[str]]]:
+    """Runaways, changes by an operator, and commands that differ on all nodes or on one."""
+    moment = partial(rng.draw, max(1, scenario.duration_us))
+    for verb in ("spin", "stare", "set", "split"):
+        for _ in range(rng.pick((0, 0, 0, 1, 2))):
+            yield moment(), [f"{verb} {rng.pick(_PATHS)}"] * rng.between(1, 2)
+    if rng.chance(0.3):
+        yield (at_us := moment()), ["hold /a 100", "hold /a 1", "forbid /a"]
+        yield at_us + rng.draw(SECOND // 2), ["permit /a"]
+    odd, effects = rng.between(1, scenario.nodes), rng.some(CHOICES["EFFECT"], 3)
+    for number in range(scenario.duration_us * rng.pick((0, 0, 1, 4, 4)) // (2 * SECOND)):
+        what = f"{rng.pick(_PATHS)} {rng.pick('xy')} {rng.pick((0, 0, 1, 9))}"
+        when = rng.pick(CHOICES["WHEN"])
+        yield moment(), [f"shaky {what} {odd} {rng.pick(effects)} {when}"]
+        # A node that alone does not create an object has another parent znode, and stops.
+        if "spin" not in effects and rng.chance(0.3):
+            yield moment(), [f"first /new{number} x 0 {odd} {rng.pick(('value', 'wait'))} {when}"]
 
 
 def _call(rng: Rng) -> str:

@@ -1,16 +1,16 @@
-"""The ``objects`` workload: calls of replicated objects, with a rolling upgrade of their class.
+"""The ``objects`` workload: calls of replicated objects, with edits and faults of their class.
 
 Servers and the client's core are the production code. ``object_steps.py`` defines the steps; none
-blocks its client's next one. A node that stops for lack of code gets the new version and restarts.
+blocks its client's next one.
 
-Invariant: when the faults end, callers withdraw the calls that wait for a change, and an upgrade
-that has begun is completed.
+Invariant: when the faults end, callers withdraw the calls that wait for a change. The operator
+completes an upgrade that has begun, and sets the objects that the nodes cannot repair or convert.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final
 
@@ -18,30 +18,35 @@ from quorate.client.core import calls, requests
 from quorate.client.core.effects import SessionSettings
 from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.participant import Stage as CallStage
+from quorate.client.errors import NoAuth
+from quorate.client.values import OPEN_ACL, AclEntry
 from quorate.consensus.entry import Recovered
 from quorate.errors import DidNotHappen
-from quorate.objects.classes import register
+from quorate.objects import codec
 from quorate.objects.interface import interface_of
-from quorate.objects.wire import INACTIVE, PARKED, WITHDRAWN
-from quorate.replication.state_machine import ApplyContext
-from quorate.service.server import CoordinationServer, ServerSettings
-from quorate.service.settings import ServiceSettings
+from quorate.objects.wire import FAILED, INACTIVE, OUT_OF_STEPS, PARKED, UNSURE, WITHDRAWN
+from quorate.protocol.zookeeper import Permission
+from quorate.service.server import CoordinationServer
 from quorate.simulation.client_process import ClientProcess
 from quorate.simulation.draft import MS
-from quorate.simulation.ensemble import build_server
 from quorate.simulation.host import Host, MakeEngine
-from quorate.simulation.judges.objects import NAME, Call, ObjectJudge
+from quorate.simulation.judges.object_copies import ending_of
+from quorate.simulation.judges.objects import NAME, Call, set_fields
 from quorate.simulation.properties import liveness
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.sockets import CLIENT_PORT, Route, Sockets
-from quorate.simulation.workloads.node_settings import engine_settings, replica_settings
-from quorate.simulation.workloads.object_classes import Stock, StockV1
-from quorate.simulation.workloads.object_steps import FAULTS, draw_steps, parse_step
+from quorate.simulation.workloads.object_classes import TEXTS, Stock
+from quorate.simulation.workloads.object_nodes import RETRY_US, ObjectNodes
+from quorate.simulation.workloads.object_steps import FAULTS, INSTALLS, draw_steps, parse_step
 from quorate.simulation.workloads.workload import Stage
 from quorate.simulation.world import Rng
 from quorate.storage.store import Store
 
-RETRY_US: Final = 200 * MS
+OPERATOR: Final = 255
+"""The number of the operator's client."""
+FORBIDDING_ACL: Final = (AclEntry(Permission.READ | Permission.ADMIN, "world", "anyone"),)
+NEED_LEVEL_2: Final = ("spin", "stare", "shaky", "first", "split")
+"""At feature level 1 these would hang or stop the nodes."""
 OPEN_CALLS_MAX: Final = 50
 
 
@@ -69,12 +74,14 @@ class ObjectsWorkload:
         if self._is_for_outsiders:
             return
         self._sockets = Sockets(stage.world, stage.cluster.hosts)
-        self._judge = ObjectJudge(stage.scenario.nodes)
+        self._counts: Counter[str] = Counter()
+        self._nodes = ObjectNodes(stage, self._counts)
+        self._nodes.on_compared = self._suspect
+        self._copies, self._judge = self._nodes.judge, self._nodes.judge.objects
         self._processes: dict[int, ClientProcess] = {}
         self._open: dict[Call, ClientProcess] = {}
         self._parked: dict[Call, calls.ParkedCall] = {}
-        self._upgraded: set[int] = set()
-        self._counts: Counter[str] = Counter()
+        self._is_mending = False
         self._world.at(stage.scenario.duration_us + 1, self._wind_up)
 
     @property
@@ -96,87 +103,44 @@ class ObjectsWorkload:
         self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
     ) -> CoordinationServer:
         """Build a node's server with the code that is installed on its machine."""
-        settings, judge = self._scenario.settings, self._judge
-        is_new = self._is_for_outsiders or host.node_id in self._upgraded
-        host.on_class_missing = partial(self._on_class_missing, is_new)
-        server = build_server(
-            host,
-            store,
-            recovered,
-            make_engine,
-            configuration=self._cluster.first_configuration(host),
-            settings=ServerSettings(
-                engine=engine_settings(settings, chunk_bytes=2_000, send_bytes_per_second=100_000),
-                replica=replica_settings(settings),
-                service=ServiceSettings(
-                    fresh_reads=bool(settings.fresh_reads),
-                    objects=(register(Stock if is_new else StockV1),),
-                ),
-            ),
-            checkers=self._checkers,
-        )
-        if self._is_for_outsiders:
-            return server
-        if is_new:
-            judge.unprepared.discard(host.node_id)
-        machine: Any = server.replica.machine
-        tree, apply = server.service.tree, machine.apply
-        self._counts["restored"] += bool(tree.host.instances)
-
-        def judged(payload: bytes, context: ApplyContext) -> Any:
-            judge.on_batch(context)
-            result = apply(payload, context)
-            judge.on_applied(host.node_id, tree)
-            return result
-
-        machine.apply, tree.host.observer = judged, partial(judge.on_tried, tree)
-        return server
+        return self._nodes.build(host, store, recovered, make_engine, self._checkers)
 
     def on_turn(self, host: Host, turn: Any) -> None:
         """Send a node's replies."""
-        if turn.configuration is not None:
-            now = turn.configuration.configuration
-            self._judge.unprepared &= set(now.members) - set(now.witnesses)
-        if turn.install is not None:
-            self._counts["restored"] += bool(host.core.service.tree.host.instances)
+        self._nodes.on_turn(host, turn)
         self._sockets.on_turn(turn)
 
     def on_down(self, host: Host) -> None:
         """Drop a dead node's connections."""
+        self._copies.odd.pop(host.node_id, None)
         self._sockets.on_down(host)
 
-    def _install(self, node: int, down_us: int, *, is_new: bool) -> None:
-        """Install one version on a machine, and restart its node if that runs."""
-        (self._upgraded.add if is_new else self._upgraded.discard)(node)
-        if node in self._cluster.hosts and self._cluster.hosts[node].alive:
-            self._cluster.kill(node)
-            self._world.after(down_us, partial(self._cluster.restart, node))
-
-    def _on_class_missing(self, is_new: bool, host: Host, reason: str) -> None:
-        self._checkers.conduct.nodes_stop_only_for_a_fault(host.node_id, reason, not is_new)
-        self._counts["lacked_code"] += 1
-        self._upgraded.add(host.node_id)
-        self._world.after(RETRY_US, partial(self._cluster.restart, host.node_id))
+    def _suspect(self) -> None:
+        """A node answers from a wrong copy until an audit finds it."""
+        if odd := set[bytes]().union(*self._copies.odd.values()):
+            for call in self._open:
+                call.is_suspect |= call.path in odd
 
     # ---- clients -------------------------------------------------------------------------------
 
     def begin(self, step: Step, done: Callable[[], None]) -> None:
         """Start a step; a dead process skips it."""
         verb, arguments = parse_step(step.words)
-        if verb in ("upgrade", "downgrade"):
-            self._install(*arguments, is_new=verb == "upgrade")
+        if verb in (*INSTALLS, "renew"):
+            node, down_us = arguments
+            self._nodes.install(node, down_us, None if verb == "renew" else INSTALLS.index(verb))
         else:
-            if step.client not in self._processes:
-                self._start(
-                    step.client,
-                    Route(f"10.1.0.{step.client}", self._world.rng(f"client {step.client}")),
-                )
-            process = self._processes[step.client]
+            process = self._process(step.client)
             if verb in FAULTS:
                 process.after(0, partial(self._strike, step.client, verb, *arguments))
             else:
                 process.after(0, partial(self._perform, process, verb, *arguments))
         done()
+
+    def _process(self, client: int) -> ClientProcess:
+        if client not in self._processes:
+            self._start(client, Route(f"10.1.0.{client}", self._world.rng(f"client {client}")))
+        return self._processes[client]
 
     def _start(self, client: int, route: Route) -> None:
         settings = SessionSettings(
@@ -206,23 +170,58 @@ class ObjectsWorkload:
             own = [c for c in self._parked if self._open.get(c) is process and not c.is_abandoned]
             for call in [each for each in own if each.path == path.encode()][:1]:
                 self._withdraw(call)
-        elif len(self._open) < OPEN_CALLS_MAX or verb == "put":
-            call = Call(len(self._judge.calls), path.encode(), verb, list(arguments))
-            self._judge.calls.append(call)
-            self._open[call] = process
-            self._send(call)
-
-    def _send(self, call: Call) -> None:
-        process, path = self._open[call], call.path.decode()
-        asked = interface_of(Stock).methods[call.verb].encode(call.arguments, {})
-        if call.verb != "look":
-            request = calls.command(call.path, path, NAME, asked, call.token)
-            process.call(request, partial(self._on_answer, call))
+        elif verb in ("set", "forbid", "permit"):
+            self._write(process, verb, path, lambda _error: None)
+        elif verb in NEED_LEVEL_2 and not self._copies.reference.state.is_audited:
             return
-        least, synced = self._judge.seen_changes(call.path), list[Exception | None]()
+        elif verb in ("shaky", "split") and self._may_split_a_creation(path, arguments):
+            return  # ``first`` is for that
+        elif len(self._open) < OPEN_CALLS_MAX or verb == "put":
+            self._send(process, verb, path, arguments)
+
+    def _may_split_a_creation(self, path: str, arguments: Sequence[Any]) -> bool:
+        """A method that rests on one node is also put off there for other objects."""
+        steps = self._scenario.steps if "spin" in arguments else ()
+        paths = {path, *(step.words[1] for step in steps if step.words[1].startswith("/"))}
+        return any(each.encode() not in self._judge.plain for each in paths)
+
+    def _write(
+        self, process: ClientProcess, verb: str, path: str, then: Callable[[Any], None]
+    ) -> None:
+        if verb == "set":
+            self._counts["sets"] += 1
+            data = codec.encode(set_fields(self._counts["sets"]))
+            process.submit(requests.set_data(path.encode(), path, data, None), then)
+            return
+        acl = OPEN_ACL if verb == "permit" else FORBIDDING_ACL
+        self._judge.unusable.add(path.encode())
+        process.submit(requests.set_acl(path.encode(), path, acl, None), then)
+
+    def _send(self, process: ClientProcess, verb: str, path: str, arguments: Sequence[Any]) -> None:
+        call = Call(len(self._judge.calls), path.encode(), verb, list(arguments))
+        self._judge.calls.append(call)
+        self._open[call] = process
+        if verb in ("shaky", "first"):
+            call.verb, call.arguments[2:] = "shaky", [call.token]
+            self._nodes.spoil(call, *arguments[2:])
+        elif verb == "split":
+            call.verb, call.arguments = "shaky", ["x", 0, call.token]
+            for node in self._cluster.hosts:
+                self._nodes.spoil(call, node, "value", "always")
+        self._suspect()
+        method = interface_of(Stock).methods[call.verb]
+        asked = method.encode(call.arguments, {})
+        if not method.is_query:
+            again = partial(self._send, process, verb, path, arguments)
+            request = calls.command(call.path, path, NAME, asked, call.token)
+            process.call(request, partial(self._on_answer, call, again))
+            return
+        least, synced = self._judge.seen_position(call.path), list[Exception | None]()
 
         def on_look(answer: bytes, error: Exception | None) -> None:
-            if error is None and synced == [None] and answer[:1] != INACTIVE:
+            if _has_failed(answer, error):
+                self._judge.sound_objects_are_served(call, str(error or answer))
+            elif error is None and synced == [None] and answer[:1] != INACTIVE:
                 self._counts["queries"] += 1
                 self._judge.queries_are_current(call, call.read(answer), least)
             del self._open[call]
@@ -230,19 +229,29 @@ class ObjectsWorkload:
         process.submit(requests.sync(call.path, path), synced.append)
         process.call(calls.query(call.path, path, NAME, asked), on_look)
 
-    def _on_answer(self, call: Call, answer: bytes, error: Exception | None) -> None:
+    def _on_answer(
+        self, call: Call, again: Callable[[], None], answer: bytes, error: Exception | None
+    ) -> None:
         process = self._open[call]
-        if error is not None and not isinstance(error, DidNotHappen):
-            self._counts["unknown"] += 1
+        if _has_failed(answer, error):
+            self._counts["failed"] += 1
+            self._judge.sound_objects_are_served(call, str(error or answer))
+            self._finish(call, WITHDRAWN)
+        elif isinstance(error, DidNotHappen):
+            self._finish(call, WITHDRAWN)
+        elif error is not None or answer[:1] == UNSURE:
+            self._counts["unknown" if error else "unsure"] += 1
             call.is_abandoned = True
             process.after(0, partial(self._wait, call, b""))
-        elif error is None and answer[:1] == PARKED:
+        elif answer[:1] == PARKED:
             self._counts["parked"] += 1
             process.after(0, partial(self._wait, call, answer))
-        elif answer == INACTIVE and not self._is_over:
-            process.after(RETRY_US, partial(self._send, call))
+        elif answer[:1] == INACTIVE:
+            self._counts["put_off"] += answer != INACTIVE
+            self._finish(call, WITHDRAWN)
+            process.after(RETRY_US, lambda: None if self._is_over else again())
         else:
-            self._finish(call, WITHDRAWN if error else answer)
+            self._finish(call, answer)
 
     def _wait(self, call: Call, answer: bytes) -> None:
         parked = self._parked[call] = calls.ParkedCall(call.path.decode(), call.token, answer)
@@ -255,11 +264,9 @@ class ObjectsWorkload:
 
         parked.observers.append(observe)
         self._open[call].enter(parked)
-        if self._is_over and call.verb != "hold":
-            self._withdraw(call)
 
     def _withdraw(self, call: Call) -> None:
-        if call in self._parked:
+        if call in self._parked and not call.is_abandoned:
             call.is_abandoned = True
             self._open[call].core.leave(self._parked[call], self._world.now_ms)
 
@@ -280,37 +287,81 @@ class ObjectsWorkload:
 
     def _wind_up(self) -> None:
         self._counts["upgraded_under_faults"] = self._judge.converted
-        for call, process in self._open.items():
-            if call.verb != "hold":
-                process.after(0, partial(self._withdraw, call))
-        for node in self._cluster.hosts if self._upgraded else ():
-            if node not in self._upgraded:
-                self._install(node, 0, is_new=True)
+        self._nodes.finish()
+        self._tidy()
+
+    def _tidy(self) -> None:
+        self._world.after(RETRY_US, self._tidy)
+        for call in self._parked:
+            if call in self._open and call.verb != "hold" and not self._judge.could_run(call):
+                self._open[call].after(0, partial(self._withdraw, call))
+        for path in [] if self._is_mending else self._lost_objects()[:1]:
+            self._is_mending = True
+            self._process(OPERATOR).after(0, partial(self._mend, path))
+
+    def _lost_objects(self) -> list[str]:
+        """Those that cannot be converted, or stay frozen and have no majority."""
+        judge, members = self._judge, self._cluster.members()
+        lost = [path.decode() for path in judge.plain if judge.current(path) is None]
+        if members and self._copies.reference.state.frozen:
+            now = members[0].core.configuration()
+            trees = [host.core.service.tree for host in members if host.node_id in now.voters]
+            voters = len(set(now.voters) - set(now.witnesses))
+            frozen = members[0].core.health()["objects_frozen"]
+            lost += [p for p in frozen if self._copies.is_hopeless(p.encode(), trees, voters)]
+        return lost
+
+    def _mend(self, path: str) -> None:
+        def on_set(error: Exception | None) -> None:
+            self._is_mending = False
+            self._counts["mended"] += error is None
+
+        self._write(self._processes[OPERATOR], "permit", path, lambda _error: None)
+        self._write(self._processes[OPERATOR], "set", path, on_set)
 
     def _is_upgrade_due(self) -> bool:
-        """Whether nothing holds the switch back; a member that is gone for good does."""
+        """Whether nothing holds a switch back; a member that is gone for good does."""
         judge, members = self._judge, self._cluster.members()
-        if not self._upgraded or judge.version == 2 or not members:
+        if not members:
             return False
         now = members[0].core.configuration()
-        is_whole = len(members) == len(set(now.members) - set(now.witnesses))
-        return is_whole and not any(it.is_sealed for it in judge.plain.values())
+        if len(members) != len(set(now.members) - set(now.witnesses)):
+            return False
+        state, text = self._copies.reference.state, TEXTS[max(self._nodes.texts.values())]
+        if judge.text is text:
+            is_outdated = any(znode.instance.is_outdated for znode in state.objects.values())
+            return is_outdated or not state.is_audited
+        return all(judge.current(path, text) for path in judge.plain)
 
     def _children(self) -> list[str]:
+        """The znodes of calls; a wrong answer may have kept a caller from removing its own."""
         trees = [host.core.service.tree for host in self._cluster.members()]
-        return sorted(
-            {path.decode() for tree in trees for path in tree.znodes if b"/call-" in path[1:]}
-        )
+        paths = {path.decode() for tree in trees for path in tree.znodes if b"/call-" in path[1:]}
+        return sorted(p for p in paths if not self._judge.calls[int(p.split("-")[-1])].is_suspect)
+
+    def _are_copies_equal(self) -> bool:
+        trees = [host.core.service.tree for host in self._cluster.members()]
+        if not trees or any(tree.state.frozen or tree.host.doubts for tree in trees):
+            return False
+        return all(ending_of(tree) == ending_of(trees[0]) for tree in trees)
 
     def is_settled(self) -> bool:
         """Whether all calls have ended, the class is upgraded and the replicas are equal."""
         if not self._is_over or self._open or self._children() or self._is_upgrade_due():
             return False
-        return len({host.core.service.digest() for host in self._cluster.members()}) == 1
+        return self._are_copies_equal()
 
     def judge(self) -> None:
         """Judge the whole run."""
+        self.copies_become_equal_again()
         self.calls_and_upgrades_finish()
+
+    @liveness("documentation: objects")
+    def copies_become_equal_again(self) -> str | None:
+        """Once faults stop, all copies are repaired; one without a majority is thawed by a set."""
+        if self._are_copies_equal():
+            return None
+        return f"not within the bound after the faults stopped\n{self.describe()}"
 
     @liveness("Paxos Made Live §5.1")
     def calls_and_upgrades_finish(self) -> str | None:
@@ -321,18 +372,29 @@ class ObjectsWorkload:
 
     def describe(self) -> str:
         """Nodes, open calls and their znodes, for failure messages."""
-        nodes = [
-            f"node {host.node_id}: zxid {host.core.service.tree.zxid}, {host.replica.leadership}, "
-            f"{host.core.health()['objects']}"
-            for host in self._cluster.members()
-        ]
+        nodes = []
+        for host in self._cluster.members():
+            tree, node = host.core.service.tree, host.node_id
+            nodes.append(
+                f"node {node}: zxid {tree.zxid}, {host.replica.leadership}, "
+                f"{host.core.health()['objects']}, wrong {sorted(self._copies.odd.get(node, ()))}, "
+                f"doubted {list(tree.host.doubts)}, frozen {list(tree.state.frozen)}"
+            )
         waiting = [f"{each.name}: {call}: {call.outcome}" for call, each in self._open.items()]
         return "\n".join([*nodes, *waiting, *self._children()])
 
     def counters(self) -> dict[str, int]:
         """Counters of the run."""
-        return {"calls": len(self._judge.calls), **self._counts, "upgraded": self._judge.converted}
+        judged = {"upgraded": self._judge.converted, "overruled": self._copies.overruled}
+        return {"calls": len(self._judge.calls), **self._counts, **judged}
 
     def digest(self) -> int:
         """Digest of the final state."""
         return next((host.core.service.digest() for host in self._cluster.members()), 0)
+
+
+def _has_failed(answer: bytes, error: Exception | None) -> bool:
+    """Whether the service has refused to run a call."""
+    if error is not None:
+        return isinstance(error, NoAuth)
+    return answer[:1] == FAILED and answer != OUT_OF_STEPS

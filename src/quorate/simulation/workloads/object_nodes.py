@@ -1,0 +1,196 @@
+"""The nodes of the ``objects`` workload: their release, their code, and the faults of that code.
+
+A node keeps every text of the class that it has been started with, as a data directory does.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final
+
+from quorate.consensus.entry import Recovered
+from quorate.errors import ReleaseTooOld
+from quorate.objects.classes import register
+from quorate.replication.log_state import LEVEL_MAX, LEVEL_WITH_OBJECTS
+from quorate.replication.state_machine import ApplyContext
+from quorate.service.batch import Run
+from quorate.service.server import CoordinationServer, ServerSettings
+from quorate.service.settings import ServiceSettings
+from quorate.simulation.draft import MS
+from quorate.simulation.ensemble import build_server
+from quorate.simulation.host import Host, MakeEngine
+from quorate.simulation.judges.object_copies import CopyJudge
+from quorate.simulation.judges.objects import NAME, Call
+from quorate.simulation.workloads.node_settings import engine_settings, replica_settings
+from quorate.simulation.workloads.object_classes import EFFECTS, TEXTS
+from quorate.simulation.workloads.workload import Stage
+from quorate.storage.store import Store
+
+RETRY_US: Final = 200 * MS
+
+
+class ObjectNodes:
+    """Builds the servers, and shows the judge what they do.
+
+    Attributes:
+        texts: by node, the index in ``TEXTS`` of the code on its machine.
+        on_compared: called after ``judge.odd`` may have changed.
+    """
+
+    def __init__(self, stage: Stage, counts: Counter[str]) -> None:
+        self._scenario, self._world, self._cluster, self._checkers = stage
+        self._counts = counts
+        self._kinds = [register(text, is_checked=False) for text in TEXTS]
+        self.judge = CopyJudge(stage.scenario.nodes, self._kinds)
+        self.texts = dict.fromkeys(self._cluster.hosts, 0)
+        self.on_compared: Callable[[], None] = lambda: None
+        is_old = any(step.words[0] == "renew" for step in stage.scenario.steps)
+        self._old = set(range(1, stage.scenario.nodes + 1) if is_old else ())
+        self._kept: dict[int, set[int]] = defaultdict(set)
+        self._effects: dict[int, dict[int, int | str]] = defaultdict(dict)  # by node and tag
+        self._next_effects: dict[tuple[int, int], int | str | None] = {}
+        self._checkers.application.on_first = self._on_first
+
+    def build(
+        self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine, checkers: Any
+    ) -> CoordinationServer:
+        """Build a node's server; ``checkers`` are not the run's if it has another history."""
+        settings, node = self._scenario.settings, host.node_id
+        is_own = checkers is self._checkers
+        kind = self._kinds[self.texts[node] if is_own else 1]
+        kept = self._kept[node] if is_own else set(range(len(TEXTS)))
+        kept.add(self._kinds.index(kind))
+        kinds = [self._kinds[text] for text in sorted(kept)]
+        host.on_class_missing = partial(self._on_class_missing, kinds)
+        level = LEVEL_WITH_OBJECTS if is_own and node in self._old else LEVEL_MAX
+        server = build_server(
+            host,
+            store,
+            recovered,
+            make_engine,
+            configuration=self._cluster.first_configuration(host),
+            settings=ServerSettings(
+                engine=engine_settings(settings, chunk_bytes=2_000, send_bytes_per_second=100_000),
+                replica=replace(replica_settings(settings), level_max=level),
+                service=ServiceSettings(
+                    fresh_reads=bool(settings.fresh_reads),
+                    objects=(kind,),
+                    kept_names=(NAME.decode(),),
+                    find_class=lambda _name, number: next(
+                        (each for each in kinds if number in each.fingerprints()), None
+                    ),
+                ),
+            ),
+            checkers=checkers,
+        )
+        if is_own:
+            self.judge.offered[kind.cls].add(node)
+            self._watch(node, server)
+        return server
+
+    def _watch(self, node: int, server: CoordinationServer) -> None:
+        machine: Any = server.replica.machine
+        service: Any = server.service
+        tree, apply, propose = service.tree, machine.apply, service.propose
+
+        def judged(payload: bytes, context: ApplyContext) -> Any:
+            EFFECTS.update(self._effects[node])
+            try:
+                result = apply(payload, context)
+            finally:
+                EFFECTS.clear()
+            self.judge.on_applied(node, tree, context)
+            self.on_compared()
+            return result
+
+        def ticked(runs: list[Run]) -> None:
+            self.judge.on_tick(node, tree, server.replica.applied_index, runs)
+            reports = tree.host.reports
+            self._counts["repaired"] += sum(event == "object_repaired" for event, _ in reports)
+            reports.clear()
+            propose(runs)
+
+        machine.apply, service.propose = judged, ticked
+        tree.host.observer = partial(self._on_tried, node)
+        self._restored(node, server, is_own=True)
+
+    def _restored(self, node: int, server: CoordinationServer, *, is_own: bool) -> None:
+        tree = server.service.tree
+        self._counts["restored"] += bool(tree.host.instances)
+        if tree.zxid:  # a witness keeps no state
+            self.judge.on_restored(node, tree, server.replica.applied_index, is_own=is_own)
+            self.on_compared()
+
+    def _on_first(self, payload: bytes, context: ApplyContext) -> None:
+        effects = dict(EFFECTS)
+        EFFECTS.clear()
+        self.judge.on_first(payload, context)
+        EFFECTS.update(effects)
+
+    def on_turn(self, host: Host, turn: Any) -> None:
+        """Note new configurations and installed snapshots."""
+        if turn.configuration is not None and (now := turn.configuration.configuration).voters:
+            witnesses = set(now.witnesses)
+            self.judge.on_members(set(now.members) - witnesses, len(set(now.voters) - witnesses))
+        if turn.install is not None:
+            self._restored(host.node_id, host.core, is_own=False)
+
+    # ---- faults of the class -------------------------------------------------------------------
+
+    def spoil(self, call: Call, node: int, effect: str, when: str) -> None:
+        """Have a node make something else of a ``shaky`` call: at first, later, or always."""
+        what = node if effect == "value" else effect
+        if when != "replay":
+            self._effects[node][call.token] = what
+        if when != "always":
+            self._next_effects[node, call.token] = what if when == "replay" else None
+        # A method that rests on one node is put off there for every object.
+        self.judge.spoiled[b"" if effect == "spin" else call.path].add(node)
+        call.is_suspect = True
+
+    def _on_tried(self, node: int, *tried: Any) -> None:
+        token = tried[-1]
+        if (node, token) in self._next_effects:
+            effect = self._next_effects.pop((node, token))
+            for effects in (self._effects[node], EFFECTS):
+                effects.pop(token, None)
+                effects.update({} if effect is None else {token: effect})
+
+    # ---- the operator --------------------------------------------------------------------------
+
+    def install(self, node: int, down_us: int, text: int | None) -> None:
+        """Install a text of the class, or with None this release; restart the node if it runs."""
+        if node not in self.texts:
+            return
+        if text is None:
+            self._old.discard(node)
+        else:
+            self.texts[node] = text
+        if self._cluster.hosts[node].alive:
+            self._cluster.kill(node)
+            self._world.after(down_us, partial(self._cluster.restart, node))
+
+    def finish(self) -> None:
+        """End the faults of the class; give all nodes this release, and the newest text of one."""
+        self._effects.clear()
+        self._next_effects.clear()
+        newest = max(self.texts.values())
+        for node, text in self.texts.items():
+            if text != newest or node in self._old:
+                self._old.discard(node)
+                self.install(node, 0, newest)
+
+    def _on_class_missing(self, kinds: list[Any], host: Host, error: Exception) -> None:
+        """Copy the code that the other nodes have kept, or install this release."""
+        had = {version.cls for kind in kinds for version in kind.versions()}
+        is_excused = any(nodes and text not in had for text, nodes in self.judge.offered.items())
+        if isinstance(error, ReleaseTooOld):  # the level has risen while it was no member
+            is_excused = host.node_id not in self.judge.stayers
+            self._old.discard(host.node_id)
+        self._checkers.conduct.nodes_stop_only_for_a_fault(host.node_id, str(error), is_excused)
+        self._counts["lacked_code"] += 1
+        self._kept[host.node_id].update(*self._kept.values())
+        self._world.after(RETRY_US, partial(self._cluster.restart, host.node_id))
