@@ -1,9 +1,9 @@
 """Frees the reference cycles that users' code makes, which ``memory.py`` would freeze for good.
 
-Nothing is frozen while a call runs, and what is not frozen is collected after it. A cyclic state
-is frozen like any other, and may be dropped much later. For those, everything is collected once the
-process has grown by half for another reason than the growth of its tree; that pause is as long as the
-tree is large.
+Nothing is frozen while a call runs, and what is not frozen is collected after it. A cyclic state is
+frozen like any other, and may be dropped much later. For those, everything is collected once the
+process has grown by half for another reason than the growth of its tree; that pause is as long as
+the tree is large.
 """
 
 from __future__ import annotations
