@@ -35,7 +35,8 @@ def check_access(path: Path) -> str:
     if not os.access(path, _ALL):
         raise DiskFailed(_refusal(path, f"the data directory {path}"))
     needed = [file for file in sorted(path.iterdir()) if _is_needed(file.name)]
-    for file in [*needed, *sorted((path / CODE_NAME).glob("*"))]:
+    needed += sorted((path / CODE_NAME).glob("*")) if path / CODE_NAME in needed else []
+    for file in needed:
         if not os.access(file, _READ_WRITE) and file.exists():
             what = f"{file.relative_to(path)} in the data directory {path}"
             raise DiskFailed(_refusal(file, what, directory=path))
