@@ -189,6 +189,7 @@ def _with_restarts(run: Callable[..., Any], log: list[Any], stride: int) -> dict
         return b"".join(machine.snapshot()).hex(), answer
 
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    run([])  # registers the class once for all forks
     start, steps = "", list[Any]()
     for first in range(0, len(log), stride):
         start, answer = in_fork(partial(part, first, start))
