@@ -12,7 +12,7 @@ PRELUDE = """\
 import bisect, copy, functools, heapq, itertools, json, logging, operator
 from collections import Counter, OrderedDict, defaultdict, deque
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
@@ -83,6 +83,43 @@ class Colour(Enum):
 class Cell(NamedTuple):
     row: str
     column: int
+""",
+    "Job": """
+@dataclass(order=True)
+class Job:
+    due: int
+    notes: list[str] = field(default_factory=list, compare=False)
+""",
+    "Ledger": """
+class Ledger:
+    def __init__(self):
+        self.rows = {'b': 1, 'a': 2}
+        self.__reads = 0
+
+    def __setitem__(self, key, n):
+        self.rows[key] = n
+
+    def __contains__(self, key):
+        self.__reads += 1
+        return key in self.rows
+
+    def __iter__(self):
+        self.__reads += 1
+        yield from self.rows
+
+    def __str__(self):
+        self.__reads += 1
+        return str(self.__reads)
+
+    def __enter__(self):
+        self.rows['open'] = 1
+        return self.rows
+
+    def __exit__(self, *error):
+        del self.rows['open']
+
+    def __call__(self, key):
+        return self.rows.setdefault(key, 0)
 """,
     "undoing": """
 @contextmanager
@@ -278,8 +315,9 @@ KINDS = (
         "Node('')",
         "Node('r' * 3000)",
         """$ = Node(key, $); Node(key, $); $ = $.parent or $; $.children.pop().parent = None; $ = @
-        $.name += key; $ = $.children[0]; $.note = n; del $.note; $.parent.children.reverse()""",
-        "$.name[-3:]; [child.name for child in $.children]; hasattr($, 'note')",
+        $.name += key; $ = $.children[0]; $.note = n; del $.note; $.parent.children.reverse()
+        $.name = vars($).pop('name'); $.mark = key; delattr($, 'mark'); $.note += 1""",
+        "$.name[-3:]; [child.name for child in $.children]; list(vars($))",
         "$.name = object(); $ = None",
     ),
     Kind(
@@ -336,6 +374,45 @@ KINDS = (
         "$[0][:3]; len($)",
         "$[0].append(key); $.append(n)",
     ),
+    Kind(
+        "list[Job]",
+        "[Job(1), Job(1, ['b'])]",
+        "[Job(i, ['n' * 100]) for i in range(30)]",
+        """heapq.heappush($, Job(n, [key])); heapq.heappop($).notes.append(key); $.sort(); $ = @
+        heapq.heappush(@, heapq.heappop($)); bisect.insort($, Job(n)); min($).due += n
+        heapq.heappushpop($, Job(n)); heapq.nsmallest(1, $)[0].notes += [key]; $.remove(Job(n))
+        for job in $: job.due -= 1""",
+        "$[:2]; [asdict(job) for job in $[:1]]",
+        "$[0].notes.append(n); heapq.heappush($, Job(n, [n])); $[-1].due = key",
+    ),
+    Kind(
+        "Ledger",
+        "Ledger()",
+        "",
+        """$[key] = n; key in $; list($); sorted($); f'{$}'; str($); '%s' % $; ','.join($); $(key)
+        list(map($, 'cd')); [*$]; _, _ = $; dict.fromkeys($); set().update($); max('ab', key=$)
+        with $ as rows: rows[key] = 6 // n""",
+        "str($); list($)",
+        "$[key] = object()",
+    ),
+    Kind(
+        "dict[Any, Any]",
+        "{1: 'int', 0.0: 'float', (1, 2): []}",
+        "",
+        """$[True] = n; $[float(n)] = key; $.pop(n, None); $[n] = $.pop(n); $.setdefault(False, key)
+        $.update({1.0: n}); $[1.0, 2].append(n); $[Gift(n)] = n; $[None] = float('nan'); $ = @
+        del $[True]; $[frozenset(key)] = $; $[Colour(n % 3)] = {1, Gift(n)}
+        for each in $: $.pop(n, None)""",
+        "list($)",
+    ),
+    Kind(
+        "set[Any]",
+        "{1, 2.0, Gift(0)}",
+        "{(i, 'x' * 100) for i in range(30)}",
+        """$.add(True); $.add(float(n)); $.discard(n); $.add(Gift(n)); $ -= {1.0, Gift(n)}; $ = @
+        $ ^= {n}; $.update([n, (key, n)]); $.add(frozenset({key, 'z'})); $.update([n, []])""",
+        "len($); sorted(map(repr, $ - {frozenset({k, 'z'}) for k in 'abc'}))[-3:]",
+    ),
 )
 
 SURROUNDINGS = (
@@ -350,6 +427,7 @@ SURROUNDINGS = (
     "def inner():\n    BODY\ninner()",
     "def inner(_):\n    BODY\n    return 0\nmin([1], key=inner)",
     "def steps():\n    yield 1\n    BODY\n    yield 2\nsum(steps())",
+    "try:\n    BODY\n    6 // n\nexcept ZeroDivisionError as error:\n    raise SoldOut(n) from error",
     "match key, n:\n    case ('a', _) | (_, 1):\n        BODY",
 )
 
