@@ -328,7 +328,7 @@ class AwareDatetimes:
         return self.meetings[name]
 
 
-SCRIPT_NAMES = (UTC, ZoneInfo, timezone)
+SCRIPT_NAMES = (UTC, ZoneInfo, timezone)  # imported for the script above
 
 
 @dataclass

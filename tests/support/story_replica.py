@@ -31,7 +31,7 @@ from support.object_replicas import DATE_MS, OWNER, host_with
 from support.plain_objects import FAILED, PARKED, Foreign, described, load, raised
 
 STEP_MS = 10_000
-"""Long enough that no method has to rest."""
+"""The log time of each entry: so long that no method has to rest."""
 
 
 class Replica:
@@ -44,11 +44,11 @@ class Replica:
     def __init__(self, *classes: type) -> None:
         self.classes = classes
         self.tree = Tree(host=host_with(*classes))
-        self.time_ms = 0
+        self.time_ms, self.date_ms = 0, DATE_MS
         self.notes: list[str] = []
         self.has_doubted = False
         self._saved = list(self.tree.snapshot())
-        self._log: list[tuple[int, Callable[[Tree, int], Any], Any]] = []
+        self._log: list[tuple[int, int, Callable[[Tree, int], Any], Any]] = []
         self._parked: dict[int, tuple[str, str]] = {}
         self.session = self._write(
             lambda tree, _: tree.open_session(bytes(16), 9_000, OWNER, ()).session_id
@@ -56,9 +56,10 @@ class Replica:
         self.switch(classes[0])
 
     def _write(self, entry: Callable[[Tree, int], Any]) -> Any:
+        self.time_ms += STEP_MS
         self.tree.begin_batch(self.time_ms)
-        result = entry(self.tree, DATE_MS + self.time_ms)
-        self._log.append((self.time_ms, entry, result))
+        result = entry(self.tree, self.date_ms)
+        self._log.append((self.time_ms, self.date_ms, entry, result))
         return result
 
     def save(self) -> None:
@@ -69,9 +70,9 @@ class Replica:
         self.tree = Tree(host=host_with(*self.classes))
         self.tree.restore(self._saved)
         self.tree.bind_classes()
-        for time_ms, entry, result in self._log:
+        for time_ms, date_ms, entry, result in self._log:
             self.tree.begin_batch(time_ms)
-            assert entry(self.tree, DATE_MS + time_ms) == result, "the replay differs"
+            assert entry(self.tree, date_ms) == result, "the replay differs"
 
     def switch(self, cls: type) -> None:
         """Run this class from now on, and try the parked calls as a leader would."""
@@ -98,12 +99,13 @@ class Replica:
             if request.kind is requests.Kind.WRITE:
                 tree.apply_frames(self.session, OWNER, frame, date_ms, out)
             else:
+                self.time_ms += STEP_MS
                 tree.host.time_ms, tree.host.date_ms = self.time_ms, date_ms
                 tree.read(tree.sessions[self.session], frame, None, out)
             return out[0]
 
         is_write = request.kind is requests.Kind.WRITE
-        reply = self._write(entry) if is_write else entry(self.tree, DATE_MS + self.time_ms)
+        reply = self._write(entry) if is_write else entry(self.tree, self.date_ms)
         value, error = request.read(REPLY_HEADER.unpack_from(reply)[3], reply)
         if error:
             raise error
@@ -159,7 +161,7 @@ def replicated(story: Story, number: int, directory: Path) -> tuple[list[str], l
     saving, restoring, restarting = ((0, 0, 0), (0.03, 0.2, 0.03), (0.05, 0.02, 0.08))[number]
     seen, parked = [], []
     for token, (what, *details) in enumerate(story.steps, 1):
-        replica.time_ms = token * STEP_MS
+        replica.date_ms = DATE_MS + token * STEP_MS
         if what == "switch":
             replica.switch(classes[details[0]])
         elif what == "mark":

@@ -113,14 +113,14 @@ def test_replicas_do_what_a_plain_instance_does(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("other", range(3))
-def test_replicas_on_two_pythons_do_what_a_plain_instance_does(other: int, tmp_path: Path) -> None:
+@pytest.mark.parametrize("first", range(1000, 2000, 100))
+def test_replicas_on_two_pythons_do_what_a_plain_instance_does(first: int, tmp_path: Path) -> None:
     """The same holds for 1,000 more classes, when one of the replicas has the newest Python."""
     if not newest_python.FINISHED.exists():
         pytest.skip("quorate is not installed on the newest Python: make newest-python")
     pythons: list[str | Path] = [sys.executable] * 3
-    pythons[other] = newest_python.INSTALLATION / "bin" / "python"
-    check(range(1000 + other, 2000, 3), pythons, tmp_path)
+    pythons[first % 3] = newest_python.INSTALLATION / "bin" / "python"
+    check(range(first, first + 100), pythons, tmp_path)
 
 
 def _forget_undo(patch: pytest.MonkeyPatch) -> None:

@@ -14,7 +14,7 @@ from quorate.objects.classes import register
 from quorate.objects.metering import Meter
 from support import ROOT
 from support.plain_objects import FAILED, Plain, is_expected, load
-from support.story_replica import STEP_MS, Replica
+from support.story_replica import Replica
 
 REFUSED = {
     "BigInts": "an int of more than 64 bits",
@@ -88,7 +88,6 @@ def refusal(name: str, directory: Path, prefix: str) -> str:
             each.restart()
         outcomes = set()
         for each in replicas:
-            each.time_ms += STEP_MS
             try:
                 outcomes.add(each.call("/o", *call, token))
             except UsageError as error:
