@@ -427,7 +427,7 @@ SURROUNDINGS = (
     "def inner():\n    BODY\ninner()",
     "def inner(_):\n    BODY\n    return 0\nmin([1], key=inner)",
     "def steps():\n    yield 1\n    BODY\n    yield 2\nsum(steps())",
-    "try:\n    BODY\n    6 // n\nexcept ZeroDivisionError as error:\n    raise SoldOut(n) from error",
+    "try:\n    BODY\n    6 // n\nexcept ArithmeticError as error:\n    raise SoldOut(n) from error",
     "match key, n:\n    case ('a', _) | (_, 1):\n        BODY",
 )
 
