@@ -11,7 +11,7 @@ frame, and every part takes at least nine bytes.
 
 from __future__ import annotations
 
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from quorate.errors import RemoteProtocolError
 from quorate.protocol.jute import INT, Reader, encode_buffer
@@ -150,7 +150,7 @@ class _UndoSetData(NamedTuple):
     mtime: int
     since_ms: int
     version: int
-    instance: Any
+    instance: object
     owner: int
 
     @classmethod
