@@ -169,6 +169,13 @@ def test_a_replay_that_differs_is_repaired():
     assert passed(scenario(odd("value", when="replay") + KILL)).figures["repaired"] == 1
 
 
+def test_a_call_is_audited_although_all_nodes_restart_before_its_mark():
+    """Their snapshots say which objects are not sealed."""
+    calls = f"{ONE_ITEM}1 1.45s put /a x 1; 1 1.49s shaky /a x 0 2 value live; {FORCE_SNAPSHOT}"
+    script = THREE + calls + roll("downgrade", 1560)
+    assert passed(scenario(script)).figures["repaired"] == 1
+
+
 def test_an_object_without_a_majority_is_frozen_until_it_is_set():
     """Another object is served meanwhile, and the set gives all nodes the same digest."""
     calls = "1 4.6s put /a x 1; 1 4.6s put /b x 1; 1 4.7s set /a; 1 4.8s put /a x 1"

@@ -8,8 +8,9 @@
     FROZEN    a path          zxid, log time
     REST      class.method    log time in microseconds
     DOUBT     a path          zxid
+    UNSEALED  a path          zxid
 
-Only classes are part of the digest. A doubt is not replicated, but must stay with the copy.
+Only classes are part of the digest. The last two are not replicated, but stay with the copy.
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ _CLASS: Final = 1
 _FROZEN: Final = 2
 _REST: Final = 3
 _DOUBT: Final = 4
+_UNSEALED: Final = 5
 
 
 def _row(kind: int, key: bytes, a: int, b: int = 0, c: int = 0, value: bytes = b"") -> bytes:
@@ -57,6 +59,7 @@ def encode_level_2(state: State) -> bytes:
     rows = [_row(_FROZEN, path, each.zxid, each.since_ms) for path, each in state.frozen.items()]
     rows += [_row(_REST, method, us) for method, us in state.rests.until_us.items()]
     rows += [_row(_DOUBT, path, zxid) for path, zxid in state.host.doubts.items()]
+    rows += [_row(_UNSEALED, path, zxid) for path, zxid in state.host.unsealed.items()]
     return encode_classes(state) + b"".join(rows)
 
 
@@ -79,7 +82,7 @@ def read_level_2(state: State, data: bytes) -> None:
         value_at = at + _ROW.size + key_size
         key, value = data[at + _ROW.size : value_at], data[value_at : value_at + value_size]
         at = value_at + value_size
-        if at > len(data) or not _CLASS <= kind <= _DOUBT:
+        if at > len(data) or not _CLASS <= kind <= _UNSEALED:
             raise RemoteProtocolError("a row of the objects' tables is unknown or cut off")
         if kind == _CLASS:
             active = state.classes[key] = ActiveClass(key, a, b)
@@ -90,5 +93,5 @@ def read_level_2(state: State, data: bytes) -> None:
         elif kind == _REST:
             state.rests.until_us[key] = a
         else:
-            state.host.doubts[key] = a
+            (state.host.doubts if kind == _DOUBT else state.host.unsealed)[key] = a
     state.note_classes()
