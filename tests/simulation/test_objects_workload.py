@@ -164,6 +164,12 @@ def test_a_wrong_copy_is_repaired(node, effect, count):
     assert (figures["repaired"], figures["overruled"], figures.get("mended")) == (1, 0, None)
 
 
+def test_an_object_that_was_set_at_level_1_has_all_its_fields_at_level_2():
+    """The set leaves out fields with defaults, and the upgrade reads them."""
+    script = f"{ONE_ITEM}1 0.5s set /a; 2 1s renew 1 10ms; 2 2.5s edit 1 10ms"
+    assert passed(scenario(script)).figures["upgraded"] == 1
+
+
 def test_a_replay_that_differs_is_repaired():
     """The seal in the log shows it."""
     assert passed(scenario(odd("value", when="replay") + KILL)).figures["repaired"] == 1

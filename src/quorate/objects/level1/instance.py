@@ -14,6 +14,7 @@ Invariants:
 
 from __future__ import annotations
 
+from dataclasses import fields, is_dataclass
 from struct import Struct
 from typing import Any, Final
 
@@ -111,6 +112,9 @@ class Level1Instance:
     def converted(self, active: ActiveClass) -> Instance:
         """A copy for level 2; raises ``Unusable``."""
         it = self.living()
+        for each in fields(it) if is_dataclass(it) and hasattr(it, "__dict__") else ():
+            if hasattr(it, each.name):  # decoding leaves a plain default on the class
+                vars(it).setdefault(each.name, getattr(it, each.name))
         return Instance.made(active, self.path, active.since, lambda: it, BASE_BYTES_MAX)
 
     # ---- bytes ---------------------------------------------------------------------------------

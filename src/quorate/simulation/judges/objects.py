@@ -71,7 +71,7 @@ class Call:
 
 def set_fields(origin: int) -> dict[str, Any]:
     """What a client sets an object to."""
-    return vars(StockV1({"x": 2}, origin=origin))
+    return {"left": {"x": 2}, "origin": origin}
 
 
 def _seen(it: StockV1) -> tuple[object, ...]:
