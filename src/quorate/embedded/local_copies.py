@@ -14,7 +14,7 @@ from typing import Any, Final, TypeVar
 
 from quorate.client.address import encode_path
 from quorate.embedded.node_thread import NodeThread
-from quorate.errors import UsageError
+from quorate.errors import CallFailed, UsageError
 from quorate.objects.classes import ObjectClass, register
 from quorate.objects.running import Copy, History
 from quorate.objects.values import Unfit
@@ -45,6 +45,7 @@ class LocalCopies:
 
         Raises:
             UsageError: the path holds something else, or the member lacks the class.
+            CallFailed: this member's copy is in doubt.
             QuorateError: the member is closed or has failed.
         """
         known, tree = self._own.copies.get(path), self._thread.tree
@@ -52,7 +53,7 @@ class LocalCopies:
             it: T
             wire_path, known_cls, copy, it = known
             instance = tree.host.instances.get(wire_path)
-            if instance is not None and known_cls is cls:
+            if instance is not None and known_cls is cls and not tree.host.doubts:
                 history: History = instance.history
                 if history is copy.history and len(history.calls) == copy.at:
                     return it
@@ -73,6 +74,8 @@ class LocalCopies:
             return wanted.cls()
         if instance.name != wanted.name.encode():
             raise UsageError(f"{path} is a {instance.name.decode()}, not a {wanted.name}")
+        if wire_path in tree.host.doubts:
+            raise CallFailed(f"this member's copy of {path} is wrong, and not repaired yet")
         copy = Copy() if known is None else known[2]
         history = instance.history
         try:

@@ -356,8 +356,8 @@ OBJECT_REPAIRED = Event(
 OBJECT_FROZEN = Event(
     "object_frozen",
     ERROR,
-    "{path} is frozen: its copies differ, and no majority agrees. Start the members that are down, "
-    "or set or delete it (docs/objects.md#when-copies-differ)",
+    "{path} is frozen: no majority has the same copy, or every replay differed from the log's "
+    "record. If all members run, set or delete it (docs/objects.md#when-copies-differ)",
     "a replicated object takes no calls; everything else is served",
 )
 CALL_SKIPPED = Event(

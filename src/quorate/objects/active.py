@@ -40,8 +40,8 @@ class ActiveClass:
         """What an operator must do if ``kind`` is None."""
         return (
             f"the cluster runs {self.name.decode()} version {self.version}, and this node has "
-            "never had that code. Start it once with the files that the other nodes have in "
-            "`code/` of their data directories (docs/objects.md#edits)"
+            "never had that code. Copy the .py and .json files in code/ of another member's data "
+            "directory into code/ of this one, and start it again (docs/objects.md#edits)"
         )
 
 

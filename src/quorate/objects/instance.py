@@ -4,7 +4,8 @@ Its state is the living object. Saving that takes time, so it is done when a sna
 a limit needs it, and the calls since the last *base* are kept for a rebuild. When a node saves is
 its own affair, because a base is exact.
 
-    record   RECORD_MARK | shape i64 | version u32 | counted u32 | name size u16 | name | base
+    record   RECORD_MARK | shape i64 | version u32 | counted u32 | flags u8 | name size u16 |
+             name | base
 
 Invariants:
     * the living object equals the base after the calls, and can be saved
@@ -49,8 +50,9 @@ BYTES_PER_STEP: Final = 4
 """Saving or loading this many bytes takes about as long as a step."""
 
 _TOO_LARGE: Final = "the object would have more than 1 MiB; use several objects"
-_HEAD: Final = Struct(">8sqIIH")
+_HEAD: Final = Struct(">8sqIIBH")
 _CALLS_MIN: Final = 32
+_GROWTH_BYTES: Final = 16
 
 
 class Instance:
@@ -73,6 +75,8 @@ class Instance:
         self.history = history
         self.counted = len(history.base)
         self.is_lost = self.has_changed = False
+        # Whether every change needs a save: as of the base, and as of the last ``recount``.
+        self._is_blind = self._was_blind = False
         self.error: BaseException | None = None
         self.retry_ms: int | None = None
         self.refused_bytes = self.steps = self.making_steps = 0
@@ -99,7 +103,7 @@ class Instance:
         kind: ObjectClass = active.code()
         meter = Meter(CONVERSION_STEPS)
         try:
-            base, _ = kind.layout.save(within(call, meter, make), size_max)
+            base, tracker = kind.layout.save(within(call, meter, make), size_max)
         except Unfit as error:
             raise Unusable(_TOO_LARGE if error.size_bytes else str(error)) from None
         except BaseException as error:
@@ -110,7 +114,8 @@ class Instance:
             raise Unusable(f"it needs more than {CONVERSION_STEPS:,} steps")
         # The first call loads the base: what ``make`` returned may share values with its module.
         instance = cls(active, path, History(None, base, [], kind.layout.shape, kind.version))
-        instance.making_steps = meter.used
+        instance.making_steps = meter.used + 2 * len(base) // BYTES_PER_STEP
+        instance._is_blind = instance._was_blind = tracker.is_blind
         return instance
 
     @classmethod
@@ -145,13 +150,14 @@ class Instance:
     def recount(self) -> bytes:
         """Set ``counted``; return the base."""
         base = self.base()
-        self.counted = len(base)
+        self.counted, self._was_blind = len(base), self._is_blind
         return base
 
     def record(self) -> bytes:
         """All replicated state, for snapshots and audits."""
         base, history = self.base(), self.history
-        sizes = (history.shape, history.version, self.counted, len(self.name))
+        flags = self._is_blind | self._was_blind << 1
+        sizes = (history.shape, history.version, self.counted, flags, len(self.name))
         return _HEAD.pack(RECORD_MARK, *sizes) + self.name + base
 
     @classmethod
@@ -161,10 +167,11 @@ class Instance:
         Raises:
             struct.error, KeyError: the record is malformed, or its class is not active.
         """
-        _, shape, version, counted, size = _HEAD.unpack_from(record)
+        _, shape, version, counted, flags, size = _HEAD.unpack_from(record)
         name, base = record[_HEAD.size : _HEAD.size + size], record[_HEAD.size + size :]
         instance = cls(classes[name], path, History(None, base, [], shape, version))
         instance.counted = counted
+        instance._is_blind, instance._was_blind = bool(flags & 1), bool(flags & 2)
         return instance
 
     def data(self) -> bytes | None:
@@ -244,14 +251,16 @@ class Instance:
         except BaseException:  # it has succeeded before, so the class is not deterministic
             self._lose()
             return self._rebuild()
-        self._keep_base(base, tracker)
+        self._keep_base(base, tracker, is_saved=bool(calls))
         return it
 
     def _lose(self) -> None:
         self.history = self.history._replace(calls=[])
         self.is_lost, self._it, self._shown = True, None, None
 
-    def _keep_base(self, base: bytes, tracker: Tracker) -> None:
+    def _keep_base(self, base: bytes, tracker: Tracker, *, is_saved: bool = True) -> None:
+        if is_saved:
+            self._is_blind = tracker.is_blind
         kind, _, _, shape, version = self.history
         self.history = History(kind, base, [], shape, version)
         self._tracker, self._size_bound, self._replay_steps = tracker, len(base), 0
@@ -350,6 +359,10 @@ class Instance:
     def _keep(self, call: bytes, meter: Meter, size_max: int) -> str:
         """Make a command part of the state; return why that is impossible, if it is."""
         self._shown = None
+        # When a node saves is its own affair, so the price is that of the saves to be expected.
+        added = _GROWTH_BYTES + len(call)
+        free = added if self._was_blind else max(added, size_max - self.counted)
+        self.steps += self.counted * added // free // BYTES_PER_STEP
         growth = -1 if meter.is_opaque else self._tracker.growth(meter.touched)
         if growth < 0 or self._size_bound + growth > size_max:
             self._tracker.forget()  # it has seen a change that may be undone

@@ -24,7 +24,7 @@ FAILED: Final = b"f"  # text: why the call had no effect
 INACTIVE: Final = b"i"  # the cluster does not run the class; text, if the node knows why
 WITHDRAWN: Final = b"w"
 LATER: Final = INACTIVE + b"~"  # text: why nothing happened; send the call again after a pause
-UNSURE: Final = b"u"  # text: the command was applied, but this node cannot vouch for its answer
+UNSURE: Final = b"u"  # padding: the command was applied, but to a copy that the node doubts
 
 OUT_OF_STEPS: Final = (
     FAILED + b"it needs more steps or memory than a call may have, or recurses too deeply; "

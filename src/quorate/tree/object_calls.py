@@ -82,7 +82,7 @@ def apply_call(
     """``path, token, class, ACL, asked -> answer``."""
     path, token, name, acl, asked = _parse(frames, at + 12, stop)
     if state.is_audited:  # so that sessions and fences never depend on users' code
-        state.zxid, txn.is_audited = txn.zxid, True
+        state.zxid = txn.zxid
     if asked in (WITHDRAW, FORGET):
         answer = withdraw(state, txn, path, token, asked == FORGET)
     else:
@@ -114,11 +114,12 @@ def _call(
         note_call(state, path, txn.zxid)
     if not isinstance(znode, ObjectZnode):
         znode = ObjectZnode(_new(active, path, call), _acl(state, txn, acl), txn.zxid, txn.time_ms)
+        state.rests.charge(method_key(name, asked), znode.instance.making_steps, state.time_ms)
         if state.quotas is not None:
             state.quotas.admit(path, znode.data)
     answer = _command(state, txn, path, znode, token, asked, call, parent)
     if state.host.doubts and path in state.host.doubts and answer[:1] != PARKED:
-        return UNSURE + b"this node's copy of the object is being repaired"
+        return UNSURE.ljust(len(answer))  # the size of stored answers must be equal on all nodes
     return answer
 
 
@@ -209,7 +210,8 @@ def ask(state: State, session: Session, frame: bytes, at: int) -> bytes:
     except Unusable as error:
         return _unconvertible(error)
     answer = host.query(instance, path, call)
-    host.query_rests.charge(method, instance.steps, time_ms)
+    making_steps: int = instance.making_steps if znode is None else 0
+    host.query_rests.charge(method, instance.steps + making_steps, time_ms)
     return answer
 
 
@@ -217,7 +219,7 @@ def _frozen_answer(state: State, path: bytes, time_ms: int) -> bytes:
     if time_ms - state.frozen[path].since_ms <= FROZEN_PATIENCE_MS:
         return _REPAIRING
     return failed(
-        "the object is frozen: its copies differ, and no majority agrees. Set or delete it "
+        "the object is frozen: no copy is confirmed by a majority or the log. Set or delete it "
         "(docs/objects.md#when-copies-differ)"
     )
 

@@ -67,9 +67,8 @@ def once_handler(handlers: Mapping[int, Handler]) -> Handler:
         answer = find_answer(state, txn.session, serial, first_unanswered, checksum)
         if answer is None:
             inner = (frames, at + _INNER_AT, stop, xid)
-            txn.is_audited = state.is_audited  # any write may answer with the Stat of an object
             answer = _perform(write, state, txn, inner)
-            kept = AUDITED + answer if txn.is_audited else answer
+            kept = AUDITED + answer if state.is_audited else answer
             assert txn.session.results is not None
             txn.session.results.keep(serial, Result(checksum, kept))
         else:

@@ -38,7 +38,7 @@ from quorate.tree.objects import (
 )
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
-from quorate.tree.state import Frozen, State, Transaction
+from quorate.tree.state import State, Transaction
 from quorate.tree.watching import EventSink
 from quorate.tree.writes import remove, require
 from quorate.tree.znode import ObjectZnode, Znode, czxid_of, data_of
@@ -204,9 +204,10 @@ def withdraw(state: State, txn: Transaction, path: bytes, token: int, may_forget
     An answer stays until the caller says that it has it, since this reply may be lost.
     """
     child_path = _child_path(path, txn.session, token)
-    if path in state.frozen:  # a copy from before now must not bring the call back
-        state.frozen[path] = Frozen(txn.zxid, state.frozen[path].since_ms)
     znode, child = state.objects.get(path), state.znodes.get(child_path)
+    # Whether the call exists may differ by node; the rights do not.
+    if znode is None or znode.acl.permits(_WRITE, txn.session.identities):
+        state.renew_freeze(path, txn.zxid)
     if znode is None or child is None:
         raise Refused(ErrorCode.NO_NODE)
     waiting = waiting_calls(state, znode)

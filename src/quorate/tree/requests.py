@@ -207,9 +207,15 @@ def _waking(handler: Handler) -> Handler:
         xid: int,
         with_reply: bool,
     ) -> bytes:
-        reply = handler(state, txn, frames, at, stop, xid, with_reply)
+        # With audits a refusal takes a zxid too, since it may depend on a copy that differs.
+        try:
+            reply = handler(state, txn, frames, at, stop, xid, with_reply)
+        except Refused:
+            state.zxid += int(state.is_audited)
+            raise
+        is_done = txn.zxid != state.zxid  # else a multi has failed
+        txn.zxid += int(state.is_audited and not is_done)
         if state.replaced:
-            is_done = txn.zxid != state.zxid  # else a multi has failed
             if is_done:
                 objects.thaw(state)
             for path in objects.publish(state):

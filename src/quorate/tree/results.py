@@ -28,7 +28,7 @@ RESULT_BYTES_MAX: Final = 256 * 1024
 """Maximum bytes of replies stored per session; the last one admitted may exceed it."""
 
 AUDITED: Final = b"\xff"
-"""Precedes an answer from users' code, which may differ by node; no zxid begins like this."""
+"""Precedes an answer that may show an object, and so differ by node; no zxid begins like this."""
 
 _MASK: Final = 2**64 - 1
 _HEAD: Final = Struct(">qqII")  # session, first unanswered serial, number of results, size

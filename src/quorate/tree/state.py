@@ -55,7 +55,7 @@ UNDELETABLE: Final = frozenset({ROOT, SYSTEM, CONFIG, QUOTA})
 
 
 class Frozen(NamedTuple):
-    """Since when an object takes no calls; a withdrawn call renews ``zxid``."""
+    """Since when an object takes no calls; ``zxid`` names the freeze."""
 
     zxid: int
     since_ms: int
@@ -149,6 +149,11 @@ class State:
         self.replies = ReplyCache()
         self.quotas: Quotas | None = None
         self.needs_accounting = False
+
+    def renew_freeze(self, path: bytes, zxid: int) -> None:
+        """Keep a repair from bringing back a call that this transaction takes off an object."""
+        if path in self.frozen:
+            self.frozen[path] = Frozen(zxid, self.frozen[path].since_ms)
 
     def note_classes(self) -> None:
         """Call after ``classes`` has changed."""
@@ -303,24 +308,22 @@ class State:
 
 
 class Transaction:
-    """Context shared by the writes of one run; ``zxid`` and ``is_audited`` change.
+    """Context shared by the writes of one run; ``zxid`` changes.
 
     Attributes:
         session: the requesting session.
         zxid: the number this write gets if it succeeds.
         time_ms: the date in the log entry.
         watches: receives the watch events.
-        is_audited: the answer comes from users' code, so the digest does not cover it.
     """
 
-    __slots__ = ("is_audited", "session", "time_ms", "watches", "zxid")
+    __slots__ = ("session", "time_ms", "watches", "zxid")
 
     def __init__(self, session: Session, zxid: int, time_ms: int, watches: EventSink) -> None:
         self.session = session
         self.zxid = zxid
         self.time_ms = time_ms
         self.watches = watches
-        self.is_audited = False
 
 
 def count_child_change(parent: Znode, zxid: int) -> None:

@@ -11,8 +11,9 @@ Invariants: the same calls of the writing methods in the same order give the sam
 every replica, whatever is watched or read and whether replies are built or not; nothing that a
 client sends raises out of ``apply_frames``; ``zxid`` grows by one for each write that succeeded,
 each session that opened and each that ended, each switch of a class and each retry that answered a
-parked call. With a class at feature level 2 it also grows for audits, and for every call and retry,
-whatever users' code makes of it. A read, and the reply of a refused write, carry the last zxid.
+parked call. With a class at feature level 2 it also grows for audits, and for every call, retry,
+setData, delete and multi, whatever its outcome. A read, and the reply of a refused write, carry the
+last zxid.
 
 Rejected: resolving writes at the leader and shipping idempotent transactions (ZAB). Deciding at
 apply, in log order, is simpler and lets raw frames travel.

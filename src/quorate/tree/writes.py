@@ -216,6 +216,8 @@ def delete(state: State, txn: Transaction, path: bytes, version: int) -> None:
         raise Refused(ErrorCode.BAD_VERSION)
     if isinstance(znode, Znode) and znode.children:
         raise Refused(ErrorCode.NOT_EMPTY)
+    if state.frozen:
+        state.renew_freeze(parent_path, txn.zxid)
     remove(state, txn.watches, txn.zxid, path, znode)
 
 

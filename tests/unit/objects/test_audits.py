@@ -104,6 +104,48 @@ def test_without_a_majority_only_that_object_is_frozen_until_it_is_set() -> None
     assert (members.call("add", [1, 1, 1]), members.agree()) == (3, True)
 
 
+@pytest.mark.parametrize("amount", [0, -9], ids=["set with a version", "delete"])
+def test_a_write_that_only_some_copies_allow_takes_a_zxid_on_all(amount: int) -> None:
+    """Sessions and fences stay equal."""
+    members = Members(Moody)
+    members.call("add", [1, 1, 1])
+    members.call("add", [1, 1, amount])
+    data = codec.encode({"total": 2})
+    write = (
+        requests.delete(b"/o", "/o", None) if amount else requests.set_data(b"/o", "/o", data, 2)
+    )
+    members.send(write, serial=99)
+    members.wait()
+    assert members.agree()
+
+
+def test_a_stranger_cannot_put_off_a_repair_and_a_deleted_call_stays_deleted() -> None:
+    """Only those with rights renew a freeze."""
+    members = Members(Moody)
+    stranger, parked = members.session, members.call("add", [-5] * 3)
+    members.session = owner = members.open(("digest", "ann:x"))
+    members.send(requests.set_acl(b"/o", "/o", quorate.CREATOR_ACL, None))
+    members.both(lambda tree: tree.audit(Audit(FREEZE, 0, (b"/o",)), DATE_MS))
+    frozen, members.session = members.tree.state.frozen[b"/o"], stranger
+    with pytest.raises(quorate.NoNode):
+        members.send(calls.command(b"/o", "/o", b"", wire.WITHDRAW, 77))
+    assert members.tree.state.frozen[b"/o"] == frozen
+    stale = Audit(SETTLE, frozen.zxid, (b"/o",), audits.copy_of(members.tree.state, b"/o"))
+    members.session = owner
+    members.send(requests.delete(parked.path.encode(), parked.path, None))
+    members.both(lambda tree: tree.audit(stale, DATE_MS))
+    assert members.get().stat.num_children == 0
+
+
+def test_a_node_in_doubt_stores_answers_of_the_same_size() -> None:
+    """Else it would take a command that the others refuse for their stored answers."""
+    members = Members(Moody)
+    members.call("add", [1, 1, 1])
+    members.trees[2].host.doubts[b"/o"] = members.tree.zxid
+    members.call("add", [1, 1, 1], serial=99)
+    assert len({tree.sessions[members.session].results.size_bytes for tree in members.trees}) == 1
+
+
 def test_two_that_differ_wait_for_the_third() -> None:
     """Neither is believed."""
     members = Members(Moody)

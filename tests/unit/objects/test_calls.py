@@ -160,6 +160,23 @@ def test_or_4_time_randomness_sets_and_shared_references_are_equal_on_replicas(
     assert codec.decode(replicas.get().data)["tags"] == [*"abcrstuvwxyz"]
 
 
+class Sweeper:
+    def sweep(self) -> list[int]:
+        return _in_order({1, 8})
+
+
+def _in_order(numbers):
+    found = []
+    for number in numbers:
+        found += [number]
+    return found
+
+
+def test_level_1_takes_a_set_in_pythons_order() -> None:
+    """As 7f81bcd did; level 2 sorts it."""
+    assert [Replicas(Sweeper, level=level).call("sweep") for level in (1, 2)] == [[8, 1], [1, 8]]
+
+
 def test_rf_2_a_plain_class_keeps_values_of_any_built_in_type() -> None:
     """Rafter's echo and table backends need no annotations; tuples and sets stay what they are."""
     replicas = Replicas(Tables)

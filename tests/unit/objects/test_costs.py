@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, field
 
 import pytest
 
@@ -42,6 +43,34 @@ class Greedy:
         for _ in range(turns):
             pass
         return self.served - 100
+
+
+@dataclass
+class Link:
+    other: Link | None = None
+
+
+@dataclass
+class Table:
+    rows: dict[int, str] = field(default_factory=lambda: dict.fromkeys(range(1_000), "x" * 500))
+    link: Link | None = None
+
+    @quorate.command
+    def put(self, key: int, size: int = 1) -> None:
+        self.rows[key] = "x" * size
+
+    @quorate.command
+    def tie(self) -> None:
+        self.link = Link(Link())
+        self.link.other.other = self.link
+
+    @quorate.command
+    def refuse(self) -> None:
+        raise quorate.Refused
+
+    @quorate.query
+    def size(self) -> int:
+        return len(self.rows)
 
 
 @pytest.fixture
@@ -104,6 +133,30 @@ def test_a_method_that_ran_out_of_steps_rests_while_others_run() -> None:
         assert replicas.call("open") is None
     replicas.time_ms += 2_000
     assert (replicas.call("work", 1), replicas.call("look", 1)) == (None, 1)
+
+
+@pytest.mark.parametrize("kind", ["ordinary", "full", "cyclic"])
+def test_a_command_pays_for_the_saves_that_it_causes(kind: str) -> None:
+    """Near the limit, and with a cycle, each one may cost a save; equally after a restore."""
+    replicas = Replicas(Table)
+    replicas.call("put", 0)
+    replicas.time_ms += 10_000
+    if kind == "full":
+        replicas.call("put", -1, wire.STATE_BYTES_MAX - replicas.instance().counted - 50)
+    elif kind == "cyclic":
+        replicas.call("tie")
+    replicas.mark()
+    replicas.time_ms += 10_000
+    assert any(replicas.call("put", 0) for _ in range(5)) == (kind != "ordinary")
+
+
+@pytest.mark.parametrize("name", ["refuse", "size"])
+def test_a_call_pays_for_the_object_that_is_made_for_it(name: str) -> None:
+    """Also if that is thrown away."""
+    replicas = Replicas(Table)
+    with suppress(quorate.Refused):
+        replicas.call(name)
+    assert isinstance(replicas.call(name), Later)
 
 
 def test_the_calls_that_a_command_wakes_share_its_budget() -> None:

@@ -102,7 +102,8 @@ class ObjectLink:
             if tag == INACTIVE:
                 pause_ms = await self._wait_for_turn(name, answer, pause_ms, due_ms)
             elif tag == UNSURE:
-                raise OutcomeUnknown(f"call {self.path}: {answer[1:].decode(errors='replace')}")
+                engine.detach(calls.ParkedCall(self.path, token, b"", root=self._root))
+                raise OutcomeUnknown(f"call {self.path}: the node's copy is under repair")
             elif tag not in (calls.ANSWERS_FULL, WITHDRAWN):
                 return answer
 

@@ -20,8 +20,20 @@ from quorate.objects.wire import ANSWER_BYTES_MAX, RAISED, RESULT, pack_call, un
 if TYPE_CHECKING:
     from quorate.objects.classes import ObjectClass
 
-UNLIMITED_STEPS: Final = 1 << 40
 _RAISE: Final = opmap["RAISE_VARARGS"]
+
+
+class Level1Meter(Meter):
+    """Keeps the journal, but changes no result: it has no budget, and does not sort sets."""
+
+    __slots__ = ()
+
+    def __init__(self, *, is_replay: bool = False) -> None:
+        super().__init__(1 << 40, is_replay)
+
+    def ordered(self, items: Any, *, is_lazy: bool = True) -> Any:  # noqa: ARG002
+        """The items as they are."""
+        return items
 
 
 class Level1Class:
@@ -168,7 +180,7 @@ class Level1Class:
     def replay(self, it: Any, call: bytes) -> None:
         """Run a command again that has succeeded on an equal object."""
         method, arguments = self.parse(call)
-        HERE.of(call).meter = Meter(UNLIMITED_STEPS, is_replay=True)
+        HERE.of(call).meter = Level1Meter(is_replay=True)
         try:
             method.function(it, **arguments)
         finally:

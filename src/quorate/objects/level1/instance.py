@@ -24,7 +24,7 @@ from quorate.objects.active import ActiveClass
 from quorate.objects.context import HERE
 from quorate.objects.instance import Instance
 from quorate.objects.interface import Method
-from quorate.objects.level1.classes import UNLIMITED_STEPS, Level1Class
+from quorate.objects.level1.classes import Level1Class, Level1Meter
 from quorate.objects.metering import Meter, OutOfSteps
 from quorate.objects.running import Copy, History, retry_ms_of
 from quorate.objects.wire import (
@@ -60,7 +60,7 @@ class Level1Instance:
         self.history = history
         self.error: BaseException | None = None
         self.retry_ms: int | None = None
-        self.refused_bytes = self.steps = 0
+        self.refused_bytes = self.steps = self.making_steps = 0
         self._checksum = self._calls_bytes = 0
         self._calls_max = 1
         self._it: Any = None
@@ -187,7 +187,7 @@ class Level1Instance:
             return failed(str(error))
         if method.is_query:
             return failed("it is a query in the cluster's version of the class")
-        meter = Meter(UNLIMITED_STEPS)
+        meter = Level1Meter()
         answer = self._run(method, meter, arguments, call)
         if answer[:1] != RESULT:
             self._undo(meter)
@@ -213,7 +213,7 @@ class Level1Instance:
             return failed(str(error))
         if not method.is_query:
             return failed("it is a command in the cluster's version of the class")
-        meter = Meter(UNLIMITED_STEPS)
+        meter = Level1Meter()
         answer = self._run(method, meter, arguments, call)
         self._undo(meter)
         return failed("a query cannot wait; make it a command") if answer == PARKED else answer

@@ -113,6 +113,11 @@ class Tracker:
         self._owed_bytes = 0
         return total
 
+    @property
+    def is_blind(self) -> bool:
+        """Whether it answers -1 to everything."""
+        return self._is_blind
+
     def forget(self) -> int:
         """Answer -1 from now on, and let go of all values."""
         self._is_blind = True
