@@ -394,4 +394,7 @@ class Instance:
                 return _TOO_LARGE
             self._it = it
         self._keep_base(base, tracker)
+        if tracker.has_variables:  # the next call loads a copy, as on a node that has restarted
+            self._it = None
+            self.steps += 2 * len(base) // BYTES_PER_STEP
         return ""

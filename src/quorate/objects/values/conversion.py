@@ -192,6 +192,9 @@ class Converter:
         name, state = self._stored(value)
         record = self._successor(value, name)
         record = record if record and record.kind != f.MEMBER else None
+        is_constant = record and record.cls is type(value) and id(value) in self._catalog.labels
+        if record and is_constant and spec.fields_of(record) is not None:
+            return value
         if self._is_lenient:
             if record is None or not self._fits(name, state, record):
                 return self._view(value, value.__quorate_form__[0], name, state)

@@ -5,6 +5,7 @@ A *base* is a msgpack map of the object's attributes. Inside it:
     None, bool, int, float, str, bytes    themselves
     a dict with only such keys            a map
     a mutable value that occurred before  extension 0: its number in order of occurrence, u32
+    a constant of the own files           [CONSTANT, its label, the instance]
     anything else                         an array that begins with a tag
 
 A tag from ``FIRST_FORM`` on names a *form*. The forms are listed under the key ``FORMS``:
@@ -39,6 +40,7 @@ COLLECTIONS: Final = frozenset({list, tuple, set, frozenset, deque})
 LIST, TUPLE, SET, FROZENSET, DEQUE, BYTEARRAY, DICT, DEFAULTDICT, COUNTER, ORDERED = range(10)
 LOGGER: Final = 10
 FIRST_LEAF: Final = 11
+CONSTANT: Final = 39
 FIRST_FORM: Final = 40
 NARROW_FORMS: Final = 128 - FIRST_FORM
 TAGS: Final[dict[type, int]] = {

@@ -12,6 +12,7 @@ from typing import Any, Final
 from quorate.errors import InvalidClass
 from quorate.objects.declare import version_of
 from quorate.objects.values import format as f
+from quorate.objects.values.constants import collect
 from quorate.objects.values.conversion import Converter
 from quorate.objects.values.format import SCALARS, Unfit, encode
 from quorate.objects.values.given import Given
@@ -53,6 +54,7 @@ class Layout:
         self.catalog = Catalog(modules)
         self.record = self.catalog.add(cls)
         self.spec = Builder(self.catalog).root(cls, name, cls.__name__)
+        collect(self.catalog)
         self._seat = Seat(self.spec, 1, self.record, None)
         self._facts = facts_of(self.catalog)
         every = self.catalog.by_class

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Sequence
+from enum import Enum
 from functools import partial
 from itertools import repeat
 from typing import Any, Final
@@ -15,8 +16,8 @@ from quorate.objects.values import format as f
 from quorate.objects.values.factories import BUILT_IN, Template
 from quorate.objects.values.format import DEPTH_MAX, SCALARS, TOO_DEEP, Unfit
 from quorate.objects.values.keys import is_by_identity
-from quorate.objects.values.leaves import LEAF_BY_TAG
-from quorate.objects.values.records import ABSENT, Catalog, Record, member_form
+from quorate.objects.values.leaves import LEAF_BY_TAG, LEAVES
+from quorate.objects.values.records import ABSENT, Catalog, Record, member_form, member_names
 
 _MAPPINGS: Final[dict[int, Callable[[], Any]]] = {
     f.DICT: dict,
@@ -195,6 +196,8 @@ class Reader:
         if tag >= f.FIRST_FORM:
             form = self._forms[tag - f.FIRST_FORM]
             return form[2] if form[0] == f.MEMBER else self._instance(form, rest, depth)
+        if tag == f.CONSTANT:
+            return self._constant(rest[0], rest[1], depth)
         if tag >= f.FIRST_LEAF:
             return LEAF_BY_TAG[tag].build(*rest)
         if tag == f.LOGGER and self._has_loggers:
@@ -205,6 +208,27 @@ class Reader:
         return (
             self._mapping(tag, rest, depth) if tag in _MAPPINGS else self._items(tag, rest, depth)
         )
+
+    def _constant(self, label: bytes, tree: list[Any], depth: int) -> Any:
+        """The constant with this label if it still has the stored value; else that value."""
+        if tree[0] < f.FIRST_FORM:
+            raise ValueError
+        number, it = len(self._numbered), self._value(tree, depth)
+        constant = self._catalog.constants.get(label)
+        if constant is None:
+            return it
+        record = self._catalog.by_class[type(constant)]
+        if type(it) is View and it.__quorate_form__ == (record.kind, record.name):
+            state = vars(it)
+        elif type(it) is record.cls:
+            state = record.state(it)
+        else:
+            return it
+        if not _is_same(tuple(state.items()), tuple(record.state(constant).items())):
+            return it
+        if record.kind == f.RECORD:
+            self._numbered[number] = constant
+        return constant
 
     def _instance(self, form: Any, values: list[Any], depth: int) -> Any:
         kind, record, names = form
@@ -307,6 +331,34 @@ class Reader:
             record.fill_column(made, name, column)
         self._numbered += made
         return made
+
+
+def _is_same(stored: Any, present: Any) -> bool:
+    """Whether two parts of a constant have one encoding. Instances in it are constants too."""
+    kind = type(present)
+    if stored is present:
+        return True
+    if type(stored) is StoredMember:
+        return isinstance(present, Enum) and stored.names == member_names(present)
+    if type(stored) is not kind:
+        return False
+    if kind is frozenset:
+        return len(stored) == len(present) and _members(stored) == _members(present)
+    if kind is tuple:
+        return len(stored) == len(present) and all(map(_is_same, stored, present))
+    if kind in LEAVES:
+        return _is_same(LEAVES[kind].parts(stored), LEAVES[kind].parts(present))
+    return kind in SCALARS and (
+        repr(stored) == repr(present) if kind is float else stored == present
+    )
+
+
+def _members(members: frozenset[Any]) -> set[Any]:
+    """What tells the members of a set apart, if an enum member may be a stand-in."""
+    return {
+        it.names if type(it) is StoredMember else member_names(it) if isinstance(it, Enum) else it
+        for it in members
+    }
 
 
 def _read(catalog: Catalog, as_views: bool, data: bytes) -> Any:

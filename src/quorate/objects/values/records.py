@@ -257,7 +257,13 @@ def plain_value(member: Any) -> Any:
 
 
 class Catalog:
-    """The classes that may be constructed, by class and by name."""
+    """The classes that may be constructed, by class and by name.
+
+    Attributes:
+        constants: the immutable instances that the own files hold, by label (``constants.py``).
+        labels: of these, by id.
+        variables: the other values with parts that the own files hold, by id.
+    """
 
     def __init__(self, modules: Sequence[ModuleType]) -> None:
         self.modules = sorted(modules, key=_stem)
@@ -268,6 +274,9 @@ class Catalog:
             syntax.tree_of(module)
         self.templates: dict[Any, bytes] = {}
         self.models: dict[Record, dict[str, Any]] = {}
+        self.constants: dict[bytes, Any] = {}
+        self.labels: dict[int, bytes] = {}
+        self.variables: dict[int, Any] = {}
 
     def is_own(self, cls: type) -> bool:
         """Whether it is defined in the class's own files."""

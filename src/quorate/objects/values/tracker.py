@@ -54,11 +54,15 @@ class Tracker:
 
     ``growth`` must see every change that stays, and ``forget`` must be called if a change that it
     has seen does not stay. After -1 it answers nothing else.
+
+    Attributes:
+        has_variables: the saved state shares a mutable value with the own files. It must be
+            loaded again before the next call, or that would change them.
     """
 
     __slots__ = (
         *("_catalog", "_forms", "_held", "_is_blind", "_owed_bytes", "_paid", "_required"),
-        *("_revisits", "_root", "_seats"),
+        *("_revisits", "_root", "_seats", "has_variables"),
     )
 
     def __init__(self, catalog: Catalog, root: Any, seat: Seat | None = None) -> None:
@@ -69,7 +73,7 @@ class Tracker:
         self._paid: dict[Any, int] = {}
         self._required: dict[str, list[Any]] = {}
         self._owed_bytes = self._revisits = 0
-        self._is_blind = False
+        self._is_blind = self.has_variables = False
 
     def start(
         self, spec: Spec, place: str, forms: Iterable[Any], writer: Writer | None = None
@@ -77,7 +81,8 @@ class Tracker:
         """Check the root, which has just been written or read with these forms. Raises Unfit."""
         self._forms.update(forms)
         if writer is not None:
-            self._is_blind = writer.keys.is_delicate
+            self.has_variables = writer.has_variables
+            self._is_blind = writer.keys.is_delicate or writer.has_variables
             self._owed_bytes = 2 * writer.tagged * (len(self._forms) > f.NARROW_FORMS)
         self._admit(deque([([self._root], spec, 1, place)]))
 
@@ -207,7 +212,7 @@ class Tracker:
                 seat = seat.other
         total += writer.size_of(values, keys)
         self._add_forms(writer.forms)
-        self._is_blind |= writer.keys.is_delicate
+        self._is_blind |= writer.keys.is_delicate or writer.has_variables
         if writer.keys.has_records:  # one of them may have changed after it was put in
             records = (self._catalog.by_class.get(type(it)) for it, _ in touched)
             self._is_blind |= any(record and record.is_value for record in records)

@@ -44,6 +44,7 @@ class Writer:
         forms: the tag of each form that has occurred.
         tagged: how many values have a form.
         keys: what was found out about keys and members of sets.
+        has_variables: a mutable value of the own files has occurred.
     """
 
     def __init__(self, catalog: Catalog, size_max: int, known: Collection[int] = ()) -> None:
@@ -55,7 +56,7 @@ class Writer:
         self.forms: dict[tuple[Any, ...], int] = {}
         self.tagged = 0
         self.keys = Keys(catalog, size_max)
-        self._has_tuples = False
+        self._has_tuples = self.has_variables = False
 
     def base(self, it: Any, record: Record, place: str) -> bytes:
         """Encode the state of an object. Its factories of constants become templates."""
@@ -135,6 +136,7 @@ class Writer:
             if key in self._numbers or key in self._known:
                 return Ext(0, self._numbers.get(key, 0).to_bytes(4))
             self._numbers[key] = len(self._numbers)
+            self.has_variables |= key in self._catalog.variables
         if kind is bytearray:
             self._spend(len(value))
             return (f.BYTEARRAY, value)
@@ -144,7 +146,9 @@ class Writer:
             state = record.state(value)
             self._has_tuples |= record.kind == f.NAMED_TUPLE
             tag = self._form(record, tuple(state), 1)
-            return [tag, *self._attributes(state, depth + 1)]
+            written = [tag, *self._attributes(state, depth + 1)]
+            label = self._catalog.labels.get(id(value))
+            return written if label is None else (f.CONSTANT, label, written)
         if kind not in f.TAGS:
             raise Unfit(f"has a value that cannot be encoded: {_described(kind)}")
         return self._mapping(value, depth) if kind in f.MAPPINGS else self._collection(value, depth)
@@ -246,6 +250,9 @@ class Writer:
             numbers = dict(zip(map(id, values), count(len(self._numbers))))
             if len(numbers) < len(values) or not self._numbers.keys().isdisjoint(numbers):
                 return None
+            for own in (self._catalog.labels, self._catalog.variables):
+                if not own.keys().isdisjoint(numbers.keys()):
+                    return None
             names, columns = columns_of(record, values)
         else:
             return None
