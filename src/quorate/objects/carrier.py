@@ -13,13 +13,13 @@ from contextlib import suppress
 from functools import cached_property
 from itertools import islice
 from types import ModuleType
-from typing import Any, Final, get_origin
+from typing import Any, Final, get_args, get_origin
 
 from quorate.errors import InvalidClass
 from quorate.objects import codec
 from quorate.objects.own_files import code_of
 from quorate.objects.plain_form import UNKNOWN, TooLarge, Writer, shape_of, unknown_field
-from quorate.objects.values import Packer, Unfit, plain_packed
+from quorate.objects.values import EQUAL_HASHES_MAX, Packer, Unfit, check_spread, plain_packed
 
 EXACT: Final = b"\xc1"
 
@@ -37,6 +37,7 @@ class Carrier:
 
     Attributes:
         is_plain: feature level 1 accepts the annotation.
+        keys: the decoders of those keys and members of sets whose hashes a sender can choose.
 
     Raises:
         InvalidClass: no value of this annotation can be sent.
@@ -47,6 +48,7 @@ class Carrier:
         self.is_plain = not codec.why_unfit(hint, where, may_be_any=True)
         self.shape = shape_of(hint) if self.is_plain else UNKNOWN
         self.decode = codec.decoder(hint).decode if self.is_plain else self._packer.from_shown
+        self.keys = [codec.decoder(it).decode for it in _key_hints(hint)] if self.is_plain else []
         self._is_open = (get_origin(hint) or hint) in _OPEN
 
     @cached_property
@@ -124,10 +126,30 @@ class Carrier:
             except Unfit:  # the caller may have another text of the class
                 return self._packer.convert(data[1:], may_drop=False)
         codec.check_depth(data)
+        self.check_keys(data)
         value = self.decode(data)
         if self.shape.has_fields:
             self.check_fields(codec.decode(data))
         return value
+
+    def check_keys(self, data: bytes) -> None:
+        """Raise if an array or map anywhere in plain data would be slow to decode as keys."""
+        pending = [codec.decode(data)] if self.keys and len(data) > EQUAL_HASHES_MAX else []
+        while pending:
+            it = pending.pop()
+            if type(it) not in (list, tuple, dict):
+                continue
+            pending += [*it, *it.values()] if type(it) is dict else it
+            for decode in self.keys if len(it) > EQUAL_HASHES_MAX else ():
+                keys = []
+                with suppress(Exception):  # decoding the set would stop there too
+                    for each in it:
+                        hash(key := decode(codec.encode(each)))
+                        keys.append(key)
+                try:
+                    check_spread(keys)
+                except Unfit as error:
+                    raise error.under(self._where) from None
 
     def check_fields(self, decoded: Any) -> None:
         """Raise if an argument in plain form has a field that its class has not."""
@@ -150,6 +172,17 @@ class Carrier:
 def untyped(data: bytes) -> Any:
     """A value in either form, without any class."""
     return codec.decode(plain_packed(data[1:]) if data[:1] == EXACT else data)
+
+
+def _key_hints(hint: Any) -> list[Any]:
+    found: list[Any] = []
+    for _, each in codec.leaves(hint, ""):
+        while hasattr(each, "__supertype__"):
+            each = each.__supertype__
+        origin = get_origin(each)
+        if isinstance(origin, type) and issubclass(origin, (abc.Set, abc.Mapping)):
+            found += [it for it in get_args(each)[:1] if it not in (*codec.SCALARS, *found)]
+    return found
 
 
 def _modules_of(cls: type) -> tuple[ModuleType, ...]:

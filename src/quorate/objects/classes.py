@@ -97,6 +97,7 @@ class ObjectClass:
             raise InvalidClass(f"{self.cls.__name__}() raised {error!r}; {reason}") from error
         try:
             self.load(self.layout.save(it, STATE_BYTES_MAX)[0])
+            self.layout.allow_loggers(it)
         except Unfit as error:
             self.check_source()  # a finding says better what to do
             raise InvalidClass(str(error)) from None

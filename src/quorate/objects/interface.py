@@ -73,6 +73,7 @@ class Method:
         self._may_nest = any(each.hint not in (*codec.SCALARS,) for each in carriers)
         self._is_closed = all(each.shape.is_closed for each in carriers)
         self._with_fields = [key for key, each in self._carriers.items() if each.shape.has_fields]
+        self._with_keys = [each for each in carriers if each.keys]
         self._with_hooks = [key for key, each in self._carriers.items() if each.shape.has_hook]
         self._is_ordinary = all(each.kind in _ORDINARY for each in parameters)
         self._is_plain = (
@@ -200,6 +201,8 @@ class Method:
             return self._take_each(body)
         if len(body) > codec.DEPTH_MAX and not self._is_closed:
             codec.check_depth(body)
+        for each in self._with_keys:
+            each.check_keys(body)
         is_array = b"\x90" <= body < b"\xa0" or body[:1] == b"\xdc"
         arguments = asdict((self._by_position if is_array else self._by_name)(body))
         if self._with_fields and (is_array or body[:1] == _MAP_32):

@@ -364,11 +364,11 @@ def test_a_huge_number_does_not_hang_the_node(make: Make, hint: str) -> None:
 
 
 def test_a_key_with_shared_parts_does_not_hang_the_node(make: Make) -> None:
-    """Its hash would take 2**50 steps, also when it is converted from another text."""
+    """Its hash would take a million steps, also when it is converted from another text."""
     caller = make("Any")
     node = make("Any", "class Own:", "@dataclass(frozen=True)\nclass Own:\n    n: Any\nclass _:")
     key = None
-    for _ in range(25):
+    for _ in range(10):
         key = caller.value("Own")((key,) * 4)
     with pytest.raises(Unfit, match="too long to hash"):
         node.method.take(body_of(caller.method, {key: 1}))

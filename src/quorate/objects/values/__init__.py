@@ -14,7 +14,17 @@ conversion  fits a stored state to other code; ``lineage`` decides whether ``upg
 """
 
 from quorate.objects.values.format import Unfit
+from quorate.objects.values.keys import EQUAL_HASHES_MAX, check_spread
 from quorate.objects.values.layout import Layout, Packer, plain, plain_packed
 from quorate.objects.values.tracker import Tracker
 
-__all__ = ["Layout", "Packer", "Tracker", "Unfit", "plain", "plain_packed"]
+__all__ = [
+    "EQUAL_HASHES_MAX",
+    "Layout",
+    "Packer",
+    "Tracker",
+    "Unfit",
+    "check_spread",
+    "plain",
+    "plain_packed",
+]

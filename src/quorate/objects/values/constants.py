@@ -12,6 +12,7 @@ from collections import deque
 from collections.abc import Iterable
 from enum import Enum
 from hashlib import blake2b
+from logging import Logger, RootLogger
 from types import FunctionType, MappingProxyType, SimpleNamespace
 from typing import Any, Final
 
@@ -37,6 +38,11 @@ def collect(catalog: Catalog) -> None:
     finder.walk((it.name, it.cls) for it in catalog.in_order())
 
 
+def collect_loggers(catalog: Catalog, value: Any) -> None:
+    """Add the loggers in a value to those that clients may name."""
+    _Finder(catalog, wants_loggers=True).walk([("", value)])
+
+
 def _named(namespace: Any) -> Parts:
     """Without what Python keeps there, which depends on its version."""
     return [
@@ -49,8 +55,8 @@ def _named(namespace: Any) -> Parts:
 class _Finder:
     """A label is a hash of the first way to a value, in the order of the source."""
 
-    def __init__(self, catalog: Catalog) -> None:
-        self._catalog = catalog
+    def __init__(self, catalog: Catalog, *, wants_loggers: bool = False) -> None:
+        self._catalog, self._wants_loggers = catalog, wants_loggers
         self._seen: dict[int, Any] = {}
         self._verdicts: dict[int, bool] = {}
         self._frozen: dict[Record, bool] = {}
@@ -64,16 +70,23 @@ class _Finder:
             if kind in _FLAT:
                 continue
             label = _label(label, step)
-            record = catalog.by_class.get(kind)
-            if record is not None and record.kind != f.MEMBER and self._is_immutable(it, 0):
-                while catalog.constants.setdefault(label, it) is not it:  # a name in two files
-                    label = _label(label, "#")
-                catalog.labels.setdefault(id(it), label)
-            elif kind is bytearray or kind in f.TAGS or (record and record.kind == f.RECORD):
-                catalog.variables[id(it)] = it
+            if kind is Logger or kind is RootLogger:
+                catalog.loggers[it.name] = it
+            elif not self._wants_loggers:
+                self._note(it, label)
             if id(it) not in self._seen:
                 self._seen[id(it)] = it
                 pending += [(label, *each) for each in self._parts(it)][::-1]
+
+    def _note(self, it: Any, label: bytes) -> None:
+        kind, catalog = type(it), self._catalog
+        record = catalog.by_class.get(kind)
+        if record is not None and record.kind != f.MEMBER and self._is_immutable(it, 0):
+            while catalog.constants.setdefault(label, it) is not it:  # a name in two files
+                label = _label(label, "#")
+            catalog.labels.setdefault(id(it), label)
+        elif kind is bytearray or kind in f.TAGS or (record and record.kind == f.RECORD):
+            catalog.variables[id(it)] = it
 
     def _parts(self, it: Any) -> Parts:
         kind, catalog = type(it), self._catalog

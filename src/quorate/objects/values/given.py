@@ -23,9 +23,10 @@ from quorate.objects.values import format as f
 from quorate.objects.values.defaults import complete
 from quorate.objects.values.factories import BUILT_IN, model_below, models_of
 from quorate.objects.values.format import SCALARS, Unfit, encode
+from quorate.objects.values.keys import check_spread
 from quorate.objects.values.leaves import LEAVES
 from quorate.objects.values.reader import Reader
-from quorate.objects.values.records import ABSENT, Catalog, Record, plain_value
+from quorate.objects.values.records import ABSENT, UNKNOWN_LOGGER, Catalog, Record, plain_value
 from quorate.objects.values.shown import CLASS, EXTENSIONS, MAP, TYPE, UP, chosen, guided
 from quorate.objects.values.specs import ANY, Spec
 
@@ -35,14 +36,14 @@ _LOGGERS: Final = {"Logger": logging.Logger, "RootLogger": logging.Logger}
 
 def atom(kind: type, data: Any, catalog: Catalog) -> Any:
     """Inverse of ``shown.natural``; ABSENT if the data is no such value."""
+    if issubclass(kind, logging.Logger) and type(data) is str:
+        stem, dot, rest = data.partition(".")
+        return catalog.loggers.get(catalog.logger_name(dot + rest, stem), ABSENT)
     with contextlib.suppress(Exception):
         if issubclass(kind, Enum):
             data = tuple(data) if type(data) is list else data
             found = [it for it in kind if encode(plain_value(it)) == encode(data)]
             return kind(data) if issubclass(kind, Flag) or not found else found[0]
-        if issubclass(kind, logging.Logger):
-            stem, dot, rest = data.partition(".")
-            return logging.getLogger(catalog.logger_name(dot + rest, stem))
         if kind in _BY_MSGSPEC:
             return msgspec.msgpack.decode(encode(data), type=kind)
         if kind is Fraction:
@@ -156,6 +157,8 @@ class Given:
         else:
             found = self._all(items, spec.items or ANY)
         self._above.pop()
+        if kind in (set, frozenset):
+            check_spread(found)
         if it is None:
             return kind(found)
         if kind is deque and maxlen is not None and len(found) > maxlen:
@@ -207,6 +210,8 @@ class Given:
         if kind in EXTENSIONS:
             return self._collection(kind, spec, *value)
         found = ABSENT if kind is None else atom(kind, value, self._catalog)
+        if found is ABSENT and kind is logging.Logger:
+            raise Unfit(UNKNOWN_LOGGER)
         if found is ABSENT:
             raise Unfit(f"has a value that is not of its {TYPE}")
         return found
@@ -214,6 +219,7 @@ class Given:
     def _mapping(self, it: Any, data: dict[Any, Any], spec: Spec) -> Any:
         self._above.append(it)
         keys = self._all(data, spec.keys or ANY)
+        check_spread(keys)
         if spec.named:
             values = [self._field(key, each, spec.named, {}) for key, each in data.items()]
         else:

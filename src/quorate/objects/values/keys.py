@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable
 from enum import Enum
 from hashlib import blake2b
@@ -15,6 +16,8 @@ from quorate.objects.values.leaves import LEAVES
 from quorate.objects.values.records import Catalog, member_names, plain_value
 
 CHANGED_KEY: Final = "has a key that was changed after it was put in; remove it first"
+
+EQUAL_HASHES_MAX: Final = 64
 
 _FLAT: Final = frozenset({*SCALARS, *LEAVES})
 
@@ -123,6 +126,24 @@ class Keys:
 def is_by_identity(kind: Any) -> bool:
     """Whether an instance equals only itself, whatever it holds."""
     return kind.__hash__ is object.__hash__ and kind.__eq__ is object.__eq__
+
+
+def check_spread(keys: Collection[Any]) -> None:
+    """Refuse a client's keys if putting them into a set would take quadratic time."""
+    if len(keys) <= EQUAL_HASHES_MAX or SCALARS.issuperset(map(type, keys)):
+        return  # few scalars have one hash, or their hashes are secret
+    try:
+        hashes = list(map(hash, keys))
+    except TypeError:  # the set will refuse it too, but only when it comes to it
+        raise Unfit(f.MISFIT) from None
+    crowded: dict[int, list[Any]] = {
+        each: [] for each, count in Counter(hashes).items() if count > EQUAL_HASHES_MAX
+    }
+    for key, each in zip(keys, hashes, strict=True) if crowded else ():
+        if each in crowded and key not in crowded[each]:
+            crowded[each].append(key)
+            if len(crowded[each]) > EQUAL_HASHES_MAX:
+                raise Unfit(f"has more than {EQUAL_HASHES_MAX} keys or members with one hash")
 
 
 def _check_hashes(container: Any) -> None:

@@ -12,7 +12,7 @@ from typing import Any, Final
 from quorate.errors import InvalidClass
 from quorate.objects.declare import version_of
 from quorate.objects.values import format as f
-from quorate.objects.values.constants import collect
+from quorate.objects.values.constants import collect, collect_loggers
 from quorate.objects.values.conversion import Converter
 from quorate.objects.values.format import SCALARS, Unfit, encode
 from quorate.objects.values.given import Given
@@ -57,6 +57,7 @@ class Layout:
         collect(self.catalog)
         self._seat = Seat(self.spec, 1, self.record, None)
         self._facts = facts_of(self.catalog)
+        collect_loggers(self.catalog, list(self.catalog.models.values()))
         every = self.catalog.by_class
         self.records: Sequence[type] = [it for it in every if not issubclass(it, Enum)]
         described = [self._described(it) for _, it in sorted(self.catalog.by_name.items())]
@@ -138,6 +139,10 @@ class Layout:
         tracker = Tracker(self.catalog, it)
         tracker.start(self.spec, self.name, reader.forms)
         return it, tracker
+
+    def allow_loggers(self, it: Any) -> None:
+        """Let ``from_shown`` accept the loggers of a new object. Part of the registration."""
+        collect_loggers(self.catalog, it)
 
     def shown(self, it: Any) -> bytes:
         """A state that ``save`` accepts, as plain msgpack."""
@@ -259,7 +264,7 @@ class Packer:
 
     def unpack(self, data: bytes) -> Any:
         """Decode a value from anyone, and check it against the annotation. Raises Unfit."""
-        value = Reader(self._catalog, is_foreign=True, has_loggers=False).packed(data, self._where)
+        value = Reader(self._catalog, is_foreign=True).packed(data, self._where)
         self._check(value)
         return value
 
@@ -268,7 +273,7 @@ class Packer:
 
         A result may lose the fields that this code lacks; an argument may not.
         """
-        reader = Reader(self._catalog, as_views=True, is_foreign=not may_drop, has_loggers=may_drop)
+        reader = Reader(self._catalog, as_views=True, is_foreign=not may_drop)
         view = reader.packed(data, self._where)
         facts = None, facts_of(self._catalog)
         converter = Converter(self._catalog, facts, reader.orders, drops_fields=may_drop)

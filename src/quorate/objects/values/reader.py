@@ -15,7 +15,7 @@ from msgspec.msgpack import Ext
 from quorate.objects.values import format as f
 from quorate.objects.values.factories import BUILT_IN, Template
 from quorate.objects.values.format import DEPTH_MAX, SCALARS, TOO_DEEP, Unfit
-from quorate.objects.values.keys import is_by_identity
+from quorate.objects.values.keys import check_spread, is_by_identity
 from quorate.objects.values.leaves import LEAF_BY_TAG, LEAVES
 from quorate.objects.values.records import ABSENT, Catalog, Record, member_form, member_names
 
@@ -25,8 +25,11 @@ _MAPPINGS: Final[dict[int, Callable[[], Any]]] = {
     f.COUNTER: Counter,
     f.ORDERED: OrderedDict,
 }
+_NUMBERS: Final = SCALARS - {str, bytes}
 _MANY: Final = 8
 _HASHED_MAX: Final = 1 << 20
+_EXPANDED_MAX: Final = 1 << 22
+_TEXT_BYTES_PER_VALUE: Final = 16
 
 
 class View:
@@ -76,8 +79,8 @@ class Reader:
     Args:
         catalog: the classes that may be constructed.
         as_views: construct none, but give stand-ins.
-        is_foreign: a client has encoded the value, and not the writer.
-        has_loggers: whether to accept them; naming one creates it for ever.
+        is_foreign: a client has encoded the value, and not the writer. It must be cheap to hash
+            and to compare, because no step counts that, and it may name no new logger.
 
     Attributes:
         forms: as in the writer.
@@ -90,11 +93,11 @@ class Reader:
         *,
         as_views: bool = False,
         is_foreign: bool = False,
-        has_loggers: bool = True,
     ) -> None:
         self._catalog, self._as_views = catalog, as_views
-        self._is_foreign, self._has_loggers = is_foreign, has_loggers
-        self._hashed = 0
+        self._is_foreign = is_foreign
+        self._hashed = self._size = self._repeated = 0
+        self._sizes: dict[int, int] = {}
         self._numbered: list[Any] = []
         self._forms: list[tuple[Any, Any, Any]] = []
         self._unfilled: list[tuple[Any, list[Any]]] = []
@@ -142,6 +145,8 @@ class Reader:
                 self._hashed += len(key)
             if self._hashed > _HASHED_MAX:
                 raise Unfit("has keys that take too long to hash")
+        if self._is_foreign:
+            check_spread(list(map(_as_key, keys)) if self._as_views else keys)
         while keys and not self.has_keyed_records:
             kinds = set(map(type, keys)) - SCALARS
             records = filter(None, map(self._catalog.by_class.get, kinds))
@@ -200,14 +205,33 @@ class Reader:
             return self._constant(rest[0], rest[1], depth)
         if tag >= f.FIRST_LEAF:
             return LEAF_BY_TAG[tag].build(*rest)
-        if tag == f.LOGGER and self._has_loggers:
-            return logging.getLogger(self._catalog.logger_name(*rest))
+        if tag == f.LOGGER:
+            name = self._catalog.logger_name(*rest)
+            return self._catalog.logger(name) if self._is_foreign else logging.getLogger(name)
         if tag == f.BYTEARRAY:
             self._numbered.append(bytearray(memoryview(*rest)))
             return self._numbered[-1]
         return (
             self._mapping(tag, rest, depth) if tag in _MAPPINGS else self._items(tag, rest, depth)
         )
+
+    def _weighed(self, tree: Any, depth: int) -> Any:
+        """Like ``_value``; adds to ``_size`` how many values a comparison may have to visit."""
+        number, before = len(self._numbered), self._size
+        it = self._value(tree, depth)
+        if type(tree) is Ext:
+            size = self._sizes.get(id(it), 0)  # 0 in a cycle, at which a comparison fails
+            self._size += size
+            self._repeated += size
+            if self._repeated > _EXPANDED_MAX:
+                raise Unfit(f"has shared values that stand for more than {_EXPANDED_MAX:,} values")
+        elif type(it) in (str, bytes, bytearray):
+            self._size += len(it) // _TEXT_BYTES_PER_VALUE
+        elif type(it) in self._catalog.by_class and is_by_identity(type(it)):
+            self._size = before
+        if len(self._numbered) > number and self._numbered[number] is it:
+            self._sizes[id(it)] = self._size - before
+        return it
 
     def _constant(self, label: bytes, tree: list[Any], depth: int) -> Any:
         """The constant with this label if it still has the stored value; else that value."""
@@ -279,6 +303,8 @@ class Reader:
     def _fill_map(self, it: Any, tree: dict[Any, Any], depth: int) -> Any:
         if self._is_foreign and not SCALARS.issuperset(map(type, tree)):
             raise TypeError
+        if self._is_foreign:
+            self._all(list(tree), depth)  # for their size
         values = list(tree.values())
         found = self._all(values, depth)
         if found is not values or it is not tree:
@@ -293,9 +319,10 @@ class Reader:
         if type(written) is list:
             return StoredFactory(*written) if self._as_views else self._record(*written).cls
         if self._is_foreign:  # the template must be readable when it is used
-            inner = Reader(self._catalog, is_foreign=True, has_loggers=self._has_loggers)
-            inner._depth = depth + 1
+            inner = Reader(self._catalog, is_foreign=True)
+            inner._depth, inner._repeated = depth + 1, self._repeated
             inner.packed(written)
+            self._repeated = inner._repeated
         return template(written, self._catalog, as_views=self._as_views)
 
     def _all(self, trees: list[Any], depth: int) -> list[Any]:
@@ -303,6 +330,10 @@ class Reader:
         if depth > DEPTH_MAX:
             raise Unfit(TOO_DEEP)
         kinds = set(map(type, trees))
+        if self._is_foreign:
+            self._size += len(trees)
+            if not kinds <= _NUMBERS:
+                return list(map(self._weighed, trees, repeat(depth + 1)))
         if kinds <= SCALARS:
             return trees
         if len(trees) >= _MANY and kinds == {list} and depth < DEPTH_MAX:
@@ -331,6 +362,15 @@ class Reader:
             record.fill_column(made, name, column)
         self._numbered += made
         return made
+
+
+def _as_key(value: Any) -> Any:
+    """Something with the hash that a view has once it is converted to a frozen dataclass."""
+    if type(value) is View:
+        value = tuple(vars(value).values())
+    if type(value) is tuple:
+        return tuple(map(_as_key, value))
+    return None if type(value).__hash__ is None else value
 
 
 def _is_same(stored: Any, present: Any) -> bool:

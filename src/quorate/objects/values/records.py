@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from quorate.objects.values.specs import Spec
 
 ABSENT: Final = object()
+UNKNOWN_LOGGER: Final = "has a logger that neither the object's own files nor a new object has"
 _ALIAS: Final = "__orig_class__"  # what ``Key[int](...)`` leaves behind; it is not state
 
 
@@ -263,6 +264,7 @@ class Catalog:
         constants: the immutable instances that the own files hold, by label (``constants.py``).
         labels: of these, by id.
         variables: the other values with parts that the own files hold, by id.
+        loggers: those that the own files, a default or a new object hold, by name.
     """
 
     def __init__(self, modules: Sequence[ModuleType]) -> None:
@@ -277,6 +279,7 @@ class Catalog:
         self.constants: dict[bytes, Any] = {}
         self.labels: dict[int, bytes] = {}
         self.variables: dict[int, Any] = {}
+        self.loggers: dict[str, Any] = {}
 
     def is_own(self, cls: type) -> bool:
         """Whether it is defined in the class's own files."""
@@ -323,6 +326,12 @@ class Catalog:
             if f"{name}.".startswith(f"{module}."):
                 return name.removeprefix(module), self.stems[module]
         return (name,)
+
+    def logger(self, name: str) -> Any:
+        """The logger that a client names. Creating one would keep it for ever."""
+        if name not in self.loggers:
+            raise Unfit(UNKNOWN_LOGGER)
+        return self.loggers[name]
 
     def logger_name(self, rest: str, stem: str = "") -> str:
         """Inverse of ``logger_parts``."""
