@@ -225,6 +225,20 @@ def test_a_program_with_its_class_in_main_is_edited_after_a_crash(tmp_path: Path
         assert run.stdout == f"started\n{total}\n", run.stderr
 
 
+def test_a_setting_is_changed_after_a_crash(tmp_path: Path) -> None:
+    """The replay has the value that the commands had, and then the new one takes effect."""
+    with Shop(tmp_path, 1) as shop:
+        text = "import pathlib\nPRICE = int(pathlib.Path(__file__).with_name('price').read_text())"
+        write_project(shop.root, {"shop/rules/prices.py": text, "shop/rules/price": "1"})
+        shop.start(60)
+        assert [shop.call("sell"), shop.call("sell")] == [1, 2]
+        shop.kill_all()
+        write_project(shop.root, {"shop/rules/price": "50"})
+        shop.start(60)
+        shop.wait_switched()
+        assert [shop.call("total"), shop.call("sell")] == [2, 52]
+
+
 def test_a_single_node_under_another_python(tmp_path: Path) -> None:
     """After a clean stop it replays nothing. After a crash it says how to go on."""
     with Shop(tmp_path, 1) as shop:

@@ -13,6 +13,7 @@ from quorate.errors import InvalidClass
 from quorate.objects.declare import PREVIOUS, version_of
 from quorate.objects.determinism import findings
 from quorate.objects.interface import Method, interface_of, unresolved
+from quorate.objects.kept.constants import with_constants
 from quorate.objects.level1.classes import Level1Class, is_deliberate
 from quorate.objects.metering import STEPS_MAX, Meter, OutOfSteps, instrument, is_transparent
 from quorate.objects.own_files import code_of
@@ -51,7 +52,7 @@ class ObjectClass:
     Attributes:
         name: on the wire; the same for all versions.
         version: as declared.
-        fingerprint: of the bytes of its own files.
+        fingerprint: of the bytes of its own files, and the values of the constants that it names.
         findings: what the source check advises against.
         is_transparent: the journal sees all that happens to its objects outside opaque calls.
     """
@@ -64,7 +65,7 @@ class ObjectClass:
         self.previous: ObjectClass | None = previous and _register(previous, name)
         if self.previous is not None and self.previous.version >= self.version:
             raise InvalidClass(f"{name}: version {self.version} cannot follow {self.previous}")
-        self.code = code_of(cls)
+        self.code = with_constants(cls, code_of(cls))
         identity = f"{self.code.fingerprint} {cls.__qualname__} {self.version}".encode()
         self.fingerprint = int.from_bytes(blake2b(identity, digest_size=8).digest()) >> 1
         self.layout: Layout = Layout(

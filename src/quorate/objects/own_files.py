@@ -51,6 +51,8 @@ class Code(NamedTuple):
         texts: the bytes by ``co_filename``.
         modules: those of the files that are imported.
         libraries: the top-level names that the files import from elsewhere.
+        constants: the encoded values that the class names. Registration adds them, also to the
+            fingerprint (``kept/constants.py``).
     """
 
     fingerprint: int
@@ -58,6 +60,7 @@ class Code(NamedTuple):
     texts: Mapping[str, bytes]
     modules: tuple[ModuleType, ...]
     libraries: frozenset[str]
+    constants: Mapping[str, bytes]
 
 
 @lru_cache(maxsize=1024)
@@ -80,14 +83,16 @@ def code_of(cls: type) -> Code:
     found = [module, *(project.imported(file) for file in files)]
     modules = tuple(dict.fromkeys(each for each in found if each is not None))
     texts = {file.path: file.text for file in files}
-    return Code(fingerprint_of(cls.__qualname__, files), files, texts, modules, libraries)
+    return Code(fingerprint_of(cls.__qualname__, files, {}), files, texts, modules, libraries, {})
 
 
-def fingerprint_of(qualname: str, files: Iterable[OwnFile]) -> int:
+def fingerprint_of(qualname: str, files: Iterable[OwnFile], constants: Mapping[str, bytes]) -> int:
     """The fingerprint of the class of this name in the first of these files."""
     digest = blake2b(qualname.encode(), digest_size=8)
     for file in files:
         digest.update(f"\0{file.name} {len(file.text)}\0".encode() + file.text)
+    for key, data in sorted(constants.items()):
+        digest.update(f"\1{key} {len(data)}\0".encode() + data)
     return int.from_bytes(digest.digest()) >> 1
 
 

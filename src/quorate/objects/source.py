@@ -102,7 +102,7 @@ class Source:
                 if _is_followed(found, thing.__module__):
                     things += [] if found in things else [found]
                 elif found is not UNKNOWN:
-                    self._constants.append(_constant(found))
+                    self._constants.append(constant_of(found))
 
     def fingerprint(self) -> int:
         """63 bits that ignore layout, comments, docstrings and version suffixes of names."""
@@ -172,7 +172,8 @@ def _is_followed(found: Any, module: str) -> bool:
     return bool(found.__name__ != "<lambda>")
 
 
-def _constant(value: Any) -> str:
+def constant_of(value: Any) -> str:
+    """What a value adds to the fingerprint of level 1; empty if it is no data."""
     try:
         return codec.encode(codec.ordered(value)).hex() if not callable(value) else ""
     except (*codec.UNFIT, AttributeError):  # a table may hold a dataclass itself

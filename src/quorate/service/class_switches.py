@@ -232,7 +232,7 @@ class ClassSwitches:
             change = f"version {run.version}" if run.version else "retiring"
             if lacking := self.lacking(run, members, now_ms):
                 nodes = ", ".join([f"node {node}" for node in lacking])
-                why = "down, or started with other classes or code"
+                why = "down, or started with other classes, code or values of constants"
                 if (active := self._state.classes.get(name)) is not None and active.kind is None:
                     why += f". Meanwhile this node serves no client: {active.why_missing()}"
                 host.waiting_for[name] = f"{change} waits for {nodes}: {why}"

@@ -1,6 +1,6 @@
 """The folder ``code`` of a data directory: the texts of the classes that its node has offered.
 
-    <class>-<fingerprint>.json   one version: its modules, and the numbers that the log has for it
+    <class>-<fingerprint>.json   one version: its modules, its constants, its numbers in the log
     <module>-<hash>.py           the text of one module; versions share it
     environment                  what the calls in the log first ran under
 

@@ -89,9 +89,9 @@ def test_a_damaged_text_is_never_run_and_is_repaired_by_an_offer(tmp_path: Path)
 
 
 def test_a_failed_import_matters_only_if_the_class_needs_that_part(tmp_path: Path) -> None:
-    """Then the error has the cause and the line."""
+    """Then the error has the cause and the line. The value is no data, so it is not kept."""
     (tmp_path / "price").write_text("3")
-    top = "PRICE = int(pathlib.Path(__file__).with_name('price').read_text())"
+    top = "PRICE = pathlib.Path(__file__).with_name('price').read_text().upper"
     data, without, needing = tmp_path / "data", till(tmp_path, 1, top), till(tmp_path, "PRICE", top)
     start(data, without)
     start(data, needing)

@@ -61,6 +61,8 @@ class KeptClasses:
         return None
 
     def _import(self, file: str, version: Version) -> ObjectClass:
+        from quorate.objects.kept.importing import ConstantDiffers  # noqa: PLC0415 - after an edit
+
         needs = f"the cluster's data needs the class in {self._folder.path / file}"
         files = self._versions.texts(file, version)
         if files is None:
@@ -74,6 +76,12 @@ class KeptClasses:
                 with suppress(Exception, SystemExit):
                     return _register(version, files, is_program=False)
             return _register(version, files, is_program=True)
+        except ConstantDiffers as error:
+            raise ClassMissing(
+                f"{needs}, but {error} has another value than it had, and the earlier one cannot "
+                "be put back. Restore the file or variable that it comes from. To change it, "
+                "first make it a module-level constant of plain data (docs/objects.md#edits)"
+            ) from error
         except (Exception, SystemExit) as error:
             frames = traceback.extract_tb(error.__traceback__)
             own = [each for each in frames if ".py@" in each.filename]
@@ -89,7 +97,9 @@ def _register(version: Version, files: list[OwnFile], *, is_program: bool) -> Ob
     from quorate.objects.classes import register  # noqa: PLC0415 - loads msgspec
     from quorate.objects.kept.importing import import_class  # noqa: PLC0415 - only after an edit
 
-    cls = import_class(version.qualname, files, is_program=is_program, was_main=version.was_main)
+    cls = import_class(
+        version.qualname, files, version.constants, is_program=is_program, was_main=version.was_main
+    )
     return register(cls, is_checked=False)
 
 

@@ -2,7 +2,7 @@
 
 Invariants:
     * the texts of a version are durable before the file that lists them
-    * a text is used only if all texts of its version give the fingerprint in that file's name
+    * a text is used only if the texts and constants of its version give that file's name
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import os
 import re
 import time
 from collections import Counter
+from collections.abc import Mapping
 from contextlib import suppress
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -37,6 +38,7 @@ class Version(NamedTuple):
         modules: of each, its name, its original path, its file here, and whether it is a package.
         is_program: an embedded member has offered it, so importing it may start a program.
         was_main: the first module ran as ``__main__``.
+        constants: the encoded values that the class names; in the file, in hexadecimal.
     """
 
     qualname: str
@@ -44,6 +46,7 @@ class Version(NamedTuple):
     modules: list[tuple[str, str, str, bool]]
     is_program: bool
     was_main: bool
+    constants: Mapping[str, bytes]
 
 
 def file_of(kind: ObjectClass) -> str:
@@ -84,8 +87,11 @@ class Versions:
             fingerprints = list(dict.fromkeys([*before.fingerprints, *fingerprints]))
             is_program |= before.is_program
         was_main = kind.cls.__module__ in MAIN_NAMES
-        version = Version(kind.cls.__qualname__, fingerprints, modules, is_program, was_main)
-        self._folder.write(file, json.dumps(version._asdict(), indent=1).encode() + b"\n")
+        version = Version(
+            kind.cls.__qualname__, fingerprints, modules, is_program, was_main, kind.code.constants
+        )
+        text = json.dumps(version._asdict(), indent=1, default=bytes.hex)
+        self._folder.write(file, text.encode() + b"\n")
         self.mark_used(file)
 
     def read(self, file: str) -> Version | None:
@@ -98,6 +104,7 @@ class Versions:
                 [(str(a), str(b), str(c), bool(d)) for a, b, c, d in fields["modules"]],
                 bool(fields["is_program"]),
                 bool(fields["was_main"]),
+                {key: bytes.fromhex(it) for key, it in dict(fields.get("constants", {})).items()},
             )
         except (ValueError, TypeError, KeyError):
             return None
@@ -108,8 +115,8 @@ class Versions:
             OwnFile(name, path, self._folder.read(kept) or b"", is_package)
             for name, path, kept, is_package in version.modules
         ]
-        is_right = file.endswith(f"-{fingerprint_of(version.qualname, files):016x}.json")
-        return files if is_right else None
+        fingerprint = fingerprint_of(version.qualname, files, version.constants)
+        return files if file.endswith(f"-{fingerprint:016x}.json") else None
 
     def prune(self) -> None:
         """Remove all but the most recently used versions of each class, then unused texts."""

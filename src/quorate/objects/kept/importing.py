@@ -16,6 +16,7 @@ import linecache
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import Field
 from functools import reduce
 from importlib.machinery import ModuleSpec
 from importlib.util import decode_source
@@ -23,32 +24,67 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, Final
 
-from quorate.objects.kept.needed import needed_parts
-from quorate.objects.own_files import SHIPPED, OwnFile, absolute, fingerprint_of, with_parents
+from quorate.objects.kept.constants import Values, constants_of, decoded
+from quorate.objects.kept.needed import PUT_BACK, needed_parts, put_back_call
+from quorate.objects.kept.statements import computed, definitions
+from quorate.objects.own_files import (
+    SHIPPED,
+    OwnFile,
+    absolute,
+    code_of,
+    fingerprint_of,
+    with_parents,
+)
 
 _NUMBERS: Final = itertools.count(1)
 
 
+class ConstantDiffers(Exception):
+    """A constant cannot be given its kept value; the text is its name."""
+
+
 def import_class(
-    qualname: str, files: Sequence[OwnFile], *, is_program: bool, was_main: bool = False
+    qualname: str,
+    files: Sequence[OwnFile],
+    constants: Mapping[str, bytes] | None = None,
+    *,
+    is_program: bool,
+    was_main: bool = False,
 ) -> Any:
     """Import a class from the first of these files; raises whatever their code raises.
 
     Args:
         qualname: of the class.
         files: its own files.
+        constants: the kept values; None takes them as they come.
         is_program: run only the statements that the class needs.
         was_main: the first file ran as ``__main__``; implies ``is_program``.
+
+    Raises:
+        ConstantDiffers: a value cannot be put back.
     """
-    trees = None
-    if is_program or was_main:
-        trees = needed_parts(files, qualname.partition(".")[0])
-    copy = _Copy(files, f"{fingerprint_of(qualname, files):016x}", trees, was_main=was_main)
+    name, is_whole = qualname.partition(".")[0], not (is_program or was_main)
     try:
-        return reduce(getattr, qualname.split("."), copy.load(files[0].name))
-    except BaseException:
-        copy.forget()
-        raise
+        # If nothing has changed, the text runs exactly as it did.
+        trees = {} if is_whole else needed_parts(files, name)
+        return _Copy(qualname, files, constants, trees, was_main=was_main).load_class()
+    except (Exception, SystemExit) as error:
+        if not constants:
+            raise
+        first = error
+    places = [(module, it) for module, _, it in (key.partition(":") for key in constants)]
+    given = [(module, it) for module, it in places if it.isidentifier()]
+    trees = needed_parts(files, name, given, is_whole=is_whole)
+    for module, tree in trees.items():
+        for owner, node in list(definitions(tree)):
+            if isinstance(node, ast.ClassDef):
+                for index, each in reversed(list(enumerate(node.body))):
+                    if (key := (module, f"{owner}.{computed(each)}")) in places:
+                        node.body.insert(index + 1, put_back_call(*key, each))
+    try:
+        return _Copy(qualname, files, constants, trees, was_main=was_main).load_class(given)
+    except NameError:  # of a statement that was allowed to fail; the first error says why
+        raise first from None
 
 
 class _Module(ModuleType):
@@ -92,19 +128,56 @@ class _Copy:
 
     def __init__(
         self,
+        qualname: str,
         files: Sequence[OwnFile],
-        label: str,
-        trees: Mapping[str, ast.Module] | None,
+        constants: Mapping[str, bytes] | None,
+        trees: Mapping[str, ast.Module],
         *,
         was_main: bool,
     ) -> None:
+        self.qualname, self.constants, self._first = qualname, constants, files[0].name
+        label = f"{fingerprint_of(qualname, files, {}):016x}"
         self._prefix = f"_kept{next(_NUMBERS)}_"
         self._files = {each.name: each._replace(path=f"{each.path}@{label}") for each in files}
         self._names = {name for each in files for name in with_parents(each.name)}
         self._main = files[0].name if was_main else ""
         self._trees = trees
         self._modules: dict[str, ModuleType] = {}
-        self._builtins = {**vars(builtins), "__import__": self._import}
+        self._builtins = {**vars(builtins), "__import__": self._import, PUT_BACK: self._put_back}
+        self._values = Values({self._prefix + name: it for name, it in self._files.items()})
+
+    def load_class(self, given: Sequence[tuple[str, str]] = ()) -> Any:
+        """The class, once its constants have the kept values; ``given``: globals to put back."""
+        try:
+            cls = self._attribute(self._first, self.qualname)
+            for module, name in given:  # the program, or another module, may have set it
+                self.load(module)
+                self._put_back(module, name)
+            present = constants_of(cls, code_of(cls)) if self.constants else {}
+            for key, data in (self.constants or {}).items():
+                if present.get(key) != data:
+                    raise ConstantDiffers(key)
+        except BaseException:
+            self.forget()
+            raise
+        return cls
+
+    def _attribute(self, module: str, qualname: str) -> Any:
+        home = self.load(module) if module in self._files else importlib.import_module(module)
+        return reduce(getattr, qualname.split("."), home)
+
+    def _put_back(self, module: str, name: str) -> None:
+        """Give a global its kept value, or an attribute in the class body that calls this."""
+        if self.constants is None or module not in self._modules:
+            return
+        data, (owner, _, last) = self.constants[f"{module}:{name}"], name.rpartition(".")
+        scope = sys._getframe(1).f_locals if owner else vars(self._modules[module])  # noqa: SLF001
+        if owner and isinstance(scope.get(last), Field):
+            with suppress(Exception):
+                scope[last].default = decoded(data, self._attribute)
+        elif last not in scope or self._values.encoded(scope[last]) != data:
+            with suppress(Exception):  # ``load_class`` names what still differs in the end
+                scope[last] = decoded(data, self._attribute)
 
     def find(self, name: str) -> OwnFile | None:
         return self._files.get(name)
@@ -168,7 +241,7 @@ class _Copy:
         entry = (len(file.text), None, [f"{line}\n" for line in lines], file.path)
         linecache.cache[file.path] = entry
         name = "__main__" if file.name == self._main else file.name
-        tree = (self._trees or {}).get(file.name) or ast.parse(file.text, file.path)
+        tree = self._trees.get(file.name) or ast.parse(file.text, file.path)
         code = compile(_OriginalName(name).visit(tree), file.path, "exec", dont_inherit=True)
         exec(code, vars(module))  # noqa: S102 - a text that the operator gave to this node
         vars(module)["__name__"] = name

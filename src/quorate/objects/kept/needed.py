@@ -10,9 +10,9 @@ from __future__ import annotations
 import ast
 import copy
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from quorate.objects.kept.statements import Access, Dotted, Statement, imported
 from quorate.objects.own_files import OwnFile, is_shipped, with_parents
@@ -20,26 +20,63 @@ from quorate.objects.own_files import OwnFile, is_shipped, with_parents
 _Key: TypeAlias = tuple[str, str]
 """A module and one of its globals."""
 
+PUT_BACK: Final = "__quorate_put_back__"
+
 _STARTS: Final = frozenset({"member", "connect", "connect_sync"})
 _START: Final = ("", "start")
+_ELSE: Final = ast.Constant(None)  # tells the two branches of an ``if`` apart
 _DEFINITIONS: Final = (ast.FunctionDef, ast.AsyncFunctionDef)
 
 
-def needed_parts(files: Sequence[OwnFile], name: str) -> dict[str, ast.Module]:
+def needed_parts(
+    files: Sequence[OwnFile], name: str, given: Collection[_Key] = (), *, is_whole: bool = False
+) -> dict[str, ast.Module]:
     """By module, what has to run for the global ``name`` of the first file.
 
     The shipped classes are left out; they run whole.
+
+    Args:
+        files: the own files of a class.
+        name: of the class.
+        given: globals whose values are kept. ``PUT_BACK`` is called after the last statement that
+            makes one, and the statements that are needed only for them may fail.
+        is_whole: nothing is cut, and nothing may fail.
     """
     files = [each for each in files if not is_shipped(each.name)]
     if not files:
         return {}
     graph = _Graph(files)
-    needed = {each.node for each in graph.needed((files[0].name, name))}
-    return {
-        file.name: ast.Module(graph.cut(file, graph.bodies[file.name], needed), [])
-        for file in files
-        if file.name in graph.bodies
-    }
+    needed = graph.needed((files[0].name, name))
+    optional = set() if is_whole else needed - graph.essential(needed, given)
+    runs, may_fail = {each.node for each in needed}, {each.node for each in optional}
+    after, trees = graph.last_makers(given), {}
+    for file in files:
+        if (body := graph.bodies.get(file.name)) is not None:
+            body = body if is_whole else graph.cut(file, body, runs)
+            trees[file.name] = ast.Module(_putting_back(body, after, may_fail), [])
+    return trees
+
+
+def put_back_call(module: str, name: str, place: ast.stmt) -> ast.stmt:
+    """The statement that gives a constant its kept value."""
+    call = ast.parse(f"{PUT_BACK}({module!r}, {name!r})")
+    return ast.increment_lineno(call, place.lineno - 1).body[0]
+
+
+def _putting_back(
+    body: list[ast.stmt], after: dict[ast.stmt, list[_Key]], may_fail: set[ast.stmt]
+) -> list[ast.stmt]:
+    result: list[ast.stmt] = []
+    for node in body:
+        if isinstance(node, ast.If):
+            node.body = _putting_back(node.body, after, may_fail)
+            node.orelse = _putting_back(node.orelse, after, may_fail)
+        result.append(node)
+        if node in may_fail:
+            guard: Any = ast.parse("try: pass\nexcept (Exception, SystemExit): pass").body[0]
+            guard.body, result[-1] = [node], guard
+        result += [put_back_call(*key, node) for key in after.get(node, ())]
+    return result
 
 
 def _flatten(
@@ -50,9 +87,13 @@ def _flatten(
     for node in body:
         if isinstance(node, ast.If):
             yield from _flatten(file, node.body, (*conditions, node.test))
-            yield from _flatten(file, node.orelse, (*conditions, node.test))
+            yield from _flatten(file, node.orelse, (*conditions, node.test, _ELSE))
         else:
             yield Statement(file, node, conditions)
+
+
+def _has_class(node: ast.stmt) -> bool:
+    return any(isinstance(each, ast.ClassDef) for each in ast.walk(node))
 
 
 def _split(node: ast.stmt) -> Iterator[ast.stmt]:
@@ -192,7 +233,27 @@ class _Graph:
 
     def needed(self, first: _Key) -> set[Statement]:
         """The statements that this global needs."""
-        pending = list(self._makers[first])
+        return self._closure(list(self._makers[first]), set())
+
+    def essential(self, needed: set[Statement], given: Collection[_Key]) -> set[Statement]:
+        """The statements that are still needed if these globals have their values."""
+        keys = {key for module, name in given for key in self._resolve(module, (name,))}
+        classes = [it for it in needed if not it.aliases and _has_class(it.node)]
+        if not (given and classes):
+            return needed
+        return self._closure(classes, {key for key in keys if key[1] != "*"})
+
+    def last_makers(self, given: Collection[_Key]) -> dict[ast.stmt, list[_Key]]:
+        """By statement, the globals that nothing after it makes under the same conditions."""
+        after = defaultdict(list)
+        for key in given:
+            makers = [*self._makers.get((key[0], "*"), ()), *self._makers.get(key, ())]
+            makers.sort(key=self._order.__getitem__)
+            for each in {(it.file.name, it.conditions): it for it in makers}.values():
+                after[each.node].append(key)
+        return after
+
+    def _closure(self, pending: list[Statement], given: set[_Key]) -> set[Statement]:
         found = set(pending)
         while pending:
             user = pending.pop()
@@ -201,7 +262,7 @@ class _Graph:
             now = self._keys(user, user.now.reads) | {
                 key for target in targets for key in self._imported(module, target)
             }
-            for key in now | later:
+            for key in (now | later) - given:
                 for each in self._makers.get(key, ()):
                     is_after = each.file is user.file and self._order[each] > self._order[user]
                     # What is filled later may be held by then; what is bound later is not.

@@ -58,12 +58,12 @@ class Statement:
     """
 
     def __init__(self, file: OwnFile, node: ast.stmt, conditions: Iterable[ast.expr]) -> None:
-        self.file, self.node = file, node
+        self.file, self.node, self.conditions = file, node, tuple(conditions)
         self.binds = set(_bound([node]))
         self.aliases: list[tuple[str, Dotted]] = []
         self.now, self.later = Access(), Access()
         self.changing_methods: set[str] = set()
-        for each in (*conditions, node):
+        for each in (*self.conditions, node):
             self._visit(each, self.now, frozenset())
 
     def _visit(self, node: ast.AST, access: Access, hidden: frozenset[str]) -> None:
@@ -162,6 +162,27 @@ def imported(file: OwnFile, node: ast.Import | ast.ImportFrom) -> Iterator[tuple
             base = absolute(node.module or "", node.level, file.name, is_package=file.is_package)
             member = [] if alias.name == "*" else [alias.name]
             yield alias.asname or alias.name, ("", *base.split("."), *member)
+
+
+def definitions(scope: ast.AST, prefix: str = "") -> Iterator[tuple[str, ast.AST]]:
+    """All classes and functions with their ``__qualname__``; lambdas as ``<lambda>`` and a line."""
+    for node in ast.iter_child_nodes(scope):
+        inner = prefix
+        if isinstance(node, ast.Lambda):
+            yield f"<lambda>{node.lineno}", node
+        elif isinstance(node, (ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)):
+            yield prefix + node.name, node
+            inner += node.name + ("." if isinstance(node, ast.ClassDef) else ".<locals>.")
+        yield from definitions(node, inner)
+
+
+def computed(node: ast.stmt) -> str:
+    """The attribute to which a statement of a class assigns more than a literal; else empty."""
+    if not isinstance(node, (ast.Assign, ast.AnnAssign)) or node.value is None:
+        return ""
+    name = getattr(node.targets[0] if isinstance(node, ast.Assign) else node.target, "id", "")
+    is_computed = any(isinstance(each, ast.Name) for each in ast.walk(node.value))
+    return name if is_computed and not name.startswith("__") else ""
 
 
 def _listed(value: object) -> list[Any]:
