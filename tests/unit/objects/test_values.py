@@ -243,6 +243,9 @@ def test_aliases_of_the_type_statement_are_followed(load: Load) -> None:
         ("Any", "[nothing]", r"^Box.it\[\] has .* function"),
         ("Any", "(n for n in [])", "generator"),
         ("Any", "type('Mine', (dict,), {})()", "a subclass of dict"),
+        ("Any", "type('Mine', (OrderedDict,), {})()", "a subclass of dict"),
+        ("Any", "type('Mine', (Exception,), {})()", "an exception"),
+        ("Any", "type('Mine', (Decimal,), {})()", "built-in base"),
         ("Any", "{object(), nothing}", "no order|cannot be encoded"),
         ("Any", "(lambda n: defaultdict(lambda: n))(1)", "factory cannot be encoded"),
         ("Any", "defaultdict(lambda: datetime.now())", "factory cannot be encoded"),
@@ -402,6 +405,12 @@ def test_set_refuses_what_does_not_fit(load: Load, given: Any, words: str) -> No
     layout, _ = holding(load, "list[Dog]", "[]")
     with pytest.raises(Unfit, match=words):
         layout.from_shown(msgpack.encode(given))
+
+
+def test_a_defaultdict_under_dict_survives_get_and_set(load: Load) -> None:
+    """Nothing but a remark says what it was, and the methods rely on its factory."""
+    layout, it = holding(load, "dict[str, dict[str, int]]", "{'a': defaultdict(int, b=1)}")
+    assert picture(layout.from_shown(layout.shown(it))) == picture(it)
 
 
 def test_an_entangled_state_can_be_shown_and_set(load: Load) -> None:

@@ -244,7 +244,7 @@ class Shower:
         if kind is defaultdict:
             factory = factory_of(value, self._catalog)
             is_same = type(model) is kind and factory == factory_of(model, self._catalog)
-            if not (is_clear and (is_same or (spec.mapping is dict and type(model) is not kind))):
+            if not (is_clear and is_same):
                 return {TYPE: kind.__name__, "value": found, "factory": factory}
         elif spec.is_any or spec.mapping is not dict:
             expected = type(model) if type(model) in f.MAPPINGS else spec.mapping or dict

@@ -21,6 +21,7 @@ from quorate.objects.values.records import (
     Catalog,
     Record,
     columns_of,
+    kind_of,
     member_form,
     member_names,
     plain_value,
@@ -150,7 +151,7 @@ class Writer:
             label = self._catalog.labels.get(id(value))
             return written if label is None else (f.CONSTANT, label, written)
         if kind not in f.TAGS:
-            raise Unfit(f"has a value that cannot be encoded: {_described(kind)}")
+            raise Unfit(f"has a value that cannot be encoded: {_described(kind, self._catalog)}")
         return self._mapping(value, depth) if kind in f.MAPPINGS else self._collection(value, depth)
 
     def _attributes(self, state: dict[str, Any], depth: int) -> list[Any]:
@@ -313,13 +314,17 @@ def _text_bytes(scalars: Collection[Any], kinds: set[type]) -> int:
     return sum([len(each) for each in scalars if type(each) in _TEXTS])
 
 
-def _described(kind: type) -> str:
+def _described(kind: type, catalog: Catalog) -> str:
     """Names of classes of Python and of libraries may change, so few are given."""
     if kind.__name__ in ("function", "generator", "object", "type", "method", "module"):
         return f"a value of the type {kind.__name__}"
     for base in (dict, list, tuple, set, frozenset, deque, str, int, float, bytes):
         if issubclass(kind, base) and not (issubclass(kind, Enum) or hasattr(kind, "_fields")):
-            return f"a subclass of {base.__name__}"
+            return f"a subclass of {base.__name__}; keep the data in an attribute instead"
+    if issubclass(kind, BaseException):
+        return "an exception; keep its text or its arguments instead"
+    if catalog.is_own(kind) and kind_of(kind) is None:
+        return "its class has a built-in base, whose state cannot be read"
     return "its class is neither in an annotation nor at the top of the object's own files"
 
 
