@@ -61,6 +61,7 @@ def kept(root: Path, kind: ObjectClass, *, is_program: bool = False) -> ObjectCl
         ("with open(__file__) as file:\n    RATES = {'a': {read()}}", "min(RATES['a'])"),
         (FROZEN + "CONFIG = C(read())", "CONFIG.rate"),
         ("class E(enum.Enum):\n    A = 1\n    B = 2\nMODE = E(read())", "MODE.value"),
+        ("import http\nSTATUS = http.HTTPStatus(421 + read())", "STATUS - 421"),
         ("import settings", "settings.RATE"),
         ("from settings import RATE", "RATE"),
         ("import deep.er.rules", "deep.er.rules.RATE"),

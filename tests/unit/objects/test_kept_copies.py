@@ -81,6 +81,14 @@ def test_a_copy_stays_as_it_was_when_the_files_change(tmp_path: Path, is_program
     assert "return 1 / 0" in "".join(traceback.format_exception(raised.value))
 
 
+def test_a_kept_module_has_its_own_name_however_often_it_is_asked() -> None:
+    """Python reads the attributes of modules differently in code that has run often."""
+    files = [OwnFile("app", "app.py", b"class A: ...", is_package=False)]
+    cls = import_class("A", files, is_program=False)
+    module = sys.modules[cls.__module__]
+    assert {module.__name__ for _ in range(100)} == {cls.__module__}
+
+
 def test_a_failed_import_leaves_no_module_behind() -> None:
     """And an own package does not borrow a module from the program."""
     files = [
@@ -115,6 +123,7 @@ def result_of(main: str, **others: str) -> Any:
         "RESULT = []\ndef rule(f):\n    RESULT.append(f())\n@rule\ndef one():\n    return 1",
         "RESULT = []\nclass B:\n    def __init_subclass__(c): RESULT.append(1)\nclass C(B): ...",
         "class B(list):\n    def learn(self): self.append(1)\nRESULT = B()\nRESULT.learn()",
+        "RESULT = [int('1')]\nprint(int.from_bytes(b''), 1 / 0)",
         "ONE = 1\nRESULT = [globals()['ONE']]",
         "import sys\nRESULT = [1] if sys.modules[__name__].A is A else []",
         "A.limit = 1\nRESULT = [A.limit]",

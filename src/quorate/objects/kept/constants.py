@@ -13,7 +13,7 @@ import inspect
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from enum import Enum
+from enum import Enum, Flag
 from functools import lru_cache, partial
 from hashlib import blake2b
 from logging import Logger
@@ -100,7 +100,8 @@ class Values:
             if any(issubclass(kind, Logger) for kind in kinds):
                 return b""
             records = sorted(filter(self._is_record, kinds), key=self._name)
-            data = Writer(_catalog(records), VALUE_BYTES_MAX).packed(value, "")
+            catalog = _catalog(records)
+            data = _without_names(Writer(catalog, VALUE_BYTES_MAX).packed(value, ""), catalog)
             return encode([list(map(self._name, records)), data])
         with suppress(Exception):
             if text := constant_of(value):
@@ -125,6 +126,16 @@ def _catalog(kinds: list[type]) -> Catalog:
     for kind in kinds:
         catalog.add(kind)
     return catalog
+
+
+def _without_names(packed: bytes, catalog: Catalog) -> bytes:
+    """Python renames the members of its own enums, so these are known by their values alone."""
+    tree, *forms = decode(packed)
+    for form in forms:
+        kind = catalog.by_name[form[1]].cls
+        if is_standard(kind) and issubclass(kind, Enum) and not issubclass(kind, Flag):
+            form[2] = []
+    return encode([tree, *forms])
 
 
 @lru_cache(maxsize=256)

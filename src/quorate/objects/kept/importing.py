@@ -96,6 +96,10 @@ class _Module(ModuleType):
     def __name__(self) -> str:  # type: ignore[override]
         return str(vars(self)["__spec__"].name)
 
+    def __getattr__(self, name: str) -> Any:
+        # Without this method, Python 3.14 reads a module's globals directly, past the property.
+        raise AttributeError(f"module {vars(self)['__name__']!r} has no attribute {name!r}")
+
 
 class _Loader:
     """Gives ``linecache`` the text again, if it was cleared."""

@@ -8,6 +8,7 @@ After it, a statement counts only if it is the first to bind its name.
 from __future__ import annotations
 
 import ast
+import builtins
 import copy
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -220,7 +221,9 @@ class _Graph:
         """Whether it is no module and no import; the state of a library is the program's affair."""
         if key in self._binders:
             return bool(self._defined([key]))
-        return key[1] != "*" and ".".join(key) not in self._modules
+        return (
+            key[1] != "*" and not hasattr(builtins, key[1]) and ".".join(key) not in self._modules
+        )
 
     def _changed(self, statement: Statement, access: Access) -> set[_Key]:
         names = set(access.changes)
