@@ -138,7 +138,7 @@ def test_a_conversion_serves_a_parked_call_and_old_code_stops_no_node():
 
 
 def test_a_class_goes_from_level_1_through_edits_and_back():
-    """A parked call outlives every switch."""
+    """A parked call outlives every switch. The way back across the upgrade is held back."""
     rolls = ("upgrade", "renew", "edit", "upgrade", "downgrade")
     script = f"{THREE}duration 9s; {ONE_ITEM}1 1s take /a x 50; " + "".join(
         f"{roll(verb, 1500 * n, 200)}9 {1500 * n + 1200}ms put /a x 1; "
@@ -148,7 +148,7 @@ def test_a_class_goes_from_level_1_through_edits_and_back():
         scenario(script.replace("9 8700ms put /a x 1", "9 8700ms put /a x 50"))
     ).figures
     assert (figures["upgraded_under_faults"], figures["acknowledged"], figures["woken"]) == (
-        4,
+        3,
         7,
         1,
     )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict, deque
+from copy import copy
 from decimal import Decimal
 from typing import Any
 
@@ -198,6 +199,7 @@ def test_upgrade_gets_a_view_of_what_does_not_fit(load: Load) -> None:
     made = "{k: [Account(a.owner, a.cents / 100) for a in v] for k, v in old.accounts.items()}"
     assert stored.switch(load(text + upgrade.format(made))).accounts["a"][0].euros == 2.5
     seen = "old.accounts, type(old.accounts['a'][0]) is Account"
+    text = text.replace(BANK, "@version(2)\n" + BANK)
     assert stored.switch(load(text + "    seen: bool = False\n" + upgrade.format(seen))).seen
 
 
@@ -205,7 +207,7 @@ DOUBLE = "    @classmethod\n    def upgrade(cls, old):\n        return cls(old.n
 
 
 def test_an_upgrade_that_is_left_in_the_source_never_runs_again(load: Load) -> None:
-    """Not for a later field, a rollback, another layout of its text, or a return to its shape."""
+    """Not for a later field, its rollback, or another layout of its text."""
     one, two, three = "n: int = 0", "a: int = 0", "b: int = 0"
     stored = Stored(load(box(one)), n=1)
     assert stored.switch(second := load(box(one, two) + DOUBLE)).n == 2
@@ -213,7 +215,8 @@ def test_an_upgrade_that_is_left_in_the_source_never_runs_again(load: Load) -> N
     assert stored.switch(second).n == 2
     commented = DOUBLE.replace("return", "'Doc.'\n        return  ")
     assert stored.switch(load("@version(2)\n" + box(one, three) + commented)).n == 2
-    assert stored.switch(load(box(one) + DOUBLE)).n == 2
+    with pytest.raises(Unfit, match="converts it back"):
+        stored.switch(load(box(one) + DOUBLE))
     assert stored.switch(second).n == 2
 
 
@@ -226,6 +229,108 @@ def test_an_upgrade_without_a_change_of_shape_waits_for_a_version(load: Load) ->
     assert stored.switch(load("@version(2)\n" + text)).n == 2
     assert stored.switch(last := load("@version(3)\n" + text)).n == 2
     assert last.convert(base, shape, 1, stored.lineage).n == 2
+
+
+N, A, B = "n: int = 0", "a: int = 0", "b: int = 0"
+REWORDED = DOUBLE.replace("old.n * 2", "2 * old.n")
+HALVE = DOUBLE.replace("* 2", "// 2")
+
+
+@pytest.mark.parametrize("is_text_first", [False, True])
+def test_an_edited_upgrade_needs_a_higher_version(load: Load, is_text_first: bool) -> None:
+    """It may be the one that has run, whether the fields change with its text or later."""
+    stored = Stored(load(box(N)), n=1)
+    stored.switch(load(box(N, A) + DOUBLE))
+    if is_text_first:
+        assert stored.switch(load(box(N, A) + REWORDED)).n == 2
+    with pytest.raises(Unfit, match=r"raise @quorate\.version to run this upgrade, or remove it"):
+        stored.switch(load(box(N, A, B) + REWORDED))
+    assert copy(stored).switch(load(box(N, A, B))).n == 2
+    assert stored.switch(load("@version(2)\n" + box(N, A, B) + REWORDED)).n == 4
+    assert stored.switch(load("@version(2)\n" + box(N, A) + REWORDED)).n == 4
+
+
+def test_an_upgrade_that_has_never_run_can_be_replaced(load: Load) -> None:
+    """One that came before its fields is not passed over in silence."""
+    stored = Stored(load(box(N)), n=1)
+    assert stored.switch(load(box(N) + HALVE)).n == 1
+    with pytest.raises(Unfit, match="to run this upgrade"):
+        stored.switch(load(box(N, A) + HALVE))
+    assert stored.switch(load(box(N, A) + DOUBLE)).n == 2
+
+
+@pytest.mark.parametrize("head", ["", "@version(2)\n"])
+def test_a_repaired_upgrade_converts_the_objects_that_were_left(load: Load, head: str) -> None:
+    """And only those. They can also go back, but not on without it."""
+    done = Stored(first := load(box(N)), n=1)
+    left = copy(done)
+    done.switch(load(head + box(N, A) + DOUBLE))
+    left.lineage = done.lineage
+    assert copy(left).switch(first).n == copy(left).switch(load(box(N) + HALVE)).n == 1
+    with pytest.raises(Unfit, match="has missed an upgrade"):
+        left.switch(load(head + box(N, A)))
+    assert copy(left).switch(load(head + box(N, A, B) + REWORDED)).n == 2
+    repaired = load(head + box(N, A) + REWORDED)
+    assert (done.switch(repaired).n, left.switch(repaired).n) == (2, 2)
+
+
+CHAIN = box(N).replace("Box", "BoxV1") + "@upgrades(BoxV1)\n" + box(N)
+
+
+@pytest.mark.parametrize(
+    ("forth", "back"),
+    [
+        (box(N, A), box(N)),
+        ("@version(2)\n" + box(N), box(N)),
+        ("@version(2)\n" + box(N), box(N, B)),
+        (CHAIN, box(N)),
+    ],
+)
+def test_going_back_across_an_upgrade_needs_another(load: Load, forth: str, back: str) -> None:
+    """Each way then converts exactly once, however often it is taken."""
+    stored = Stored(load(box(N)), n=3)
+    for text in (DOUBLE, DOUBLE, REWORDED):
+        assert stored.switch(load(forth + text)).n == 6
+        for unchanged in ("", DOUBLE):
+            with pytest.raises(Unfit, match="a new class method upgrade that converts it back"):
+                stored.switch(load(back + unchanged))
+        assert copy(stored).switch(load("@version(3)\n" + back)).n == 6
+        assert stored.switch(load(back + HALVE)).n == 3
+        assert stored.switch(load(back + "    c: int = 0\n" + HALVE)).n == 3
+
+
+def test_an_earlier_upgrade_is_no_way_back(load: Load) -> None:
+    """The file that is restored still has the one that it came with."""
+    stored = Stored(load(box(N)), n=1)
+    stored.switch(second := load("@version(2)\n" + box(N) + DOUBLE))
+    assert stored.switch(load("@version(3)\n" + box(N) + REWORDED)).n == 4
+    with pytest.raises(Unfit, match="converts it back"):
+        stored.switch(second)
+
+
+@pytest.mark.parametrize(
+    ("head", "arguments", "orders", "expected"),
+    [
+        ("", "old.n", [1], None),
+        ("", "old.n", [], []),
+        ("", "old.n, old.orders", [1], [1]),
+        ("", "old.n, [1]", [1], [1]),
+        ("", "vars(old)['n']", [1], []),
+        ("@drops('orders')\n", "old.n", [1], []),
+    ],
+)
+def test_upgrade_cannot_forget_a_field(
+    load: Load, head: str, arguments: str, orders: list[int], expected: Any
+) -> None:
+    """A value other than the default is read, comes out the same, or is given up by name."""
+    other = "orders: list[int] = made(list)"
+    stored = Stored(load(box(N, other)), n=1, orders=orders)
+    layout = load(head + box(A, other) + DOUBLE.replace("old.n * 2", arguments))
+    if expected is None:
+        with pytest.raises(Unfit, match=r"Box\.orders would be lost; pass old\.orders on"):
+            stored.switch(layout)
+    else:
+        assert vars(stored.switch(layout)) == {"a": 1, "orders": expected}
 
 
 def test_declared_versions_pass_through_each_upgrade(load: Load) -> None:

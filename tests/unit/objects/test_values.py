@@ -192,7 +192,7 @@ print(layout.shape, zlib.crc32(layout.follow(b"")), zlib.crc32(data))
     for seed in "12":
         environment = os.environ | {"PYTHONHASHSEED": seed}
         printed = subprocess.check_output([sys.executable, file], env=environment, text=True)
-        assert printed == "8334232528048745292 2724198299 923921869\n"
+        assert printed == "8334232528048745292 2633291599 923921869\n"
 
 
 def test_the_bytes_do_not_depend_on_the_identity_of_immutable_values(load: Load) -> None:

@@ -15,7 +15,7 @@ from quorate.objects.values.format import SCALARS, Unfit
 from quorate.objects.values.given import annotated_atom, new_mapping
 from quorate.objects.values.keys import Keys
 from quorate.objects.values.leaves import LEAVES
-from quorate.objects.values.lineage import Facts, is_default
+from quorate.objects.values.lineage import Facts, is_default, is_same
 from quorate.objects.values.reader import StoredFactory, StoredMember, View, template
 from quorate.objects.values.records import ABSENT, Catalog, Record, member_names, plain_value
 from quorate.objects.values.shown import chosen, natural
@@ -99,6 +99,23 @@ class Converter:
     def value(self, old: Any, spec: Spec) -> Any:
         """An argument or a result."""
         return self._fit(old, spec, ABSENT, Change.PERHAPS)
+
+    def check_unread(self, old: View, read: Collection[str], new: Any) -> None:
+        """Raise ``Unfit`` if ``upgrade`` has lost the value of a field that it has not read."""
+        if "__dict__" in read:
+            return
+        facts = next(iter((self._old_facts or {}).values()), {})
+        dropped, state = getattr(self._root.cls, DROPS, ()), self._root.state(new)
+        for field, value in vars(old).items():
+            if field in read or field in dropped:
+                continue
+            if is_default(value, facts.get(field, (b"", b""))[0], self._catalog):
+                continue
+            if field not in state or not is_same(value, state[field], self._catalog):
+                raise Unfit(
+                    f"the field {self._root.cls.__name__}.{field} would be lost; pass old.{field} "
+                    f'on in upgrade, or write @quorate.drops("{field}")'
+                )
 
     def _stored(self, value: Any) -> tuple[str, dict[str, Any]]:
         """The class's name and the attributes of a view or an instance."""
@@ -339,8 +356,8 @@ class Converter:
         if record is not None and set(map(type, value)) <= {str}:
             return self._instance(value, "", value, record, spec)
         it = new_mapping(spec, model) if change else {}
-        is_same = kind is type(it) and not (type(model) is defaultdict and change is Change.YES)
-        if is_same or type(it) is dict:  # every kind is a dict
+        is_alike = kind is type(it) and not (type(model) is defaultdict and change is Change.YES)
+        if is_alike or type(it) is dict:  # every kind is a dict
             is_defaulting = kind is defaultdict
             it = defaultdict(self._factory(value.default_factory)) if is_defaulting else kind()
         self._made[id(value)] = it

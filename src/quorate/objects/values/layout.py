@@ -16,8 +16,8 @@ from quorate.objects.values.constants import collect, collect_loggers
 from quorate.objects.values.conversion import Converter
 from quorate.objects.values.format import SCALARS, Unfit, encode
 from quorate.objects.values.given import Given
-from quorate.objects.values.lineage import Lineage, facts_of, upgrade_hash
-from quorate.objects.values.reader import Reader
+from quorate.objects.values.lineage import Code, Lineage, facts_of, upgrade_hash
+from quorate.objects.values.reader import Reader, reads_of
 from quorate.objects.values.records import Catalog, Record, is_standard, kind_of, plain_value
 from quorate.objects.values.shown import EXACT, Entangled, Shower
 from quorate.objects.values.specs import Builder, Spec
@@ -172,35 +172,60 @@ class Layout:
     def _upgrade(self) -> bytes:
         return upgrade_hash(self.cls)
 
+    @cached_property
+    def _has_own_upgrade(self) -> bool:
+        """One that is inherited from the class that it ``@upgrades`` is for older data."""
+        owner = next((base for base in self.cls.__mro__ if "upgrade" in vars(base)), object)
+        return bool(self._upgrade) and not (self.previous and owner in self.previous.cls.__mro__)
+
+    def _chain(self) -> int:
+        """The newest version, of this and those that it ``@upgrades``, with its own ``upgrade``."""
+        if self._has_own_upgrade:
+            return self.version
+        return self.previous._chain() if self.previous else 0  # noqa: SLF001
+
     def follow(self, lineage: bytes) -> bytes:
         """The lineage after a switch to this layout; empty ``lineage`` is a first activation."""
         facts = {name: dict(fields) for name, fields in self._facts.items()}
-        return Lineage.read(lineage).follow(self.shape, self.version, facts, self._upgrade)
+        chain = self._chain() if self.previous else None
+        code = Code(self.shape, self.version, self._upgrade, chain)
+        return Lineage.read(lineage).follow(code, facts)
 
     def convert(self, base: bytes, shape: int, version: int, lineage: bytes) -> Any:
         """A new object for a base that was saved under this shape and declared version.
 
-        Defaults and ``upgrade`` are run, and what they raise is passed on.
+        ``lineage`` has followed this layout. Defaults and ``upgrade`` are run, and what they raise
+        is passed on.
 
         Raises:
-            Unfit: something would be lost, or does not fit.
+            Unfit: something would be lost, does not fit, or may be converted twice or not at all.
         """
+        return self._convert(base, shape, version, Lineage.read(lineage), is_newest=True)
+
+    def _convert(
+        self, base: bytes, shape: int, version: int, known: Lineage, *, is_newest: bool
+    ) -> Any:
         if shape == self.shape:
             return self.load(base)[0]
-        previous, known = self.previous, Lineage.read(lineage)
+        previous = self.previous
         if previous is not None and version <= previous.version:
-            it = self._after(previous, previous.convert(base, shape, version, lineage))
+            old = previous._convert(base, shape, version, known, is_newest=False)  # noqa: SLF001
+            it = self._after(previous, old)
         else:
+            if is_newest:
+                runs = known.runs(shape, is_chained=previous is not None)
+            else:
+                runs = previous is None and known.was_due(self._upgrade, shape)
             old, orders = self._views(base)
             facts = known.facts.get(shape), self._facts
-            may_run = self._upgrade and previous is None
-            if may_run and known.runs(self._upgrade, shape, version, self.version):
-                lenient = Converter(self.catalog, facts, orders, is_lenient=True)
-                old = lenient.root(old, self.spec, self.name)
+            converter = Converter(self.catalog, facts, orders, is_lenient=runs)
+            it = converter.root(old, self.spec, self.name)
+            if runs:
+                with reads_of(it) as read:
+                    new = self._upgraded(it)
                 converter = Converter(self.catalog, facts, {})
-                it = converter.root(self._upgraded(old), self.spec, self.name, old)
-            else:
-                it = Converter(self.catalog, facts, orders).root(old, self.spec, self.name)
+                it = converter.root(new, self.spec, self.name, it)
+                converter.check_unread(old, read, it)
         self.save(it, _BYTES_MAX)
         return it
 
@@ -217,11 +242,10 @@ class Layout:
 
     def _after(self, previous: Layout, old: Any) -> Any:
         """The object of this version for one of the previous version."""
-        owner = next((base for base in self.cls.__mro__ if "upgrade" in vars(base)), object)
-        is_own = self._upgrade and owner not in previous.cls.__mro__  # else it is for older data
         facts = previous._facts, self._facts
         converter = Converter(self.catalog, facts, {}, previous.catalog)
-        return converter.root(self._upgraded(old) if is_own else old, self.spec, self.name, old)
+        new = self._upgraded(old) if self._has_own_upgrade else old
+        return converter.root(new, self.spec, self.name, old)
 
 
 def plain(base: bytes) -> bytes:

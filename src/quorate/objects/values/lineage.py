@@ -3,8 +3,9 @@
 For each recent shape: the fields of its classes, with hashes of their defaults and kinds. So a
 field may go while it has its default, and a container is converted only if its kind has changed.
 
-For each ``upgrade`` method, by the hash of its syntax tree: the shape that it converts. So one that
-is left in the source never meets data that it has converted.
+An *era* is what the stored values mean. Only an ``upgrade`` takes an object to another one. Each
+recent shape has its era, and each ``upgrade``, by the hash of its syntax tree, the two that it
+leads from and to. So none meets data that it has converted, and older code does not either.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from __future__ import annotations
 import inspect
 from collections import defaultdict
 from hashlib import blake2b
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from msgspec import Struct, msgpack
 
@@ -31,44 +32,67 @@ FACTS_BYTES_MAX: Final = 32_768
 Facts = dict[str, dict[str, tuple[bytes, bytes]]]
 """By class and attribute: the hash of its constant default (or nothing), and that of its kind."""
 
-_NEVER: Final = -1
+_NO_ERA: Final = -1
 
 
 class Binding(Struct, array_like=True):
-    """Which objects an ``upgrade`` converts.
+    """The eras that an ``upgrade`` leads from and to.
 
-    With shape 0 it appeared without a change of shape, and waits for the declared version to rise;
-    ``version`` is then the one that it rose to.
+    Attributes:
+        awaits_version: it will run when the declared version rises.
+        is_doubtful: it may be a new conversion, or another text of one that has run.
+    """
+
+    source: int = _NO_ERA
+    target: int = _NO_ERA
+    awaits_version: bool = False
+    is_doubtful: bool = False
+
+
+class Code(NamedTuple):
+    """What a switch must know of the new code.
+
+    Attributes:
+        upgrade: its hash; empty without one.
+        chain: with ``@upgrades``, the newest version that has an ``upgrade``, or 0; else None.
     """
 
     shape: int
-    version: int = 0
+    version: int
+    upgrade: bytes
+    chain: int | None
 
 
 class Lineage(Struct, array_like=True):
-    """The present shape and version, and what is known of earlier ones, oldest first."""
+    """The present code and era, and what is known of earlier ones, oldest first.
+
+    Attributes:
+        eras: by shape, its declared version and its era.
+    """
 
     shape: int = 0
     version: int = 0
     facts: dict[int, Facts] = {}
     upgrades: dict[bytes, Binding] = {}
+    upgrade: bytes = b""
+    era: int = 0
+    era_max: int = 0
+    eras: dict[int, tuple[int, int]] = {}
 
     @staticmethod
     def read(data: bytes) -> Lineage:
         """Decode a lineage; empty data is that of a class that has never been active."""
         return _decode(data) if data else Lineage()
 
-    def follow(self, shape: int, version: int, facts: Facts, upgrade: bytes) -> bytes:
-        """The lineage after a switch."""
-        if upgrade:
-            binding = self.upgrades.pop(upgrade, None) or Binding(
-                self.shape * (self.shape != shape)
-            )
-            if binding.shape == shape:  # from now on, converted objects have this shape too
-                binding.shape = _NEVER
-            if not binding.shape and not binding.version and 0 < self.version < version:
-                binding.version = version
-            self.upgrades = dict([*self.upgrades.items(), (upgrade, binding)][-UPGRADES_MAX:])
+    def follow(self, code: Code, facts: Facts) -> bytes:
+        """Switch to other code; return the encoded lineage."""
+        shape = code.shape
+        self.era, binding = self._next(code)
+        self.era_max = max(self.era_max, self.era)
+        self.shape, self.version, self.upgrade = shape, code.version, code.upgrade
+        _remember(self.eras, shape, (code.version, self.era))
+        if code.upgrade:
+            _remember(self.upgrades, code.upgrade, binding)
         # Defaults are no part of a shape, so its objects may have any of those that it had.
         for name, earlier in self.facts.pop(shape, {}).items():
             for field, (default, kind) in facts.get(name, {}).items():
@@ -79,16 +103,87 @@ class Lineage(Struct, array_like=True):
         kept = [*self.facts.items(), (shape, facts)][-SHAPES_MAX:]
         while len(encode(kept)) > FACTS_BYTES_MAX:
             del kept[0]
-        return encode(Lineage(shape, version, dict(kept), self.upgrades))
+        self.facts = dict(kept)
+        return encode(self)
 
-    def runs(self, upgrade: bytes, shape: int, version: int, new_version: int) -> bool:
-        """Whether this ``upgrade`` converts an object of another shape."""
+    def _next(self, code: Code) -> tuple[int, Binding]:
+        """The era of new code, and the binding of its ``upgrade``."""
+        known = self.upgrades.get(code.upgrade)
+        if not self.shape:  # its ``upgrade`` is for an era that this cluster has not seen
+            era = int(bool(code.upgrade or code.chain))
+            return era, Binding(0, era, awaits_version=code.version == 1)
+        era = self._era_of(code)
+        is_return = era != self.era
+        new = Binding(self.era, era if is_return else self.era_max + 1)
+        if code.chain is not None and code.chain > self.version:
+            return new.target, new
+        if code.chain is not None or not code.upgrade:
+            return era, known or Binding()
+        if is_return:
+            return era, known or new
+        last = self.upgrades.get(self.upgrade, Binding())
+        if code.shape != self.shape:
+            if known is not None and known.source == era and not known.is_doubtful:
+                return known.target, known  # it is applied again, after a way back
+            if code.version > self.version and (known is None or known.awaits_version):
+                return new.target, new
+            if known is None and last.source == _NO_ERA:
+                return new.target, new
+        if known is not None and known.source != era:
+            return era, known
+        # If it is a repair, it is due for the objects on which the last one has failed.
+        last = known or last
+        return era, Binding(last.source, last.target, awaits_version=True, is_doubtful=True)
+
+    def _era_of(self, code: Code) -> int:
+        """The era that code expects, unless it brings a new ``upgrade``."""
+        if code.shape in self.eras:
+            return self.eras[code.shape][1]
+        if code.version >= self.version:
+            return self.era
+        earlier = [each for each in reversed(self.eras.values()) if each[0] <= code.version]
+        return max(earlier, key=lambda each: each[0], default=(0, 0))[1]
+
+    def was_due(self, upgrade: bytes, shape: int) -> bool:
+        """Whether the ``upgrade`` of a class that ``@upgrades`` names is for this shape."""
         binding = self.upgrades.get(upgrade)
-        if binding is None:  # a trial before the switch
-            binding = Binding(self.shape)
-        if binding.shape:
-            return binding.shape == shape
-        return version < min(new_version, binding.version or new_version)
+        return bool(binding and shape in self.eras and binding.source == self.eras[shape][1])
+
+    def runs(self, shape: int, *, is_chained: bool) -> bool:
+        """Whether the present ``upgrade`` converts an object of another shape.
+
+        Raises:
+            Unfit: it may be wrong either way.
+        """
+        version, era = self.eras.get(shape, (0, _NO_ERA if self.era_max else 0))
+        binding = Binding() if is_chained else self.upgrades.get(self.upgrade, Binding())
+        if era == self.era:
+            if binding.is_doubtful:
+                raise Unfit(
+                    "upgrade has changed, and may have run already; raise @quorate.version "
+                    "to run this upgrade, or remove it"
+                )
+            return False
+        if (binding.source, binding.target) == (era, self.era):
+            return True
+        if era < self.era:
+            raise Unfit(
+                "it has missed an upgrade that this code lacks; first run the code that has it, "
+                "repaired if need be and with the same @quorate.version, or set or delete it"
+            )
+        number = f"@quorate.version({self.version}) in place of @quorate.upgrades, and "
+        raise Unfit(
+            f"an upgrade has converted it, and this code is from before that; write "
+            f"{number * is_chained}a new class method upgrade that converts it back, or "
+            f"@quorate.version({max(version, self.version) + 1}) and no upgrade to keep its values"
+        )
+
+
+def _remember(table: dict[Any, Any], key: Any, value: Any) -> None:
+    table.pop(key, None)
+    table[key] = value
+    if len(table) > UPGRADES_MAX:
+        del table[next(iter(table))]
 
 
 _decode: Final = msgpack.Decoder(Lineage).decode
@@ -113,6 +208,11 @@ def _value_hash(value: Any, catalog: Catalog) -> bytes:
 def is_default(value: Any, defaults: bytes, catalog: Catalog) -> bool:
     """Whether a value is one of the defaults in a fact."""
     return bool(defaults) and _value_hash(value, catalog) in _hashes(defaults)
+
+
+def is_same(one: Any, other: Any, catalog: Catalog) -> bool:
+    """Whether two values are shown alike."""
+    return is_default(one, _value_hash(other, catalog), catalog)
 
 
 def facts_of(catalog: Catalog) -> Facts:

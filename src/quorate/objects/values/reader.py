@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import logging
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from enum import Enum
 from functools import partial
 from itertools import repeat
@@ -35,7 +36,8 @@ _TEXT_BYTES_PER_VALUE: Final = 16
 class View:
     """A stored instance without its class: the stored fields are its attributes."""
 
-    __slots__ = ("__dict__", "__quorate_form__")
+    __slots__ = ("__dict__", "__quorate_form__", "__quorate_read__")
+    __quorate_read__: set[str]
     __quorate_form__: tuple[int, str]
 
     def __init__(self, kind: int, name: str) -> None:
@@ -48,6 +50,25 @@ class View:
         if self.__quorate_form__[0] != f.NAMED_TUPLE:
             raise TypeError(f"{self!r} is not a tuple")
         return tuple(vars(self).values())[index]
+
+
+class _WatchedView(View):
+    __slots__ = ()
+
+    def __getattribute__(self, name: str) -> Any:
+        object.__getattribute__(self, "__quorate_read__").add(name)
+        return object.__getattribute__(self, name)
+
+
+@contextmanager
+def reads_of(view: View) -> Iterator[set[str]]:
+    """Collects the names of the attributes that are read; ``vars`` reads ``__dict__``."""
+    view.__quorate_read__ = set()
+    view.__class__ = _WatchedView
+    try:
+        yield view.__quorate_read__
+    finally:
+        view.__class__ = View
 
 
 class StoredMember:

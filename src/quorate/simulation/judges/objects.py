@@ -114,6 +114,8 @@ class ObjectJudge:
         """A copy of an object under this text of the class; None if it cannot be converted."""
         text = text or self.text
         it = deepcopy(self.plain[path]) if path in self.plain else text()
+        if version_of(type(it)) > version_of(text):  # no text has a way back
+            return None
         if version_of(type(it)) < version_of(text):
             with HERE.of(self._since):
                 return None if it.is_sealed else text.upgrade(it)

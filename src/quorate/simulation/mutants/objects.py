@@ -259,7 +259,7 @@ def switches_during_a_sweep(patches: Patches) -> None:
 @SCRIPTED.mutant(_DOCS)
 def runs_an_upgrade_twice(patches: Patches) -> None:
     """An upgrade method that is left in the source never meets data that it has converted."""
-    patches.put(Lineage, "runs", lambda *_: True)
+    patches.put(Lineage, "runs", lambda *_, **__: True)
 
 
 @SCRIPTED.mutant(_DOCS)

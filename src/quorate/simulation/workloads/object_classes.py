@@ -10,7 +10,17 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final, Self
 
-from quorate.objects import NotYet, Refused, command, monotonic_ms, query, random, upgrades, version
+from quorate.objects import (
+    NotYet,
+    Refused,
+    command,
+    drops,
+    monotonic_ms,
+    query,
+    random,
+    upgrades,
+    version,
+)
 
 EFFECTS: Final[dict[int, int | str]] = {}
 """By its tag, what the node that runs now makes of a ``shaky`` command."""
@@ -148,6 +158,7 @@ class Stock(StockV1):
 
 
 @version(2)
+@drops("tally", "alias", "salt")  # ``upgrade`` does not pass them on
 @dataclass
 class StockV3(Stock):
     """A plain edit of ``Stock``: another field, another ``put``, and ``upgrade`` left in place."""
