@@ -25,6 +25,8 @@ _STATE = {
     "quorate.cluster.id": "zk_quorate_cluster_id",
     "quorate.role": "zk_quorate_role",
     "quorate.disk.full": "zk_quorate_disk_full",
+    "quorate.classes.waiting": "zk_quorate_classes_waiting",
+    "quorate.objects.frozen": "zk_quorate_objects_frozen",
 }
 """Keys of ``envi``, which a node answers even without a leader, and their ``mntr`` names."""
 

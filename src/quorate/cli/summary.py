@@ -122,7 +122,20 @@ def summarise(
     if full:
         notes.append(messages.full_disks(full, is_too_many=len(full) > tolerated))
     tolerated = max(0, tolerated - len(full))
+    notes += _objects(leader.server, found)
     return ClusterStatus(servers, leader.server, voters, tolerated, notes)
+
+
+def _objects(leader: str, found: Metrics) -> list[str]:
+    """Warnings about replicated classes and objects."""
+    page = f"in /status on the admin port of the leader ({leader})"
+    notes = [
+        f"the new code of {name} is held back; `objects` {page} says why"
+        for name in filter(None, found.get("zk_quorate_classes_waiting", "").split(","))
+    ]
+    if frozen := _number(found, "zk_quorate_objects_frozen"):
+        notes.append(f"frozen objects: {frozen}; `objects_frozen` {page} names them")
+    return notes
 
 
 def _votes(server: ServerStatus, found: Metrics) -> bool:

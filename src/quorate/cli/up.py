@@ -25,6 +25,8 @@ _POLL_SECONDS_STARTING = 0.05
 _POLL_SECONDS = 0.25
 _ASK_SECONDS = 0.5
 _NODES_MAX = 9
+_POLLS_PATIENT = 12
+"""A switch that only waits for a node is not reported sooner: every start has one."""
 
 
 class Screen(Protocol):
@@ -65,6 +67,8 @@ class Watcher:
         self._serving: set[int] = set()
         self._dead: set[int] = set()
         self._leader = 0
+        self._waited: dict[str, int] = {}
+        self._reasons: dict[str, str] = {}
         self.is_ready = False
 
     def poll(self) -> bool:
@@ -112,6 +116,20 @@ class Watcher:
         if newest["node_id"] != self._leader and newest.get("serving"):
             self._leader = newest["node_id"]
             self._screen.say(f"node {self._leader} leads (epoch {newest['epoch']})")
+        for each in newest.get("objects", ()):
+            self._report_class(each["name"], each["waiting"], each["runs_given_code"])
+
+    def _report_class(self, name: str, reason: str, runs_given_code: bool) -> None:
+        if runs_given_code:
+            self._waited.pop(name, None)
+            if self._reasons.pop(name, None):
+                self._screen.say(f"{name} runs the given code")
+            return
+        self._waited[name] = self._waited.get(name, 0) + self.is_ready
+        is_lasting = "held back" in reason or self._waited[name] > _POLLS_PATIENT
+        if reason and is_lasting and reason != self._reasons.get(name):
+            self._reasons[name] = reason
+            self._screen.say(f"{name} does NOT run the given code: {reason}")
 
 
 @click.command("up")

@@ -8,9 +8,10 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from quorate.cli import status
+from quorate.cli import ask, status
 from quorate.cli.main import cli
 from quorate.cli.summary import ClusterStatus, summarise
+from quorate.node.admin import server_info
 
 ONE, TWO = "a" * 32, "b" * 32
 
@@ -92,3 +93,14 @@ def test_silence_has_a_reason_and_names_are_whole(monkeypatch: pytest.MonkeyPatc
     shown = json.loads(CliRunner().invoke(cli, ["status", "--json"]).output)
     assert shown["servers"][0]["reason"] == "it speaks TLS: give --tls-ca"
     assert (shown["quorum"], shown["leader"]) == (False, None)
+
+
+def test_held_back_classes_and_frozen_objects_are_shown() -> None:
+    """From what the leader tells anyone, which has no path in it."""
+    objects = [{"name": "Stock", "waiting": "/secret cannot be"}, {"name": "Till", "waiting": ""}]
+    page = {"role": "leader", "disk_full": False, "objects": objects, "objects_frozen": ["/secret"]}
+    told = {ask._STATE[key]: value for key, value in server_info._state(page, ONE).items()}
+    assert "secret" not in str(told)
+    held, frozen = summarise([("a:1", leader() | told)]).notes
+    assert held.startswith("the new code of Stock is held back; `objects` in /status")
+    assert frozen.startswith("frozen objects: 1; `objects_frozen` in /status")

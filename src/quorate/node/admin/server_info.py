@@ -76,12 +76,20 @@ def make_server_info(
 
 
 def _state(status: dict[str, Any], cluster_id: str) -> dict[str, str]:
-    """State for ``envi``, which ``quorate status`` uses because it works without a leader."""
-    return {
+    """State for ``envi``, which ``quorate status`` uses because it works without a leader.
+
+    Anyone may ask for it, so it has no paths of objects, and no reasons, which contain them.
+    """
+    state = {
         "quorate.cluster.id": cluster_id,
         "quorate.role": str(status["role"]),
         "quorate.disk.full": str(int(status["disk_full"])),
     }
+    if waiting := [each["name"] for each in status["objects"] if each["waiting"]]:
+        state["quorate.classes.waiting"] = ",".join(waiting)
+    if status["objects_frozen"]:
+        state["quorate.objects.frozen"] = str(len(status["objects_frozen"]))
+    return state
 
 
 def _figures(status: dict[str, Any], measures: Measures) -> dict[str, Figure]:
