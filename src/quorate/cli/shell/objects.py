@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import ast
 import base64
 import json
 import re
 from collections import deque
+from collections.abc import Collection
+from datetime import datetime
+from itertools import chain, repeat
 from typing import Any
 
 import click
 
 from quorate.cli.shell.shell import Shell
-from quorate.client import CallFailed, Refused, Unsupported, UsageError
+from quorate.client import CallFailed, NoAuth, Refused, Unsupported, UsageError
 from quorate.client.sync.recipes.objects import ObjectLink
 from quorate.objects import codec
 from quorate.objects.carrier import untyped
@@ -48,6 +52,58 @@ def _for_json(value: Any) -> Any:
     if isinstance(value, bytes):
         return base64.b64encode(value).decode()
     return value if type(value) in codec.SCALARS else str(value)
+
+
+def data_for(shell: Shell, path: str, given: bytes) -> bytes:
+    """What ``set`` sends: msgpack if this is a JSON map for an object; else the given bytes."""
+    try:
+        state = json.loads(given)
+        if type(state) is not dict:
+            return given
+        present, _ = shell.client.get(path)
+    except (ValueError, RecursionError, NoAuth):
+        return given
+    if not object_in(shell, path, present):
+        return given
+    try:
+        return codec.encode(codec.tagged(_from_json(state, codec.decode(present))))
+    except codec.UNFIT as error:
+        raise UsageError(f"this JSON cannot be the state of {path}: {error}") from None
+
+
+def _from_json(value: Any, model: Any) -> Any:
+    """Inverse of ``_for_json``. What JSON does not say is taken from the present value."""
+    if type(value) is dict and type(model) is dict and model:
+        keys = {str(_for_json(key)): key for key in model}
+        like, other = _common(model), _common(model.values())
+        return {
+            keys[key] if key in keys else _key_from_json(key, like): _from_json(
+                each, model[keys[key]] if key in keys else other
+            )
+            for key, each in value.items()
+        }
+    if type(value) is list and isinstance(model, (list, *codec.EXTENSIONS)):
+        models = model if isinstance(model, (list, tuple, deque)) else ()
+        items = list(map(_from_json, value, chain(models, repeat(_common(model)))))
+        return deque(items, model.maxlen) if type(model) is deque else type(model)(items)
+    if type(value) is str and type(model) is bytes:
+        return base64.b64decode(value, validate=True)
+    if type(value) is str and type(model) is datetime:
+        return datetime.fromisoformat(value)
+    return value
+
+
+def _key_from_json(key: str, model: Any) -> Any:
+    is_text = model is None or type(model) in (str, bytes, datetime)
+    try:
+        return _from_json(key if is_text else ast.literal_eval(key), model)
+    except SyntaxError:
+        raise ValueError(f"the key {key!r} is not like the others") from None
+
+
+def _common(values: Collection[Any]) -> Any:
+    """One of the values, if all have the same type."""
+    return next(iter(values)) if len(set(map(type, values))) == 1 else None
 
 
 def _value(word: str) -> Any:

@@ -7,6 +7,7 @@ import sys
 import click
 
 from quorate.cli.shell.access import parse_entries
+from quorate.cli.shell.objects import data_for
 from quorate.cli.shell.shell import Shell
 from quorate.client import OPEN_ACL
 from quorate.errors import UsageError
@@ -76,9 +77,9 @@ def create(
 @click.argument("data")
 @click.pass_obj
 def set_(shell: Shell, version: int | None, path: str, data: str) -> None:
-    """Replace a znode's data. DATA is as for create."""
+    """Replace a znode's data. DATA is as for create; for an object, JSON as get shows it."""
     place = shell.path(path)
-    stat = shell.client.set(place, _data(shell, data), version=version)
+    stat = shell.client.set(place, data_for(shell, place, _data(shell, data)), version=version)
     shell.say(f"version {stat.version}", path=place, stat=stat._asdict())
 
 
