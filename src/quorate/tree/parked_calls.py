@@ -205,8 +205,10 @@ def withdraw(state: State, txn: Transaction, path: bytes, token: int, may_forget
     """
     child_path = _child_path(path, txn.session, token)
     znode, child = state.objects.get(path), state.znodes.get(child_path)
-    # Whether the call exists may differ by node; the rights do not.
-    if znode is None or znode.acl.permits(_WRITE, txn.session.identities):
+    if path in state.frozen:
+        # Whether the call exists may differ by node. Strangers must not put the repair off.
+        if znode is not None and not znode.acl.permits(_WRITE, txn.session.identities):
+            raise Refused(ErrorCode.THROTTLED_OP)
         state.renew_freeze(path, txn.zxid)
     if znode is None or child is None:
         raise Refused(ErrorCode.NO_NODE)

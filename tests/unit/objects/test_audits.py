@@ -120,15 +120,15 @@ def test_a_write_that_only_some_copies_allow_takes_a_zxid_on_all(amount: int) ->
 
 
 def test_a_stranger_cannot_put_off_a_repair_and_a_deleted_call_stays_deleted() -> None:
-    """Only those with rights renew a freeze."""
+    """Only those with rights renew a freeze; others must withdraw their calls after it."""
     members = Members(Moody)
     stranger, parked = members.session, members.call("add", [-5] * 3)
     members.session = owner = members.open(("digest", "ann:x"))
     members.send(requests.set_acl(b"/o", "/o", quorate.CREATOR_ACL, None))
     members.both(lambda tree: tree.audit(Audit(FREEZE, 0, (b"/o",)), DATE_MS))
     frozen, members.session = members.tree.state.frozen[b"/o"], stranger
-    with pytest.raises(quorate.NoNode):
-        members.send(calls.command(b"/o", "/o", b"", wire.WITHDRAW, 77))
+    with pytest.raises(quorate.Overloaded):
+        members.send(calls.command(b"/o", "/o", b"", wire.WITHDRAW, parked.token))
     assert members.tree.state.frozen[b"/o"] == frozen
     stale = Audit(SETTLE, frozen.zxid, (b"/o",), audits.copy_of(members.tree.state, b"/o"))
     members.session = owner
