@@ -124,6 +124,16 @@ def wait_stamped(node: Node) -> None:
     wait_until(lambda: "3.10" not in stamp.read_text(), PATIENCE, "the stamp is renewed")
 
 
+def sell_after(shop: Shop, command: tuple[str, ...]) -> int:
+    """Make the data directory with this command, and start it with the price 100."""
+    shop.set_price(100)
+    made = run_quorate(*command, str(shop.nodes[1].data), "--id", "1", "--cluster", shop.members)
+    assert made.returncode == 0, made.stderr
+    shop.start(60)
+    shop.wait_switched()
+    return shop.call("sell")
+
+
 @pytest.mark.short
 def test_an_edit_takes_effect_when_all_nodes_have_it(tmp_path: Path) -> None:
     """After a rolling restart, and after a crash of all, here a rollback. No result changes."""
@@ -174,16 +184,13 @@ def test_a_new_member_and_a_backup_need_no_earlier_code(tmp_path: Path) -> None:
         shop.start(60)
         assert shop.call("sell", third) == 41
     recover = ("cluster", "recover", str(tmp_path / "survivor"), "--force", "--yes", "--to")
-    for total, command in ((21, ("snapshot", "restore", backup, "--data")), (1, recover)):
-        with Shop(tmp_path / command[1], 1) as shop:
-            shop.set_price(100)
-            made = run_quorate(
-                *command, str(shop.nodes[1].data), "--id", "1", "--cluster", shop.members
-            )
-            assert made.returncode == 0, made.stderr
-            shop.start(60)
-            shop.wait_switched()
-            assert shop.call("sell") == total + 100
+    commands = [("snapshot", "restore", backup, "--data"), recover]
+    with (
+        Shop(tmp_path / "restored", 1) as restored,
+        Shop(tmp_path / "recovered", 1) as recovered,
+        ThreadPoolExecutor(2) as pool,
+    ):
+        assert list(pool.map(sell_after, (restored, recovered), commands)) == [121, 101]
 
 
 PROGRAM = """
@@ -283,8 +290,9 @@ def test_a_command_that_hangs_in_c_is_named_and_skipped(tmp_path: Path, method: 
         node = shop.nodes[1]
         shop.start(60)
         shop.call("sell")
-        with pytest.raises(quorate.CallFailed):
-            shop.call("search")
+        if method == "match":  # it takes seconds, and does not depend on the command
+            with pytest.raises(quorate.CallFailed):
+                shop.call("search")
         hanging = pool.submit(shop.call, method)
         pattern = rf"Till.{method} on /till.* (--skip-calls \w+)"
         advice = wait_until(lambda: re.search(pattern, node.log), 60, "the call is named")[1]
