@@ -202,11 +202,11 @@ class Backtracks:
 
 
 @dataclass
-class HidesDefaultdict:
+class HidesCounter:
     by_key: dict[str, dict[str, int]] = field(default_factory=dict)
 
     def count(self, key: str, word: str) -> None:
-        self.by_key.setdefault(key, defaultdict(int))[word] += 1
+        self.by_key.setdefault(key, Counter())[word] += 1
 
 
 # ---- differences between processes ---------------------------------------------------------------
@@ -391,7 +391,7 @@ WORDS = {
     GrowsWithoutEnd: ["more than 1 MiB", "in add: self.text += "],
     LoopsForEver: ["more steps", "in boxes_for: ", "in pack: self.boxes = boxes_for("],
     RecursesForEver: ["in root: return self.root(", "its recursion is too deep"],
-    HidesDefaultdict: ["by_key['", "is of type defaultdict, but dict after get and set"],
+    HidesCounter: ["by_key['", "is of type Counter, but dict after get and set"],
     OffersAnyItem: ["processes agree", "in first: return next(iter(items)", "the order of a set"],
     OverrulesTheCheck: [
         "in join: self.order = list(",

@@ -70,6 +70,7 @@ class Host:
         wants_snapshot: neither a restart nor a new member should replay what was just applied.
         replay_bytes: the work since this was last reset, as bytes of log that take as long.
         observer: gets path, call, answer, session and token of every command; for tests.
+        tick_observer: gets the runs that the node proposes at each tick; for tests.
     """
 
     def __init__(
@@ -100,6 +101,7 @@ class Host:
         self.time_ms = self.date_ms = self.replay_bytes = 0
         self.wants_snapshot = False
         self.observer: Callable[[bytes, bytes, bytes, int, int], None] | None = None
+        self.tick_observer: Callable[[list[Any]], None] | None = None
         self.find_kept = find_kept
         self._skipped = tuple(skipped)
 

@@ -94,6 +94,8 @@ class ObjectUpkeep:
                 self._name_frozen()
         if epoch and not self._missing():
             runs += self.wakes()
+        if host.tick_observer is not None:
+            host.tick_observer(runs)
         return runs
 
     def wakes(self) -> list[Wake]:

@@ -234,7 +234,7 @@ def test_a_parked_call_that_is_due_runs_before_the_next_command():
         ("GrowsWithoutEnd", ["add()", "add()"]),
         ("LoopsForEver", ["pack(1)"]),
         ("RecursesForEver", ["link('a', 'a')", "root('a')"]),
-        ("HidesDefaultdict", ["count('a', 'b')"]),
+        ("HidesCounter", ["count('a', 'b')"]),
     ],
 )
 def test_a_call_that_goes_wrong_is_explained(name, calls):

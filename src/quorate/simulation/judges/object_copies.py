@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from quorate.objects.host import Host
 from quorate.replication.state_machine import ApplyContext
-from quorate.service.batch import Run
+from quorate.service.batch import Run, encode_run, read_runs
 from quorate.service.service import ClientService
 from quorate.service.settings import ServiceSettings
 from quorate.simulation.judges.objects import DOCS, NAME, ObjectJudge
@@ -57,35 +57,9 @@ def ending_of(tree: Tree) -> Ending:
     return Ending(common, {path: _peek(state, path) for path in state.objects})
 
 
-class _Reference(Tree):
-    """Shows the judges what happens within a batch."""
-
-    judge: CopyJudge
-
-    def switch(self, run: Switch, epoch: int, date_ms: int) -> None:
-        self.judge.objects.compare()
-        super().switch(run, epoch, date_ms)
-        self.judge.objects.follow()
-
-    def audit(self, run: Audit, date_ms: int) -> None:
-        judge, state = self.judge, self.state
-        judge.objects.follow()
-        if run.step == SEAL:
-            judge.seals_need_a_majority(run)
-        if run.step != SETTLE or run.paths[0] not in state.frozen:
-            super().audit(run, date_ms)
-            return
-        (path,) = run.paths
-        since_ms, before = state.frozen[path].since_ms, self._contents(path)
-        super().audit(run, date_ms)
-        if (after := self._contents(path)) != before:
-            judge.repairs_keep_what_a_majority_has(run, since_ms, before[0], after[0])
-            judge.adopt(path)
-
-    def _contents(self, path: bytes) -> tuple[bytes, dict[bytes, bytes | None]]:
-        state = self.state
-        children = state.children_of(path) if path in state.objects else ()
-        return _peek(state, path, hash_of_state), {c: data_of(state.znodes[c]) for c in children}
+def _contents(state: State, path: bytes) -> tuple[bytes, dict[bytes, bytes | None]]:
+    children = state.children_of(path) if path in state.objects else ()
+    return _peek(state, path, hash_of_state), {c: data_of(state.znodes[c]) for c in children}
 
 
 class CopyJudge:
@@ -110,8 +84,7 @@ class CopyJudge:
             node_id=NODES_MAX * 10, incarnation=1, settings=ServiceSettings(), random_bytes=bytes
         )
         host = Host(find_kept=lambda _name, fingerprint: self._kind(fingerprint))
-        self.reference = self._service.tree = _Reference(host=host)
-        self.reference.judge = self
+        self.reference = self._service.tree = Tree(host=host)
         self.objects = ObjectJudge(self.reference.state)
         host.observer = self.objects.on_tried
         self.spoiled: dict[bytes, set[int]] = defaultdict(set)
@@ -135,7 +108,8 @@ class CopyJudge:
         """A batch is about to be applied for the first time."""
         foreign = copy(context)
         foreign.local = False
-        self._service.apply(payload, foreign)
+        for run in read_runs(payload):
+            self._apply(run, foreign)
         self.objects.compare()
         for path in self.reference.state.frozen:
             self.only_spoiled_objects_are_frozen(path)
@@ -146,6 +120,30 @@ class CopyJudge:
         sealed = {path for path, it in self.objects.plain.items() if it.is_sealed}
         self._indexes.append(context.index)
         self._at_index.append((ending, sealed))
+
+    def _apply(self, run: Run, context: ApplyContext) -> None:
+        """Apply one run to the reference, and judge a switch or an audit."""
+        state = self.reference.state
+        if isinstance(run, Switch):
+            self.objects.compare()
+        elif isinstance(run, Audit):
+            self.objects.follow()
+            if run.step == SEAL:
+                self.seals_need_a_majority(run)
+            elif run.step == SETTLE and run.paths[0] in state.frozen:
+                self._settle(run, context)
+                return
+        self._service.apply(encode_run(run), context)
+        if isinstance(run, Switch):
+            self.objects.follow()
+
+    def _settle(self, run: Audit, context: ApplyContext) -> None:
+        state, (path,) = self.reference.state, run.paths
+        since_ms, before = state.frozen[path].since_ms, _contents(state, path)
+        self._service.apply(encode_run(run), context)
+        if (after := _contents(state, path)) != before:
+            self.repairs_keep_what_a_majority_has(run, since_ms, before[0], after[0])
+            self.adopt(path)
 
     def adopt(self, path: bytes) -> None:
         """A repair has replaced the reference's copy."""

@@ -93,8 +93,7 @@ class ObjectNodes:
 
     def _watch(self, node: int, server: CoordinationServer) -> None:
         machine: Any = server.replica.machine
-        service: Any = server.service
-        tree, apply, propose = service.tree, machine.apply, service.propose
+        tree, apply = server.service.tree, machine.apply
 
         def judged(payload: bytes, context: ApplyContext) -> Any:
             EFFECTS.update(self._effects[node])
@@ -111,9 +110,8 @@ class ObjectNodes:
             reports = tree.host.reports
             self._counts["repaired"] += sum(event == "object_repaired" for event, _ in reports)
             reports.clear()
-            propose(runs)
 
-        machine.apply, service.propose = judged, ticked
+        machine.apply, tree.host.tick_observer = judged, ticked
         tree.host.observer = partial(self._on_tried, node)
         self._restored(node, server, is_own=True)
 
