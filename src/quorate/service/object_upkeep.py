@@ -170,6 +170,9 @@ class ObjectUpkeep:
         self._saved_index = index
 
     def has_calls_to_replay(self) -> bool:
-        """Whether a restart would run calls that a snapshot now would spare it."""
+        """Whether a restart would run calls that a snapshot now would spare it.
+
+        With a doubt it should run them: the operator may have removed the cause meanwhile.
+        """
         is_called = self._state.host.replay_bytes > 0 or self._called_index > self._saved_index
-        return is_called and self.may_snapshot()
+        return is_called and not self._state.host.doubts
