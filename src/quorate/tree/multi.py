@@ -150,7 +150,7 @@ class _UndoSetData(NamedTuple):
     mtime: int
     since_ms: int
     version: int
-    instance: object
+    instances: list[object]  # one for an object; mypyc cannot type such a field by itself
     owner: int
 
     @classmethod
@@ -158,9 +158,9 @@ class _UndoSetData(NamedTuple):
         znode = state.find(path)
         if znode is None:
             return None
-        instance = state.objects[path].instance if path in state.objects else None
+        instances: list[object] = [state.objects[path].instance] if path in state.objects else []
         counters = (znode.mzxid, znode.mtime, znode.since_ms, znode.version)
-        return cls(path, znode.data, *counters, instance, znode.ephemeral_owner)
+        return cls(path, znode.data, *counters, instances, znode.ephemeral_owner)
 
     def undo(self, state: State) -> None:
         znode = state.find(self.path)
@@ -169,8 +169,8 @@ class _UndoSetData(NamedTuple):
             state.quotas.replace(state, self.path, znode, self.data, is_undo=True)
         znode.data, znode.mzxid, znode.mtime = self.data, self.mzxid, self.mtime
         znode.since_ms, znode.version = self.since_ms, self.version
-        if self.instance is not None:
-            state.objects[self.path].instance = self.instance
+        for instance in self.instances:
+            state.objects[self.path].instance = instance
         if znode.ephemeral_owner != self.owner:  # ``State.keep``
             znode.ephemeral_owner, state.containers[self.path] = self.owner, None
             state.update_accounting()
