@@ -51,7 +51,7 @@ BYTES_PER_STEP: Final = 4
 
 _TOO_LARGE: Final = "the object would have more than 1 MiB; use several objects"
 _HEAD: Final = Struct(">8sqIIBH")
-_CALLS_MIN: Final = 32
+_CALLS_MIN: Final = 128
 _GROWTH_BYTES: Final = 16
 
 
@@ -371,7 +371,7 @@ class Instance:
         calls.append(call)
         self._size_bound += growth
         self._replay_steps += self.steps
-        if self._replay_steps > _CALLS_MIN * CALL_STEPS + len(base) // 2:  # bounds a rebuild
+        if self._replay_steps > _CALLS_MIN * CALL_STEPS + len(base):  # bounds a rebuild
             self.base()
         return ""
 

@@ -81,6 +81,9 @@ def apply(state: State, watches: EventSink, run: Audit, date_ms: int) -> None:
 
 def hash_of(state: State, path: bytes) -> bytes:
     """Of an object's state, Stat, ACL and parked calls."""
+    znode = state.objects.get(path)
+    if znode is not None and not znode.children:
+        return _hash(encode_record(path, znode))
     return _hash(b"".join(_records(state, path).values()))
 
 

@@ -62,7 +62,7 @@ class Tracker:
 
     __slots__ = (
         *("_catalog", "_forms", "_held", "_is_blind", "_owed_bytes", "_paid", "_required"),
-        *("_revisits", "_root", "_seats", "has_variables"),
+        *("_flat_seats", "_revisits", "_root", "_seats", "has_variables"),
     )
 
     def __init__(self, catalog: Catalog, root: Any, seat: Seat | None = None) -> None:
@@ -72,6 +72,7 @@ class Tracker:
         self._forms: set[Any] = set()
         self._paid: dict[Any, int] = {}
         self._required: dict[str, list[Any]] = {}
+        self._flat_seats: dict[Any, Seat] = {}
         self._owed_bytes = self._revisits = 0
         self._is_blind = self.has_variables = False
 
@@ -165,17 +166,46 @@ class Tracker:
             if value is ABSENT:
                 return 0
             keys, values = spec.keys or ANY, spec.values or ANY
-            if type(value) in SCALARS and type(value) in values.types and type(key) in keys.types:
+            if type(key) not in keys.types:
+                return -1
+            if type(value) not in SCALARS:
+                return self._flat(value, values, seat.depth + 1, key)
+            if type(value) in values.types:
                 return len(encode((key, value))) + _HEAD_BYTES
         elif kind is bytearray:
             paid_bytes = self._paid.get(id(it), 0)
             self._paid[id(it)] = max(paid_bytes, len(it) + _HEAD_BYTES)
             return self._paid[id(it)] - paid_bytes
-        elif (
-            len(key) == 1 and type(key[0]) in SCALARS and type(key[0]) in (spec.items or ANY).types
-        ):
-            return len(encode(key)) + _HEAD_BYTES
+        elif len(key) == 1:
+            items = spec.items or ANY
+            if type(key[0]) not in SCALARS:
+                return -1 if kind is set else self._flat(key[0], items, seat.depth + 1)
+            if type(key[0]) in items.types:
+                return len(encode(key)) + _HEAD_BYTES
         return -1
+
+    def _flat(self, it: Any, spec: Spec, depth: int, key: Any = None) -> int:
+        """The growth by a new instance that has only scalars; -1 for any other value."""
+        catalog, number = self._catalog, id(it)
+        record = catalog.by_class.get(type(it))
+        if record is None or record.kind != f.RECORD or number in self._seats:
+            return -1
+        if number in catalog.labels or number in catalog.variables:
+            return -1
+        state = record.state(it)
+        likeness = (id(spec), depth, record, *state, *map(type, state.values()))
+        seat = self._flat_seats.get(likeness)
+        if seat is None:
+            fields = spec.fields_of(record)
+            if fields is None or depth > DEPTH_MAX or (record, tuple(state)) not in self._forms:
+                return -1
+            for name, value in state.items():
+                if type(value) not in SCALARS or type(value) not in fields.get(name, ANY).types:
+                    return -1
+            seat = self._flat_seats[likeness] = Seat(spec, depth, record, None)
+        self._seats[number] = seat
+        self._held.append(it)
+        return len(encode((key, *state.values()))) + 3 * _HEAD_BYTES
 
     def _any(self, pairs: Iterable[tuple[Any, Any]], touched: Iterable[tuple[Any, Any]]) -> int:
         """The growth by any changes. Raises if it is not sure."""
