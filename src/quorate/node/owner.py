@@ -159,10 +159,17 @@ def _guarding_calls(node: Node) -> Iterator[None]:
     if not host.has_code:
         yield
         return
-    from quorate.node.classes.cycles import Cycles  # noqa: PLC0415 - only with classes
+    from quorate.node.classes.cycles import OBJECT_ZNODES, Cycles  # noqa: PLC0415 - with classes
     from quorate.node.classes.signals import CallSignals  # noqa: PLC0415
 
     signals = CallSignals(host, lambda: not node.server.is_serving())
-    cycles = Cycles(lambda: host.running is not None, lambda: len(tree.znodes))
+    cycles = Cycles(
+        lambda: host.running is not None,
+        lambda: len(tree.znodes) + (OBJECT_ZNODES - 1) * len(host.instances),
+        lambda: any(
+            active.kind is not None and active.kind.layout.catalog.has_sharing
+            for active in tree.state.classes.values()
+        ),
+    )
     with signals.installed(), cycles.installed():
         yield

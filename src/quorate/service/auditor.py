@@ -30,6 +30,7 @@ from quorate.tree.znode import data_size_of, hash_record
 
 MARK_EVERY_MS: Final = 250
 MARK_OBJECTS_MAX: Final = 500
+CONVERSIONS_MAX: Final = 150
 MARK_BYTES_MAX: Final = 256 << 10
 BYTES_PER_MS: Final = 500
 """A large object is marked less often: one of 1 MiB every two seconds."""
@@ -219,7 +220,7 @@ class Auditor:
         first = list(islice(changed, MARK_OBJECTS_MAX // 5))
         paths: dict[bytes, None] = {}
         size = 0
-        for path in chain(first, host.outdated, changed):
+        for path in chain(first, islice(host.outdated, CONVERSIONS_MAX), changed):
             if len(paths) >= MARK_OBJECTS_MAX or size >= MARK_BYTES_MAX:
                 break
             paths[path] = None
@@ -228,7 +229,7 @@ class Auditor:
             if cost > MARK_EVERY_MS * BYTES_PER_MS:
                 waits[path] = now_ms + cost // BYTES_PER_MS
         else:
-            if len(paths) < MARK_OBJECTS_MAX:
+            if len(paths) < MARK_OBJECTS_MAX and len(host.outdated) <= CONVERSIONS_MAX:
                 self._mark_due_ms = now_ms + MARK_EVERY_MS
         if not paths:
             return []

@@ -75,3 +75,16 @@ def test_growth_of_the_tree_is_no_reason_to_walk_it() -> None:
     assert with_new_znodes(small, small, large) == large
     once_large = small._replace(znodes=large.znodes)
     assert with_new_znodes(once_large, small, large) == once_large
+
+
+def test_growth_causes_no_full_collection_while_no_state_is_cyclic(monkeypatch) -> None:
+    """Its pause would be as long as the tree is large."""
+    sizes, unfrozen = iter([1, 100, 100]), []
+    monkeypatch.setattr(cycles, "resident_bytes", lambda: next(sizes))
+    monkeypatch.setattr(gc, "unfreeze", lambda: unfrozen.append(True))
+
+    async def main() -> None:
+        with Cycles(lambda: False, lambda: 0, lambda: False).installed():
+            assert not unfrozen
+
+    asyncio.run(main())

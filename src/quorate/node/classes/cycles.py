@@ -1,9 +1,9 @@
 """Frees the reference cycles that users' code makes, which ``memory.py`` would freeze for good.
 
 Nothing is frozen while a call runs, and what is not frozen is collected after it. A cyclic state is
-frozen like any other, and may be dropped much later. For those, everything is collected once the
-process has grown by half for another reason than the growth of its tree; that pause is as long as
-the tree is large.
+frozen like any other, and may be dropped much later. If any state may be cyclic, everything is
+collected once the process has grown by half for another reason than the growth of its tree; that
+pause is as long as the tree is large.
 """
 
 from __future__ import annotations
@@ -33,6 +33,8 @@ class Size(NamedTuple):
 ZNODE: Final = Size(blocks=12, resident_bytes=1_500, znodes=1)
 """More than a znode with its log entry takes."""
 
+OBJECT_ZNODES: Final = 6
+
 
 def with_new_znodes(base: Size, last: Size, now: Size) -> Size:
     """``base`` plus as much of the growth since the last check as a larger tree explains."""
@@ -47,10 +49,17 @@ class Cycles:
 
     Args:
         is_calling: whether users' code runs now.
-        count_znodes: the size of the tree.
+        count_znodes: the size of the tree, in which an object counts as ``OBJECT_ZNODES``.
+        may_be_cyclic: whether a state may have had a cycle.
     """
 
-    def __init__(self, is_calling: Callable[[], bool], count_znodes: Callable[[], int]) -> None:
+    def __init__(
+        self,
+        is_calling: Callable[[], bool],
+        count_znodes: Callable[[], int],
+        may_be_cyclic: Callable[[], bool] = lambda: True,
+    ) -> None:
+        self._may_be_cyclic = may_be_cyclic
         self._is_calling, self._count_znodes = is_calling, count_znodes
         self._loop = asyncio.get_running_loop()
         self._is_due = False
@@ -87,7 +96,7 @@ class Cycles:
         base = self._base = with_new_znodes(self._base, self._last, now)
         self._last = now
         is_larger = now.resident_bytes > GROWTH_MAX * base.resident_bytes
-        if is_larger or now.blocks > GROWTH_MAX * base.blocks:
+        if (is_larger or now.blocks > GROWTH_MAX * base.blocks) and self._may_be_cyclic():
             gc.unfreeze()
             self._collect()
             self._base = self._last = self._size()

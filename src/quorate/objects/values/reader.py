@@ -214,6 +214,7 @@ class Reader:
         if kind in SCALARS:
             return tree
         if kind is Ext:
+            self._catalog.has_sharing = True
             return self._numbered[int.from_bytes(tree.data)]
         if kind is dict:
             self._numbered.append(tree)

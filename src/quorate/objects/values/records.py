@@ -265,6 +265,7 @@ class Catalog:
         labels: of these, by id.
         variables: the other values with parts that the own files hold, by id.
         loggers: those that the own files, a default or a new object hold, by name.
+        has_sharing: some state has had two references to one value, as every cycle has.
     """
 
     def __init__(self, modules: Sequence[ModuleType]) -> None:
@@ -280,6 +281,7 @@ class Catalog:
         self.labels: dict[int, bytes] = {}
         self.variables: dict[int, Any] = {}
         self.loggers: dict[str, Any] = {}
+        self.has_sharing = False
 
     def is_own(self, cls: type) -> bool:
         """Whether it is defined in the class's own files."""

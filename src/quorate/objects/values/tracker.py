@@ -135,7 +135,7 @@ class Tracker:
 
     def _scalar(self, it: Any, key: Any, seat: Seat) -> int:
         """The growth by the commonest changes; -1 for all others."""
-        record, spec = seat.record, seat.spec
+        record = seat.record
         if record is not None:
             is_root = it is self._root
             state = it.__dict__ if is_root and not record.slots else record.state(it)
@@ -158,7 +158,11 @@ class Tracker:
                 return 0
             self._paid[key] = size_bytes
             return size_bytes - paid_bytes
-        kind = type(it)
+        return self._item(it, key, seat)
+
+    def _item(self, it: Any, key: Any, seat: Seat) -> int:
+        """Like ``_scalar``, for a container."""
+        kind, spec = type(it), seat.spec
         if kind in f.MAPPINGS:
             if type(key) not in SCALARS or spec.named or not (kind is dict or _is_bare(it, key)):
                 return -1

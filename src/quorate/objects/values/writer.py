@@ -135,6 +135,7 @@ class Writer:
         if not (kind is frozenset or issubclass(kind, tuple)):
             key = id(value)
             if key in self._numbers or key in self._known:
+                self._catalog.has_sharing |= key in self._numbers
                 return Ext(0, self._numbers.get(key, 0).to_bytes(4))
             self._numbers[key] = len(self._numbers)
             self.has_variables |= key in self._catalog.variables
