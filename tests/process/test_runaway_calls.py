@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 from collections import Counter
-from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
 
 import quorate
+from support.hall import Hall
 from support.harness import Cluster
 
 pytestmark = pytest.mark.process
@@ -18,29 +19,6 @@ CALLERS = 8
 """For each kind of call."""
 REFUSALS = 4
 """Of each kind, before the test ends."""
-
-
-@dataclass
-class Hall:
-    seats: list[str] = field(default_factory=list)
-
-    @quorate.command
-    def spin(self, left: int) -> None:
-        while left:
-            self.seats.append("")
-            left -= 2
-
-    @quorate.command
-    def add(self, count: int) -> None:
-        self.seats += [""] * count
-
-    @quorate.command
-    def keep(self, names: list[str]) -> None:
-        self.seats += names * 3
-
-    @quorate.query
-    def power(self, exponent: int) -> int:
-        return sum(range(10**exponent))
 
 
 CALLS = {"spin": 3, "add": 2**58, "keep": ["x" * 9] * 90_000, "power": 15}
@@ -69,7 +47,9 @@ async def abuse(cluster: Cluster) -> Counter[str]:
 
 def test_a_lock_is_kept_while_callers_send_runaway_calls(tmp_path: Path) -> None:
     """Each call fails alone and changes nothing, and all nodes go on."""
-    with Cluster(tmp_path, 3, ["--objects", f"{__file__}:Hall"]) as cluster:
+    with Cluster(tmp_path, 3, ["--objects", f"{inspect.getfile(Hall)}:Hall"]) as cluster:
         cluster.start()
+        epoch = cluster.leader().status()["epoch"]
         assert min(asyncio.run(abuse(cluster)).values()) >= REFUSALS
-        assert all(node.is_running() for node in cluster.nodes.values())
+        assert all(node.is_running for node in cluster.nodes.values())
+        print("elections:", cluster.leader().status()["epoch"] - epoch)
