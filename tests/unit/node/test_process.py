@@ -100,6 +100,8 @@ def picture(**changes: object) -> dict[str, object]:
         "leader_changes": 1,
         "role": "leader",
         "disk_full": False,
+        "objects": [],
+        "objects_frozen": [],
         "addresses": {"1": "a:1", "2": "b:1", "5": "e:1"},
     }
     return plain | changes
