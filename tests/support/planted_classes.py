@@ -338,6 +338,7 @@ class StoresConstant:
 
     def add(self, item: str) -> None:
         self.tags[item] = NO_TAGS
+        self.tags[item].append(item)  # a node copies the constant only after the command
 
 
 @cache
@@ -430,7 +431,7 @@ WORDS = {
     ],
     StoresConstant: [
         "in add: self.tags[item] = NO_TAGS",
-        "shares a mutable value with the global variable NO_",
+        "the global variable NO_TAGS has changed",
     ],
     CachesTime: [
         "in stamp: self.value = first_seen(name)",
