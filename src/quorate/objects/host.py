@@ -18,7 +18,9 @@ if TYPE_CHECKING:
     from quorate.objects.classes import ObjectClass
     from quorate.objects.level1.classes import Level1Class
 
-REPORTS_MAX: Final = 20
+REPORTS_MAX: Final = 60
+FAILURES_MAX: Final = 10
+"""Of the reports that wait for the log; formatting a traceback takes long."""
 STEPS_PER_LOG_BYTE: Final = 4
 
 Running: TypeAlias = tuple[str, bytes, bytes, bytes]
@@ -200,7 +202,7 @@ class Host:
     def _note_error(self, instance: Any, path: bytes, call: bytes, answer: bytes) -> None:
         error, instance.error = instance.error, None  # its traceback would form a cycle
         is_bug = answer != PARKED and not instance.history.kind.is_deliberate(error)
-        if is_bug and len(self.reports) < REPORTS_MAX // 2:
+        if is_bug and [each[0] for each in self.reports.copy()].count("call_failed") < FAILURES_MAX:
             frames = error.__traceback__.tb_next if error.__traceback__ is not None else None
             text = "".join(format_exception(type(error), error, frames, limit=-5))
             self.report("call_failed", instance, path, call, error=text[-4_000:].rstrip())

@@ -93,6 +93,17 @@ def test_a_bug_is_an_answer_and_changes_nothing(call: tuple, error: type, words:
     assert replicas.instance().living() == Awkward(jobs=[Job(), Job()])
 
 
+def test_a_bug_is_reported_also_right_after_many_classes_were_activated() -> None:
+    """Only reports of other bugs keep it out of the log."""
+    replicas = Replicas(Awkward)
+    reports = replicas.tree.host.reports
+    reports.extend([("class_switched", {})] * 15)
+    for _ in range(15):
+        with suppress(ZeroDivisionError):
+            replicas.call("divide", 0)
+    assert [event for event, _ in reports].count("call_failed") == 10
+
+
 def test_steady_growth_stops_at_the_limit() -> None:
     """And the object can shrink again."""
     replicas = Replicas(Awkward)
