@@ -1,6 +1,6 @@
 # Alert rules for quorate. Check: promtool check rules alerts.yml; promtool test rules alerts_test.yml
 # Job "quorate" is the name in docs/monitoring.md; with another one, change it here.
-# severity: page = act now; ticket = within a day.
+# Every target needs the label "cluster". severity: page = act now; ticket = within a day.
 
 groups:
   - name: quorate
@@ -15,13 +15,19 @@ groups:
             Check /ready on every node for its connected peers. Bring a majority back with their
             own data directories; nothing acknowledged is lost.
 
+      # Service discovery drops the targets of deleted pods, so clusters are remembered for a day.
       - alert: QuorateGone
-        expr: absent(quorate_serving)
+        expr: >-
+          group by (cluster) (up{job="quorate"} or last_over_time(quorate_serving[1d]))
+          unless group by (cluster) (quorate_serving)
+          or absent(up{job="quorate"} or last_over_time(quorate_serving[1d]))
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: No quorate node can be scraped
-          action: Check that the nodes are running and that Prometheus can reach them.
+          summary: No node of {{ or $labels.cluster "any quorate cluster" }} can be scraped
+          action: >-
+            Check that the nodes are running and that Prometheus can reach them. If the cluster was
+            retired, silence this alert for a day.
 
       - alert: QuorateNodeDown
         expr: up{job="quorate"} == 0
@@ -35,23 +41,23 @@ groups:
 
       - alert: QuorateToleratesNoFailure
         expr: >-
-          max by (cluster) (quorate_failures_tolerated) == 0
+          min by (cluster) (quorate_failures_tolerated) == 0
           and max by (cluster) (quorate_failures_tolerated_when_whole) > 0
         for: 1m
         labels: {severity: page}
         annotations:
           summary: The next failure in {{ $labels.cluster }} stops writes
-          action: Bring the missing members back, or replace them, before any other maintenance.
+          action: quorate cluster status says why. Repair that before any other maintenance.
 
       - alert: QuorateDegraded
         expr: >-
-          max by (cluster) (quorate_failures_tolerated)
+          min by (cluster) (quorate_failures_tolerated)
           < max by (cluster) (quorate_failures_tolerated_when_whole)
         for: 10m
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.cluster }} survives {{ $value }} more failures, fewer than it should"
-          action: quorate status says which member is missing.
+          action: quorate cluster status says which member, link or disk is the reason.
 
       - alert: QuorateMemberSilent
         expr: min by (cluster, member) (quorate_member_active) == 0
@@ -125,7 +131,8 @@ groups:
             busy or full.
 
       - alert: QuorateSnapshotHangs
-        expr: min_over_time(quorate_snapshot_running[30m]) == 1
+        expr: quorate_snapshot_running == 1 unless changes(quorate_snapshots_taken_total[5m]) > 0
+        for: 30m
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} has been writing one snapshot for half an hour"

@@ -81,7 +81,7 @@ tests:
       - {series: 'process_open_fds{job="quorate",instance="a"}', values: '95x400'}
       - {series: 'process_max_fds{job="quorate",instance="a"}', values: '100x400'}
       - {series: 'process_start_time_seconds{job="quorate",instance="a"}', values: '1+100x400'}
-      - {series: 'up{job="quorate",instance="a"}', values: '0x400'}
+      - {series: 'up{job="quorate",cluster="c",instance="a"}', values: '0x400'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 31m
@@ -135,3 +135,58 @@ tests:
         eval_time: 5m
         exp_samples:
           - {labels: '{alertname="QuorateObjectFrozen"}', value: 1}
+
+  - name: a lost cluster pages beside a healthy one, whether its targets fail or vanish
+    interval: 1m
+    input_series:
+      - {series: 'up{job="quorate",cluster="well",instance="a"}', values: '1x30'}
+      - {series: 'quorate_serving{job="quorate",cluster="well",instance="a"}', values: '1x30'}
+      - {series: 'up{job="quorate",cluster="well",instance="replaced"}', values: '1 1 stale'}
+      - {series: 'quorate_serving{job="quorate",cluster="well",instance="replaced"}', values: '1 1 stale'}
+      - {series: 'up{job="quorate",cluster="dead",instance="b"}', values: '1 1 0x28'}
+      - {series: 'quorate_serving{job="quorate",cluster="dead",instance="b"}', values: '1 1 stale'}
+      - {series: 'up{job="quorate",cluster="deleted",instance="c"}', values: '1 1 stale'}
+      - {series: 'quorate_serving{job="quorate",cluster="deleted",instance="c"}', values: '1 1 stale'}
+      - {series: 'up{job="quorate",cluster="never-seen",instance="d"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="QuorateGone",cluster="dead"}', value: 1}
+          - {labels: '{alertname="QuorateGone",cluster="deleted"}', value: 1}
+          - {labels: '{alertname="QuorateGone",cluster="never-seen"}', value: 1}
+
+  - name: the trouble of one cluster is not hidden by the health of another
+    interval: 1m
+    input_series:
+      - {series: 'quorate_serving{cluster="well",instance="a"}', values: '1x30'}
+      - {series: 'quorate_failures_tolerated{cluster="well",instance="a"}', values: '2x30'}
+      - {series: 'quorate_failures_tolerated_when_whole{cluster="well",instance="a"}', values: '2x30'}
+      - {series: 'quorate_serving{cluster="single",instance="b"}', values: '1x30'}
+      - {series: 'quorate_failures_tolerated{cluster="single",instance="b"}', values: '0x30'}
+      - {series: 'quorate_failures_tolerated_when_whole{cluster="single",instance="b"}', values: '0x30'}
+      - {series: 'quorate_serving{cluster="weak",instance="c"}', values: '1x30'}
+      - {series: 'quorate_failures_tolerated{cluster="weak",instance="c"}', values: '0x30'}
+      - {series: 'quorate_failures_tolerated_when_whole{cluster="weak",instance="c"}', values: '1x30'}
+      - {series: 'quorate_serving{cluster="leaderless",instance="d"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="QuorateToleratesNoFailure",cluster="weak"}', value: 1}
+          - {labels: '{alertname="QuorateDegraded",cluster="weak"}', value: 1}
+          - {labels: '{alertname="QuorateNoLeader",cluster="leaderless"}', value: 1}
+
+  - name: a new target with a past, and a node that takes one snapshot after another, alert nobody
+    interval: 1m
+    input_series:
+      - {series: 'quorate_serving{cluster="c",instance="busy"}', values: '1x60'}
+      - {series: 'quorate_snapshot_running{cluster="c",instance="busy"}', values: '1x60'}
+      - {series: 'quorate_snapshots_taken_total{cluster="c",instance="busy"}', values: '0+1x60'}
+      - {series: 'quorate_snapshot_running{cluster="c",instance="new"}', values: '_x40 1 1 0x10'}
+      - {series: 'quorate_leader_changes_total{cluster="c",instance="new"}', values: '_x40 50x10'}
+      - {series: 'quorate_disk_stalls_total{cluster="c",instance="new"}', values: '_x40 50x10'}
+      - {series: 'quorate_connections_refused_total{cluster="c",instance="new"}', values: '_x40 50x10'}
+      - {series: 'process_start_time_seconds{job="quorate",instance="new"}', values: '_x40 50x10'}
+    promql_expr_test:
+      - {expr: 'max_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 50m}
