@@ -115,8 +115,13 @@ def test_full_disks_refuse_writes_and_serve_reads_until_there_is_space(tmp_path:
             with pytest.raises(ThrottledOpError):
                 kazoo.set("/kept", b"refused")
             assert kazoo.get("/kept")[0] == b"before"
-            # A full leader is not ready while it offers its leadership to another node.
-            wait_until(lambda: serves(nodes[0]), PATIENCE, "it serves with a full disk")
+
+            def has_offered() -> bool:
+                page = nodes[0].status()
+                assert page is None or page["serving"], "it serves while it offers its leadership"
+                return page is not None and page["ignored"].get("transfer given up", 0) >= 2
+
+            wait_until(has_offered, PATIENCE, "both others decline to lead")
             page = nodes[0].status()
             assert page is not None
             assert page["writes_refused"] >= 1

@@ -129,6 +129,7 @@ class CoordinationServer:
         self._notice_due = False
         self._observed_ms: int | None = None
         self._is_disk_full = False
+        self._established_epoch = -1  # the last one in which this node was the established leader
         self._are_members_due = False  # /zookeeper/config may need an update
         self.service = ClientService(
             node_id=node_id,
@@ -437,6 +438,8 @@ class CoordinationServer:
 
     def _on_leadership(self, leadership: Leadership) -> None:
         self._are_members_due = True
+        if leadership.established:
+            self._established_epoch = leadership.epoch
         self.service.set_leading(leadership.established, self._now_ms, leadership.epoch)
         self._update_serving()
 
@@ -459,7 +462,9 @@ class CoordinationServer:
             return False
         leadership = self.replica.leadership
         if leadership.leader == self.node_id:
-            return leadership.established
+            # A full leader offers its leadership again and again; it serves reads throughout.
+            is_offering = self._is_disk_full and leadership.epoch == self._established_epoch
+            return leadership.established or is_offering
         return leadership.leader != NO_LEADER and not self._lags_on_full_disk()
 
     def _lags_on_full_disk(self) -> bool:
