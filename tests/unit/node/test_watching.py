@@ -61,6 +61,14 @@ def test_batches_are_timed_from_submission_to_apply() -> None:
     assert histogram.count == 3
 
 
+def test_no_stage_takes_a_negative_time() -> None:
+    """A single node can apply a batch in the turn in which it leaves."""
+    stages = Measures().stages
+    stages.left(1, 10.5)
+    stages.applied(1, 10.0, 10.5)
+    assert (stages.peers.count, stages.peers.total) == (1, 0.0)
+
+
 def test_a_batch_that_is_told_of_again_is_timed_once() -> None:
     """A leader says with each entry how far its own batches are, also when none is new."""
     timer = BatchTimer(histogram := Histogram((1.0, 2.0, 3.0)))

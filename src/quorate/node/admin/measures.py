@@ -77,7 +77,9 @@ class BatchTimer:
         """Finish timing the batches up to this number."""
         in_flight = self._in_flight
         while in_flight and in_flight[0][0] <= number:
-            self.last_seconds = now_seconds - in_flight.popleft()[1]
+            seconds = now_seconds - in_flight.popleft()[1]
+            # On a single node a batch can be applied in the turn at whose end it was stamped.
+            self.last_seconds = max(0.0, seconds)
             self._histogram.observe(self.last_seconds)
 
 
