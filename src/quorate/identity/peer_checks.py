@@ -37,7 +37,7 @@ OLD_COPY = "the directory is an old copy or a restored backup"
 """Marker in a reason. The refused node disables its directory permanently: each start raises the
 incarnation, so the copy would eventually pass for the original.
 """
-_WRONG_NODE, _REFUSES = "the wrong node answers", "refuses this node"
+_WRONG_NODE, REFUSES = "the wrong node answers", "refuses this node"
 
 
 class Refusal(NamedTuple):
@@ -175,7 +175,7 @@ class PeerChecks:
         if hello.node_id != node_id:
             return DialOutcome.ANOTHER, f"{_WRONG_NODE}: it is node {hello.node_id}, not {node_id}"
         if refusal is not None and not hello.cluster_id:  # it has no cluster yet
-            return DialOutcome.ANOTHER, f"{_REFUSES}: {refusal.reason}"
+            return DialOutcome.ANOTHER, f"{REFUSES}: {refusal.reason}"
         objection = self._judge_who(hello, linked)
         if objection is not None and (
             objection.is_final or hello.cluster_id != self.own.cluster_id
@@ -184,7 +184,7 @@ class PeerChecks:
         if refusal is not None:
             is_believed = refusal.is_final and objection is None
             answered = DialOutcome.STOP if is_believed else DialOutcome.REFUSED
-            return answered, f"{_REFUSES}: {refusal.reason}"
+            return answered, f"{REFUSES}: {refusal.reason}"
         if objection is not None:
             return DialOutcome.REFUSED, objection.reason
         if words := self._why_not(hello.level, f"node {node_id}"):

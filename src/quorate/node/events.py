@@ -456,6 +456,13 @@ CERTIFICATE_EXPIRES = Event(
     "less than two weeks are left; logged once a day",
     key="file",
 )
+LINK_OUTLIVES_CERTIFICATE = Event(
+    "link_outlives_certificate",
+    WARNING,
+    "the link to node {peer} is up, but a new one would fail: {reason}",
+    "a certificate has expired or is no longer trusted; correct that before any restart",
+    key="peer",
+)
 
 # ---- clients -------------------------------------------------------------------------------------
 

@@ -54,6 +54,7 @@ from quorate.node.membership.members import Members
 from quorate.node.membership.reconfig_relay import ReconfigRelay
 from quorate.node.object_watch import ObjectWatch
 from quorate.node.owner import Owner
+from quorate.node.peers.certificate_check import CertificateCheck
 from quorate.node.peers.log_gaps import LogGapServer
 from quorate.node.peers.network import PeerNetwork
 from quorate.node.peers.requests import Request
@@ -184,6 +185,7 @@ class Node:
             secured=security.peers.asking,
         )
         self._search = MemberSearch(own, self._peers, security.peers.asking)
+        self._certificates = CertificateCheck(own, security.peers, self._peers.members_linked)
         driver.connect(
             clients=self._clients,
             peers=self._peers,
@@ -295,7 +297,9 @@ class Node:
         self._members.start()
         self._address_updates.start()
         self._search.start(self._members.is_member)
+        self._certificates.start()
         outcome = await self._outcome
+        self._certificates.stop()
         self._members.stop()
         self._address_updates.stop()
         self._search.stop()

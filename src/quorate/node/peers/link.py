@@ -26,6 +26,7 @@ from quorate.errors import RemoteProtocolError
 from quorate.identity.addresses import AddressBook
 from quorate.identity.peer_checks import (
     CONTROL_CHANNEL,
+    REFUSES,
     DialOutcome,
     PeerChecks,
     Refusal,
@@ -34,6 +35,7 @@ from quorate.identity.peer_checks import (
 from quorate.node.events import LINK_STANDS, LINK_TROUBLE
 from quorate.node.peers.write_now import descriptor_of, write_now
 from quorate.node.settings.units import Address
+from quorate.node.tls.failures import is_about_certificate, with_names
 from quorate.node.tls.security import PeerSecurity
 from quorate.protocol.peer import (
     HELLO_CHANNEL,
@@ -122,6 +124,19 @@ class PeerLink:
         if unread > self.context.buffer_bytes_max:
             self.log(f"leaves {unread} bytes unread; link dropped")
             transport.abort()
+
+    @property
+    def trouble(self) -> str:
+        """Why the link is down; empty if it is up or nothing has failed yet."""
+        reasons = list(self._said.values())
+        if self.is_established or not reasons:
+            return ""
+        # Of several addresses, the one where a certificate fails is where the node runs.
+        reason = next(filter(is_about_certificate, reasons), reasons[0])
+        own, peer = self.context.checks.own.node_id, self.node_id
+        if reason.startswith(REFUSES):  # the rest is the peer's view
+            own, peer = peer, own
+        return with_names(reason, own, peer)
 
     # ---- called by the connection --------------------------------------------------------------
 

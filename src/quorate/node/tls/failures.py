@@ -64,3 +64,28 @@ def why(error: BaseException, *, serving: bool) -> str:
         return words.format(use="client authentication" if serving else "server authentication")
     reason = getattr(error, "reason", None) or ""
     return _REASONS.get(reason) or f"TLS failed: {reason.lower().replace('_', ' ') or error}"
+
+
+def is_about_certificate(reason: str) -> bool:
+    """Whether a certificate is why a link failed."""
+    return "certificate" in reason
+
+
+def with_names(reason: str, own: int, peer: int) -> str:
+    """Name the nodes in a reason, so that it can be read on a third one.
+
+    Args:
+        reason: why a link that ``own`` dialled failed.
+        own: "we".
+        peer: "it".
+    """
+    for pronoun, name in (
+        ("its certificate", f"the certificate of node {peer}"),
+        ("our certificate", f"the certificate of node {own}"),
+        ("one of ours", f"trusted by node {own}"),
+        ("it says that it does", f"node {peer} does"),
+        ("it says", f"node {peer} says"),
+        ("it does not accept", f"node {peer} does not accept"),
+    ):
+        reason = reason.replace(pronoun, name)
+    return reason
