@@ -122,11 +122,11 @@ def _speaks_tls(address: Address, timeout_seconds: float) -> bool:
 
 
 def status_page(
-    address: Address, timeout_seconds: float, context: ssl.SSLContext | None = None
+    address: Address, timeout_seconds: float, context: ssl.SSLContext | None = None, token: str = ""
 ) -> dict[str, Any] | None:
     """A node's ``/status`` page; None if there is no answer or the server is not quorate."""
     try:
-        _, body = request(address, "GET", "/status", timeout_seconds, context)
+        _, body = request(address, "GET", "/status", timeout_seconds, context, token=token)
     except OSError:
         return None
     page = read_page(body)
@@ -140,8 +140,12 @@ def request(
     timeout_seconds: float,
     context: ssl.SSLContext | None = None,
     content: dict[str, Any] | None = None,
+    *,
+    token: str = "",
 ) -> tuple[int, bytes]:
     """Send one request to a node's admin port; return the HTTP status and the body.
+
+    No proxy is used and no redirect is followed, so the token goes to this address only.
 
     Raises:
         NotSent: it cannot be reached.
@@ -155,8 +159,11 @@ def request(
     connection = http.client.HTTPConnection(*address)
     connection.sock = sock
     body = None if content is None else json.dumps(content)
+    headers = {"Content-Type": "application/json"}
+    if token:
+        headers["Authorization"] = f"Bearer {token}"
     try:
-        connection.request(method, target, body, {"Content-Type": "application/json"})
+        connection.request(method, target, body, headers)
         response = connection.getresponse()
         return response.status, response.read(_ANSWER_BYTES_MAX)
     except http.client.HTTPException:

@@ -420,7 +420,8 @@ CONNECTION_REFUSED = Event(
     "connection_refused",
     WARNING,
     "refused {host} on {door}: {reason}{times}",
-    "TLS failed, or only one side uses it; logged the 1st, 2nd, 4th, 8th ... time",
+    "TLS failed, only one side uses it, or an admin page is closed; "
+    "logged the 1st, 2nd, 4th, 8th ... time",
     key="host",
 )
 ASKED_REFUSED = Event(
@@ -492,6 +493,25 @@ SESSION_TIMEOUT_CHANGED = Event(
     INFO,
     "client {address} asked for a session timeout of {wanted_ms} ms and gets {granted_ms} ms",
     "the request is outside session_timeout_min and session_timeout_max",
+)
+ADMIN_OPEN = Event(
+    "admin_open",
+    WARNING,
+    "--admin-changes is always: whoever reaches the admin address can read all data and change the "
+    "cluster; use --admin-token-file instead",
+    "at the start: the admin address asks for no credential",
+)
+TOKENS_LOADED = Event(
+    "tokens_loaded",
+    INFO,
+    "{count} admin tokens loaded from {file}",
+    "at the first request with a token after the file changed",
+)
+TOKENS_UNUSABLE = Event(
+    "tokens_unusable",
+    ERROR,
+    "cannot reload admin tokens, keeping the old ones: {error}",
+    "the changed admin_token_file is invalid or missing",
 )
 USERS_LOADED = Event(
     "users_loaded",

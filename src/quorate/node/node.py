@@ -24,7 +24,8 @@ from quorate.identity.founding import answer_founded
 from quorate.identity.incarnations import start_of
 from quorate.identity.peer_checks import OLD_COPY, PeerChecks
 from quorate.node import events, exit_codes
-from quorate.node.admin.cluster import ClusterPages, why_not
+from quorate.node.admin.cluster import ClusterPages
+from quorate.node.admin.gate import gate_of
 from quorate.node.admin.live_page import add_live_pages, write_stages
 from quorate.node.admin.measures import Measures
 from quorate.node.admin.metric_catalogue import METRICS, MetricSources
@@ -432,9 +433,9 @@ class Node:
         if peer_listen is not None:
             await self._listen_on("--peer-listen", (peer_listen,), self._peers.connect)
         if settings.admin_listen is not None:
-            refusal = why_not(settings.admin_changes, settings.admin_listen)
-            cluster = ClusterPages(self._api.answer, refusal)
-            pages = AdminPages(self.status, self.why_not_ready, self.metrics, cluster)
+            cluster, gate = ClusterPages(self._api.answer), gate_of(settings)
+            gate.warn_if_open()
+            pages = AdminPages(self.status, self.why_not_ready, self.metrics, cluster, gate)
             cluster_id = self._store.identity.cluster_id.hex()
             pages.more["/snapshot"] = SnapshotPages(
                 self._store, self._ask_for_snapshot, cluster_id, settings.node_id
@@ -446,7 +447,6 @@ class Node:
                 settings=settings,
                 store=self._store,
                 measures=self._measures,
-                refusal=refusal,
             )
             shows_notes = not settings.required_schemes
             add_live_pages(pages, self._server.service.tree, shows_notes=shows_notes)

@@ -52,7 +52,7 @@ def test_pages() -> None:
             assert (code, headers["allow"]) == (405, "get, head")
             code, headers, body = await ask(port, get("/live", "HEAD"))
             assert (code, headers["content-length"], body) == (200, "3", b"")
-        assert pages.connections == 0
+        assert not pages.places
 
     run(story)
 
@@ -84,7 +84,7 @@ def test_a_bad_body_where_the_answer_may_have_none(head: str, body: bytes, code:
         async def answer(_: object) -> dict[str, object]:
             return {"code": 200}
 
-        pages = AdminPages(dict, str, str, ClusterPages(answer, ""))
+        pages = AdminPages(dict, str, str, ClusterPages(answer))
         async with listening(pages.connect) as port:
             request = f"HEAD /cluster HTTP/1.1\r\nHost: node\r\n{head}\r\n\r\n".encode()
             found, _, content = await ask(port, request + body)

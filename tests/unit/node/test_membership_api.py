@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
@@ -15,7 +14,6 @@ from quorate.consensus.engine import ChangeOutcome, MembershipAnswer
 from quorate.consensus.membership import Configuration
 from quorate.errors import SettingsError
 from quorate.identity.incarnations import closing_incarnation, era_of, first_incarnation
-from quorate.node.admin.cluster import ClusterPages, why_not
 from quorate.node.membership import api as cluster_desk
 from quorate.node.membership.api import MembershipApi
 from quorate.node.membership.change_json import parse_change
@@ -453,41 +451,3 @@ def test_changes_are_read() -> None:
     assert found.describe() == (
         "add witness 4, remove 1, promote 5, demote 2, set priority of 3 to 10, set address of 3"
     )
-
-
-@pytest.mark.parametrize(
-    ("setting", "listen", "allowed"),
-    [
-        ("loopback", "127.0.0.1:1", True),
-        ("loopback", "[::1]:1", True),
-        ("loopback", "localhost:1", True),
-        ("loopback", "10.0.0.1:1", False),
-        ("loopback", "0.0.0.0:1", False),
-        ("always", "0.0.0.0:1", True),
-        ("never", "127.0.0.1:1", False),
-    ],
-)
-def test_where_changes_are_taken(setting: str, listen: str, allowed: bool) -> None:
-    """On loopback unless it is switched off; elsewhere only if it is switched on."""
-    refusal = why_not(setting, parse_address(listen))
-    assert (refusal == "") is allowed
-    asked: list[dict[str, Any]] = []
-    pages = ClusterPages(_recording(asked), refusal)
-
-    async def story() -> None:
-        answer = await pages.answer("POST", "/cluster/transfer", "application/json", b"")
-        assert answer[0] == (200 if allowed else 403)
-        assert (await pages.answer("GET", "/cluster", "", b""))[0] == 200
-
-    run(story)
-    assert ("transfer" in [request["ask"] for request in asked]) is allowed
-
-
-def _recording(
-    asked: list[dict[str, Any]],
-) -> Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]:
-    async def ask(request: dict[str, Any]) -> dict[str, Any]:
-        asked.append(request)
-        return {"code": 200, "words": "yes"}
-
-    return ask

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from quorate.node.admin.measures import Measures
+from quorate.node.admin.request import AdminRequest
 from quorate.node.admin.zookeeper_commands import Sources, answer_command
 from quorate.node.admin.zookeeper_metrics import render_for_zookeeper
 from quorate.protocol.four_letter import ServerInfo, ServiceStatistics, View
@@ -90,9 +91,9 @@ class Words:
         self.resets.append(server)
 
 
-def ask(name: str, words: Words | None = None, refusal: str = "") -> dict[str, Any]:
-    sources = Sources(words or Words(), lambda: PICTURE, {}, lambda: (7, 1_700), refusal)
-    code, kind, body = answer_command(sources, "GET", f"/commands/{name}")
+def ask(name: str, words: Words | None = None) -> dict[str, Any]:
+    sources = Sources(words or Words(), lambda: PICTURE, {}, lambda: (7, 1_700))
+    code, kind, body = answer_command(sources, AdminRequest("GET", f"/commands/{name}"))
     assert (code, kind) == (200, "application/json")
     content: dict[str, Any] = json.loads(body)
     return content
@@ -109,12 +110,12 @@ def test_commands_answer_in_zookeepers_shape(name: str) -> None:
 
 def test_the_list_of_commands_links_to_each() -> None:
     """What a browser shows at /commands is what there is."""
-    sources = Sources(Words(), lambda: PICTURE, {}, lambda: None, "")
-    code, kind, body = answer_command(sources, "GET", "/commands")
+    sources = Sources(Words(), lambda: PICTURE, {}, lambda: None)
+    code, kind, body = answer_command(sources, AdminRequest("GET", "/commands"))
     assert (code, kind) == (200, "text/html;charset=utf-8")
     links = re.findall(r'href="/commands/(\w+)"', body.decode())
     assert set(links) == set(SHAPES) | {"get_trace_mask"}
-    assert answer_command(sources, "DELETE", "/commands/stats")[0] == 405
+    assert answer_command(sources, AdminRequest("DELETE", "/commands/stats"))[0] == 405
 
 
 def test_four_letters_are_enough_and_what_is_unknown_is_said() -> None:
@@ -152,11 +153,9 @@ def test_lists_end_somewhere_and_say_so() -> None:
     assert len(ask("connections", Words(list_max=2))["connections"]) == 2
 
 
-def test_figures_are_reset_only_where_changes_are_taken() -> None:
-    """The same rule as for changes of the cluster."""
+def test_figures_are_reset() -> None:
+    """Those of the server, or those of the connections."""
     words = Words()
-    assert ask("stat_reset", words, "not here")["error"] == "not here"
-    assert words.resets == []
     ask("srst", words)
     ask("crst", words)
     assert words.resets == [True, False]

@@ -5,7 +5,6 @@ Any node forwards requests to the leader, so one reachable node is enough.
 
 from __future__ import annotations
 
-import ssl
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -24,11 +23,20 @@ _CHANGE_SECONDS = 30.0
 _PAGE_SECONDS = 2.0
 
 _F = TypeVar("_F", bound=Callable[..., Any])
-_TLS = "quorate.cli.cluster.tls"
+_FILES = "quorate.cli.cluster.files"
 
 
 def admin_option(command: _F) -> _F:
-    """Add ``--admin`` and the TLS options, which ``Cluster`` reads from click's context."""
+    """Add ``--admin``, and options for credentials that ``Cluster`` reads from click's context."""
+    command = click.option(
+        "--admin-token-file",
+        type=click.Path(dir_okay=False, path_type=Path),
+        envvar="QUORATE_ADMIN_TOKEN_FILE",
+        metavar="FILE",
+        help="Send the first token in this file (QUORATE_ADMIN_TOKEN_FILE).",
+        callback=_remember,
+        expose_value=False,
+    )(command)
     return click.option(
         "--admin",
         envvar="QUORATE_ADMIN",
@@ -40,13 +48,21 @@ def admin_option(command: _F) -> _F:
 
 
 def _remember(ctx: click.Context, parameter: click.Parameter, value: Path | None) -> None:
-    ctx.meta.setdefault(_TLS, {})[parameter.name] = value
+    ctx.meta.setdefault(_FILES, {})[parameter.name] = value
 
 
-def _context() -> ssl.SSLContext | None:
-    ctx = click.get_current_context(silent=True)
-    files = ctx.meta.get(_TLS, {}) if ctx is not None else {}
-    return client_context(files.get("tls_ca"), files.get("tls_cert"), files.get("tls_key"))
+def _first_token(path: Path | None) -> str:
+    if path is None:
+        return ""
+    from quorate.node.admin.tokens import read_tokens  # noqa: PLC0415 - for a fast start
+
+    try:
+        tokens = read_tokens(path.expanduser(), is_secret=False)
+    except SettingsError as error:
+        raise UsageError(str(error)) from None
+    if not tokens:
+        raise UsageError(f"--admin-token-file {path} has no token")
+    return tokens[0][1]
 
 
 json_option = click.option(
@@ -66,11 +82,32 @@ class Cluster:
     """
 
     def __init__(self, admin: str) -> None:
-        self.context = _context()
+        ctx = click.get_current_context(silent=True)
+        files = ctx.meta.get(_FILES, {}) if ctx is not None else {}
+        self.context = client_context(
+            files.get("tls_ca"), files.get("tls_cert"), files.get("tls_key")
+        )
+        self.token = _first_token(files.get("admin_token_file"))
         try:
             self.addresses = parse_addresses(admin)
         except SettingsError as error:
             raise UsageError(f"--admin: {error}") from None
+
+    def request(
+        self,
+        address: Address,
+        method: str,
+        target: str,
+        timeout_seconds: float,
+        content: dict[str, Any] | None = None,
+    ) -> tuple[int, bytes]:
+        """``ask.request`` with this command's credentials."""
+        context, token = self.context, self.token
+        return request(address, method, target, timeout_seconds, context, content, token=token)
+
+    def status_page(self, address: Address, timeout_seconds: float) -> dict[str, Any] | None:
+        """``ask.status_page`` with this command's credentials."""
+        return status_page(address, timeout_seconds, self.context, self.token)
 
     def page(self) -> dict[str, Any]:
         """The leader's ``/cluster`` page, from the first node that returns it.
@@ -81,7 +118,7 @@ class Cluster:
         failures = []
         for address in self.addresses:
             try:
-                code, body = request(address, "GET", "/cluster", _ASK_SECONDS, self.context)
+                code, body = self.request(address, "GET", "/cluster", _ASK_SECONDS)
             except OSError as error:
                 failures.append(f"{address}: {error}")
                 continue
@@ -95,7 +132,7 @@ class Cluster:
         """Each node's ``/status`` page by address, omitting nodes that do not answer."""
 
         def ask(address: Address) -> dict[str, Any] | None:
-            return status_page(address, _PAGE_SECONDS, self.context)
+            return self.status_page(address, _PAGE_SECONDS)
 
         if not self.addresses:
             return {}
@@ -114,7 +151,7 @@ class Cluster:
         failures = []
         for address in self.addresses:
             try:
-                code, body = request(address, "POST", path, _CHANGE_SECONDS, self.context, content)
+                code, body = self.request(address, "POST", path, _CHANGE_SECONDS, content)
             except NotSent as error:
                 failures.append(f"{address}: {error}")
                 continue
@@ -129,7 +166,7 @@ class Cluster:
                 return code, answer
             if code == 504:
                 raise OutcomeUnknown(words)
-            if code not in (403, 404, 503) or (code == 404 and "words" in answer):
+            if code not in (401, 403, 404, 503) or (code == 404 and "words" in answer):
                 raise Refused(words)
             failures.append(f"{address}: {words}")
         raise NoQuorum("; ".join(failures))

@@ -11,6 +11,7 @@ from typing import Any
 
 from quorate import __version__, build_info
 from quorate.node.admin.cluster import ClusterPages
+from quorate.node.admin.gate import gate_of
 from quorate.node.admin.server import AdminPages
 from quorate.node.listening import bind, serve
 from quorate.node.peers.requests import Request
@@ -43,6 +44,7 @@ async def early_pages(settings: NodeSettings, security: Security) -> AsyncIterat
 
     Raises:
         OSError: it cannot be bound.
+        SettingsError: the token file cannot be used.
     """
     address = settings.admin_listen
     if address is None:
@@ -56,7 +58,8 @@ async def early_pages(settings: NodeSettings, security: Security) -> AsyncIterat
         lambda: waiting_status(settings),
         lambda: f"no leader is known: {WORDS}",
         lambda: _METRICS,
-        ClusterPages(refuse, ""),
+        ClusterPages(refuse),
+        gate_of(settings),
     )
     connect = security.admin.secure(pages.connect) if security.admin else pages.connect
     what = f"--admin-listen {address}"

@@ -18,6 +18,7 @@ from string import Template
 from quorate.node.admin.jobs import JobList
 from quorate.node.admin.locks import list_locks
 from quorate.node.admin.measures import Measures
+from quorate.node.admin.request import AdminRequest, Answer
 from quorate.node.admin.server import AdminPages
 from quorate.tree.tree import Tree
 
@@ -44,8 +45,8 @@ def write_stages(measures: Measures) -> dict[str, dict[str, float]]:
     return {name: {"count": each.count, "seconds": each.total} for name, each in stages.items()}
 
 
-def _get(kind: str, body: Callable[[], str], method: str, _target: str) -> tuple[int, str, bytes]:
-    if method not in ("GET", "HEAD"):
+def _get(kind: str, body: Callable[[], str], request: AdminRequest) -> Answer:
+    if request.method not in ("GET", "HEAD"):
         return 405, "text/plain", b"only GET\n"
     return 200, kind, body().encode()
 

@@ -11,17 +11,23 @@
 
 Other paths get 404, other methods 405. Limits: one request per connection, 16 KiB of headers, 64
 KiB of body, ten seconds to send it. h11 is imported on first use, to keep start-up fast.
+
+Invariant: no page is called before the access rule (``access.py``) has admitted the request.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
-from quorate.node.admin.cluster import BODY_BYTES_MAX, ClusterPages, encode
+from quorate.node.admin.access import Kind, check, kind_of
+from quorate.node.admin.cluster import OPERATIONS, ClusterPages
+from quorate.node.admin.gate import Gate, host_of
 from quorate.node.admin.metrics import CONTENT_TYPE
+from quorate.node.admin.places import Places
+from quorate.node.admin.request import AdminRequest, Answer, Page, json_answer
 from quorate.node.refusal_log import RefusalLog
 from quorate.node.tls.failures import NO_TLS_HERE, TLS_RECORD
 
@@ -29,9 +35,9 @@ if TYPE_CHECKING:
     import h11
 
 _HEAD_BYTES_MAX = 16 << 10
+_BODY_BYTES_MAX = 64 << 10
 _TIMEOUT_SECONDS = 10.0
 _ANSWER_SECONDS = 30.0
-_CONNECTIONS_MAX = 64
 _PAGES = ("/live", "/ready", "/status", "/metrics")
 _ALSO = {"/livez": "/live", "/readyz": "/ready"}
 
@@ -44,9 +50,10 @@ class AdminPages:
         why_not_ready: the reason for a 503 from ``/ready``; empty when ready.
         metrics: the page for Prometheus.
         cluster: answers what is below ``/cluster``; None: nothing is.
+        gate: who may ask for what; None: as with the default settings.
 
     Attributes:
-        more: further pages, by path.
+        more: further pages, by path. Give each its class in ``access.py``.
         below: further pages, by path prefix; each ends in a slash.
     """
 
@@ -56,40 +63,40 @@ class AdminPages:
         why_not_ready: Callable[[], str],
         metrics: Callable[[], str],
         cluster: ClusterPages | None = None,
+        gate: Gate | None = None,
     ) -> None:
-        self.cluster = cluster
         self._status = status
         self._why_not_ready = why_not_ready
         self._metrics = metrics
-        self.more: dict[str, Callable[[str, str], tuple[int, str, bytes]]] = {}
-        self.below: dict[str, Callable[[str, str], tuple[int, str, bytes]]] = {}
-        self.connections = 0
+        self.gate = gate or Gate()
+        self.more: dict[str, Page] = {}
+        self.below: dict[str, Page] = {}
+        if cluster is not None:
+            self.more |= dict.fromkeys(("/cluster", *OPERATIONS), cluster.answer)
+        self.places = Places()
         self.refusals = RefusalLog("--admin-listen")
 
     def connect(self) -> AdminConnection:
         """Protocol factory for ``loop.create_server``."""
         return AdminConnection(self)
 
-    def answer(self, method: str, target: str) -> tuple[int, str, bytes]:
-        """Status code, content type and body for one request."""
-        path = _ALSO.get(page := target.partition("?")[0], page)
-        answer = self.more.get(path) or self.below.get(path[: path.find("/", 1) + 1])
-        if answer is not None:
-            return answer(method, target)
-        if path not in _PAGES:
-            known = ", ".join((*_PAGES, *self.more, "/cluster"))
-            return 404, "text/plain", f"not found; try {known}\n".encode()
+    def find(self, path: str) -> Page | None:
+        """The page at this path."""
+        if _ALSO.get(path, path) in _PAGES:
+            return lambda request: self.answer(request.method, path)
+        return self.more.get(path) or self.below.get(path[: path.find("/", 1) + 1])
+
+    def answer(self, method: str, path: str) -> Answer:
+        """Answer for a probe, ``/status`` or ``/metrics``."""
+        path = _ALSO.get(path, path)
+        assert path in _PAGES, path
         if method not in ("GET", "HEAD"):
             return 405, "text/plain", b"only GET\n"
-        if path == "/live":
-            return 200, "text/plain", b"ok\n"
         if path == "/status":
-            body = json.dumps(self._status(), indent=2, sort_keys=True, default=str)
-            return 200, "application/json", body.encode() + b"\n"
+            return json_answer(200, self._status())
         if path == "/metrics":
             return 200, CONTENT_TYPE, self._metrics().encode()
-        reason = self._why_not_ready()
-        if reason:
+        if path == "/ready" and (reason := self._why_not_ready()):
             return 503, "text/plain; charset=utf-8", f"not ready: {reason}\n".encode()
         return 200, "text/plain", b"ok\n"
 
@@ -101,40 +108,41 @@ class AdminConnection(asyncio.Protocol):
         self._pages = pages
         self._http: h11.Connection
         self._transport: asyncio.Transport
-        self._timeout: asyncio.TimerHandle | None = None
-        self._method = ""  # until a request's head has come
-        self._request: h11.Request | None = None
+        self._timeout: asyncio.TimerHandle
+        self._request = AdminRequest("", "")  # until a request's head has come
+        self._page: Page
         self._body = bytearray()
         self._task: asyncio.Task[None] | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Enforce the connection limit and start the request timeout."""
+        """Take a place and start the request timeout."""
         import h11  # noqa: PLC0415 - see the module's docstring
 
         self._transport = cast("asyncio.Transport", transport)
-        self._pages.connections += 1
-        if self._pages.connections > _CONNECTIONS_MAX:
-            self._transport.abort()
-            return
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=_HEAD_BYTES_MAX)
         loop = asyncio.get_running_loop()
         self._timeout = loop.call_later(_TIMEOUT_SECONDS, self._transport.abort)
+        self._pages.places.enter(self._transport, host_of(transport))
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - asyncio's signature
-        """Cancel the timeout."""
-        self._pages.connections -= 1
-        if self._timeout is not None:
-            self._timeout.cancel()
+        """Free the place. A read is cancelled, so that the places bound the work too."""
+        self._pages.places.leave(self._transport)
+        self._timeout.cancel()
+        if self._task is not None and self._request.method != "POST":
+            self._task.cancel()
+
+    def eof_received(self) -> bool:
+        """Stay open for an answer that is under way."""
+        return self._task is not None
 
     def data_received(self, data: bytes) -> None:
-        """Answer as soon as the request is complete; where no body is taken, it is ignored."""
+        """Answer as soon as the request is complete or refused."""
         import h11  # noqa: PLC0415 - see the module's docstring
 
-        if self._transport.is_closing() or self._task is not None:
+        if self._is_answering():
             return
-        if data[0] == TLS_RECORD:  # this byte never occurs in a valid request
-            peer = self._transport.get_extra_info("peername")
-            self._pages.refusals.say(str(peer[0]) if peer else "unknown", NO_TLS_HERE)
+        if data[0] == TLS_RECORD and not self._request.method:  # no request begins with this byte
+            self._pages.refusals.say(host_of(self._transport), NO_TLS_HERE)
             self._transport.abort()
             return
         try:
@@ -149,60 +157,75 @@ class AdminConnection(asyncio.Protocol):
         return self._transport.is_closing() or self._task is not None
 
     def _take(self, event: object) -> bool:
-        """Handle one h11 event; False when more bytes are needed or the response is sent."""
+        """Handle one h11 event; False when more bytes are needed."""
         import h11  # noqa: PLC0415 - see the module's docstring
 
         if isinstance(event, h11.Request):
-            self._method = event.method.decode("ascii")
-            target = event.target.decode("latin-1")
-            cluster = self._pages.cluster
-            if cluster is None or not cluster.owns(target.partition("?")[0]):
-                self._answer(*self._pages.answer(self._method, target))
-                return False
-            self._request = event
+            self._admit(event)
         elif isinstance(event, h11.Data):
             self._body += event.data
-            if len(self._body) > BODY_BYTES_MAX:
+            if len(self._body) > _BODY_BYTES_MAX:
                 self._answer(413, "text/plain", b"at most 64 KiB\n")
-                return False
-        elif isinstance(event, h11.EndOfMessage) and self._request is not None:
-            loop = asyncio.get_running_loop()
-            if self._timeout is not None:
-                self._timeout.cancel()
-            self._timeout = loop.call_later(_ANSWER_SECONDS, self._transport.abort)
-            self._task = loop.create_task(self._ask(self._request))
-        elif event is h11.NEED_DATA:
-            return False
-        else:
+        elif isinstance(event, h11.EndOfMessage):
+            self._call_page()
+        elif event is not h11.NEED_DATA:
             self._transport.abort()
-        return True
+        return event is not h11.NEED_DATA
 
-    async def _ask(self, request: h11.Request) -> None:
-        """Handle a ``/cluster`` request, which may wait for the leader."""
-        assert self._pages.cluster is not None
-        path = request.target.decode("latin-1").partition("?")[0]
-        kinds = [value for name, value in request.headers if name == b"content-type"]
-        kind = kinds[0].decode("latin-1") if kinds else ""
-        code, content = await self._pages.cluster.answer(
-            self._method, path, kind, bytes(self._body)
-        )
+    def _admit(self, head: h11.Request) -> None:
+        """Find the page and apply the access rule."""
+        pages = self._pages
+        caller = pages.gate.identify(self._transport, head.headers)
+        method, target = head.method.decode("ascii"), head.target.decode("latin-1")
+        content_type = caller.headers.get("content-type", "")
+        self._request = AdminRequest(method, target, str(caller), content_type)
+        page = pages.find(self._request.path)
+        if page is None:
+            known = ", ".join((*_PAGES, *pages.more))
+            self._page = lambda _: (404, "text/plain", f"not found; try {known}\n".encode())
+        elif refusal := check(pages.gate.policy, caller, kind_of(self._request.path)):
+            pages.refusals.say(caller.address, refusal.reason)
+            # ZooKeeper's commands have their message under "error".
+            content = dict.fromkeys(("words", "error"), str(refusal))
+            # Answered after the body: closing with unread bytes would reset the connection.
+            self._page = lambda _: json_answer(refusal.code, content)
+        else:
+            self._page = page
+
+    def _call_page(self) -> None:
+        loop = asyncio.get_running_loop()
+        self._timeout.cancel()
+        self._timeout = loop.call_later(_ANSWER_SECONDS, self._transport.abort)
+        answer = self._page(replace(self._request, body=bytes(self._body)))
+        if isinstance(answer, tuple):
+            self._answer(*answer)
+            return
+        if kind_of(self._request.path) in (Kind.BACKUP, Kind.CHANGE):
+            self._pages.places.keep(self._transport)
+        self._task = loop.create_task(self._wait_for(answer))
+
+    async def _wait_for(self, coming: Awaitable[Answer]) -> None:
+        answer = await coming
         if not self._transport.is_closing():
-            allow = self._pages.cluster.allowed(path)
-            self._answer(code, "application/json", encode(content), allow)
+            self._answer(*answer)
 
-    def _answer(self, code: int, content_type: str, body: bytes, allow: str = "GET, HEAD") -> None:
+    def _answer(self, code: int, content_type: str, body: bytes) -> None:
         import h11  # noqa: PLC0415 - see the module's docstring
 
         headers = [
             ("Content-Type", content_type),
             ("Content-Length", str(len(body))),
             ("Connection", "close"),
+            ("Cache-Control", "no-store"),
+            ("X-Content-Type-Options", "nosniff"),
         ]
         if code == 405:
-            headers.append(("Allow", allow))
+            headers.append(("Allow", "POST" if self._request.path in OPERATIONS else "GET, HEAD"))
+        if code == 401:
+            headers.append(("WWW-Authenticate", 'Bearer error="invalid_token"'))
         http = self._http
         out = http.send(h11.Response(status_code=code, headers=headers)) or b""
-        if self._method != "HEAD":  # h11 refuses a body for HEAD, even with an error
+        if self._request.method != "HEAD":  # h11 refuses a body for HEAD, even with an error
             out += http.send(h11.Data(data=body)) or b""
         self._transport.write(out)
         self._transport.close()

@@ -17,6 +17,7 @@ from urllib.parse import parse_qs
 
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import CorruptData, DiskFull
+from quorate.node.admin.request import AdminRequest, Answer
 from quorate.storage.snapshot import SnapshotPiece
 
 PIECE_BYTES = 1 << 20
@@ -50,9 +51,9 @@ class SnapshotPages:
         self._ask = ask
         self._about = {"cluster_id": cluster_id, "node_id": node_id}
 
-    def answer(self, method: str, target: str) -> tuple[int, str, bytes]:
+    def answer(self, request: AdminRequest) -> Answer:
         """Status code, content type and body for one request."""
-        query = target.partition("?")[2]
+        method, query = request.method, request.target.partition("?")[2]
         if method == "POST":
             try:
                 return _json(202, {"index": self._ask()})

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias
 
+from quorate.node.admin.request import AdminRequest, Answer
 from quorate.protocol.four_letter import (
     NO_DIGEST_YET,
     NOT_SERVING,
@@ -49,14 +50,12 @@ class Sources:
         status: the node's status.
         settings: in force, as text, by name.
         newest_snapshot: its index and when it was taken, in seconds since 1970; None without one.
-        refusal: why nothing may be changed here; empty: it may.
     """
 
     words: Words
     status: Callable[[], Mapping[str, Any]]
     settings: Mapping[str, str]
     newest_snapshot: Callable[[], tuple[int, int] | None]
-    refusal: str
 
     @property
     def view(self) -> View:
@@ -64,15 +63,26 @@ class Sources:
         return self.words.view
 
 
-def answer_command(sources: Sources, method: str, target: str) -> tuple[int, str, bytes]:
+def command_of(path: str) -> str:
+    """The full name of the command at this path; empty if there is none."""
+    name = _name_in(path)
+    return name if name in _COMMANDS else ""
+
+
+def _name_in(path: str) -> str:
+    asked = path.removeprefix("/commands").strip("/")
+    return _BY_LETTERS.get(asked, asked)
+
+
+def answer_command(sources: Sources, request: AdminRequest) -> Answer:
     """Status code, content type and body for one request at or below ``/commands``."""
-    if method not in ("GET", "HEAD", "POST"):
+    if request.method not in ("GET", "HEAD", "POST"):
         return 405, "text/plain", b"only GET and POST\n"
-    asked = target.partition("?")[0].removeprefix("/commands").strip("/")
+    asked = _name_in(request.path)
     if not asked:
         links = "".join(f'<a href="/commands/{name}">{name}</a>\n<br/>\n' for name in _COMMANDS)
         return 200, "text/html;charset=utf-8", links.encode()
-    content = _run(sources, _BY_LETTERS.get(asked, asked))
+    content = _run(sources, asked)
     return 200, "application/json", json.dumps(content, indent=2, default=str).encode()
 
 
@@ -303,8 +313,6 @@ def _zabstate(sources: Sources, info: ServerInfo) -> Content:
 
 
 def _reset(sources: Sources, *, server: bool) -> Content:
-    if sources.refusal:
-        return {"error": sources.refusal}
     sources.words.reset_counters(server=server)
     return {}
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from quorate.node.admin.measures import Measures
 from quorate.node.admin.metrics import CONTENT_TYPE
+from quorate.node.admin.request import AdminRequest, Answer
 from quorate.node.admin.server import AdminPages
 from quorate.node.admin.snapshot_pages import SnapshotStore
 from quorate.node.admin.zookeeper_commands import Sources, answer_command
@@ -34,19 +35,18 @@ def add_zookeeper_pages(
     settings: NodeSettings,
     store: SnapshotStore,
     measures: Measures,
-    refusal: str,
 ) -> None:
-    """Add ``/commands`` and ``/metrics/zookeeper``; a non-empty ``refusal`` forbids resets."""
+    """Add ``/commands`` and ``/metrics/zookeeper``."""
     words = _Words(server)
 
     def newest_snapshot() -> tuple[int, int] | None:
         newest = store.newest_snapshot()
         return None if newest is None else (newest[0].index, _taken_seconds(settings.data))
 
-    def metrics(_method: str, _target: str) -> tuple[int, str, bytes]:
+    def metrics(_: AdminRequest) -> Answer:
         return 200, CONTENT_TYPE, render_for_zookeeper(words.view, measures).encode()
 
-    sources = Sources(words, status, describe(settings), newest_snapshot, refusal)
+    sources = Sources(words, status, describe(settings), newest_snapshot)
     pages.more["/commands"] = pages.below["/commands/"] = partial(answer_command, sources)
     pages.more["/metrics/zookeeper"] = metrics
 

@@ -22,6 +22,7 @@ from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.consensus.settings import DRIFT_PERCENT_MAX, DRIFT_PERCENT_MIN
 from quorate.errors import SettingsError
 from quorate.node.settings.access_settings import ACCESS_SETTINGS, check_access
+from quorate.node.settings.admin_settings import ADMIN_SETTINGS, PUBLIC_DEFAULT
 from quorate.node.settings.client_limits import (
     LIMIT_SETTINGS,
     ClientLimits,
@@ -48,7 +49,6 @@ LOG_FORMATS = ("text", "json")
 READS = ("local", "linearizable", "lease")
 JOIN_ROLES = ("voter", "learner", "witness")
 EMPTY_DATA = ("begin", "refuse")
-ADMIN_CHANGES = ("loopback", "always", "never")
 
 
 def _parse_drift_percent(text: str) -> int:
@@ -107,15 +107,7 @@ SETTINGS: tuple[Setting, ...] = (
         "HOST:PORT",
         "HTTP address for /live, /ready, /status, /metrics and /cluster (default: none).",
     ),
-    Setting(
-        "admin_changes",
-        "admin_changes",
-        OneOf(*ADMIN_CHANGES),
-        "loopback",
-        "WHEN",
-        "When --admin-listen accepts cluster changes: loopback (only if it listens on a loopback "
-        "address), always or never.",
-    ),
+    *ADMIN_SETTINGS,
     Setting(
         "cluster",
         "cluster",
@@ -344,6 +336,10 @@ class NodeSettings:
     peer_address: Address | None
     admin_listen: Address | None
     admin_changes: str
+    admin_token_file: Path | None
+    admin_subjects: tuple[str, ...]
+    admin_public: tuple[str, ...]
+    admin_hosts: tuple[str, ...]
     cluster: Mapping[int, Address]
     is_cluster_given: bool
     is_peer_listen_given: bool
@@ -468,6 +464,8 @@ def complete(
     known.setdefault("sasl_users", None)
     known.setdefault("profile", None)
     known.setdefault("record", None)
+    known.setdefault("admin_token_file", None)
+    known.setdefault("admin_public", () if known.get("admin_tls") == "mutual" else PUBLIC_DEFAULT)
     known["tls"] = take_tls_settings(known)
     known["limits"] = take_client_limits(known, is_tick_given=is_tick_given)
     listen = known.get("listen") or known["tls"].client_tls_listen
@@ -516,6 +514,8 @@ def _check(settings: NodeSettings) -> None:
             "twice the election timeout"
         )
     check_access(settings.required_schemes, settings.sasl_users, settings.tls)
+    if settings.admin_subjects and settings.tls.admin_tls != "mutual":
+        raise SettingsError("--admin-subjects names certificates, so it needs --admin-tls mutual")
     if settings.slow_disk_ms < 1:
         raise SettingsError("--slow-disk must be at least 1ms")
     used: dict[Address, str] = {}

@@ -12,6 +12,7 @@ stay in use.
 from __future__ import annotations
 
 import asyncio
+import ssl
 import time
 from collections.abc import Callable
 from typing import Any
@@ -268,6 +269,8 @@ class Security:
             clients = load_server_material(files, mutual=settings.client_tls == "mutual")
         if settings.admin_tls != "off":
             admin = load_server_material(files, mutual=settings.admin_tls == "mutual")
+            if settings.has_public_pages:
+                admin.server.verify_mode = ssl.CERT_OPTIONAL
         return clients, admin
 
     def _watch(self) -> None:

@@ -143,6 +143,7 @@ class TlsSettings:
     admin_tls: str = "off"
     peer_files: Files | None = None
     client_files: Files | None = None
+    has_public_pages: bool = False  # then the admin handshake must succeed without a certificate
 
     @property
     def is_used(self) -> bool:
@@ -196,7 +197,10 @@ def take_tls_settings(known: dict[str, Any]) -> TlsSettings:
             "TLS files are given, but no listener uses them: --peer-tls is off and neither "
             "--client-tls-listen nor --admin-tls is given"
         )
-    return TlsSettings(peer_tls, client_listen, client_tls, admin_tls, peer_files, client_files)
+    has_public_pages = admin_tls == "mutual" and bool(known.get("admin_public"))
+    return TlsSettings(
+        peer_tls, client_listen, client_tls, admin_tls, peer_files, client_files, has_public_pages
+    )
 
 
 def _client_files(values: Mapping[str, Any], user: str, is_mutual: bool) -> Files:

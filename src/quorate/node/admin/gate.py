@@ -1,0 +1,88 @@
+"""Gives the access rule (``access.py``) its inputs: the settings, and who is on a connection."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from quorate.errors import RemoteProtocolError
+from quorate.node import events
+from quorate.node.admin.access import Caller, Policy
+from quorate.node.admin.tokens import TokenFile
+from quorate.node.settings.node_settings import NodeSettings
+from quorate.protocol.x509 import subject_of
+
+
+@dataclass(frozen=True, slots=True)
+class Gate:
+    """The policy and the tokens of an admin address."""
+
+    policy: Policy = field(default_factory=Policy)
+    tokens: TokenFile | None = None
+
+    def identify(
+        self, transport: asyncio.BaseTransport, fields: Iterable[tuple[bytes, bytes]]
+    ) -> Caller:
+        """The sender of a request with these header fields, whose names are in lower case."""
+        headers: dict[str, str] = {}
+        for field_name, field_value in fields:
+            name, value = field_name.decode("latin-1"), field_value.decode("latin-1")
+            headers[name] = f"{headers[name]}, {value}" if name in headers else value
+        scheme, _, token = headers.get("authorization", "").partition(" ")
+        token_name = ""
+        if self.tokens is not None and scheme.lower() == "bearer":
+            token_name = self.tokens.name_of(token.strip())
+        address, dialled = host_of(transport), host_of(transport, "sockname")
+        return Caller(address, dialled, headers, token_name, _subject(transport))
+
+    def warn_if_open(self) -> None:
+        """Log it if callers without a credential may change the cluster."""
+        if self.policy.changes == "always":
+            events.ADMIN_OPEN.say()
+
+
+def gate_of(settings: NodeSettings) -> Gate:
+    """The gate that the settings describe.
+
+    Raises:
+        SettingsError: the token file cannot be used.
+    """
+    path = settings.admin_token_file
+    return Gate(policy_of(settings, socket.gethostname()), TokenFile(path) if path else None)
+
+
+def policy_of(settings: NodeSettings, machine: str) -> Policy:
+    """The policy of a node on the machine with this name."""
+    tls = settings.tls
+    own = (settings.admin_listen, settings.dialled_address, *settings.listen)
+    hosts = [address.host for address in (*own, *tls.client_tls_listen) if address is not None]
+    hosts += [machine, settings.client_address.rpartition(":")[0]]
+    superusers = (user[5:] for user in settings.superusers if user.startswith("x509:"))
+    clients_have_certificates = bool(tls.client_tls_listen) and tls.client_tls == "mutual"
+    return Policy(
+        changes=settings.admin_changes,
+        public=settings.admin_public,
+        own_hosts=tuple(host.lower().removesuffix(".") for host in hosts if host),
+        hosts=settings.admin_hosts,
+        subjects=(*settings.admin_subjects, *superusers),
+        needs_certificate=tls.admin_tls == "mutual",
+        # An application's certificate must not get around its ACLs.
+        certificates_read_all=not settings.admin_subjects and not clients_have_certificates,
+    )
+
+
+def host_of(transport: asyncio.BaseTransport, end: str = "peername") -> str:
+    """The IP address of one end of a connection."""
+    address = transport.get_extra_info(end)
+    return str(address[0]).removeprefix("::ffff:") if address else "unknown"
+
+
+def _subject(transport: asyncio.BaseTransport) -> str | None:
+    secured = transport.get_extra_info("ssl_object")
+    certificate = secured.getpeercert(binary_form=True) if secured is not None else None
+    try:
+        return subject_of(certificate) if certificate else None
+    except RemoteProtocolError:  # TLS has verified it, so it is merely unusual
+        return ""

@@ -1,0 +1,45 @@
+"""What an admin page receives and returns."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, TypeAlias
+
+
+@dataclass(frozen=True, slots=True)
+class AdminRequest:
+    """A request that the access rule has admitted.
+
+    Attributes:
+        method: such as ``GET``.
+        target: path and query.
+        caller: who asks, for the audit log, such as ``token ops from 10.0.0.7``.
+        content_type: of the body.
+        body: at most 64 KiB.
+    """
+
+    method: str
+    target: str
+    caller: str = ""
+    content_type: str = ""
+    body: bytes = b""
+
+    @property
+    def path(self) -> str:
+        """The target without its query."""
+        return self.target.partition("?")[0]
+
+
+Answer: TypeAlias = tuple[int, str, bytes]
+"""Status code, content type and body."""
+
+Page: TypeAlias = Callable[[AdminRequest], Answer | Awaitable[Answer]]
+"""A function or a coroutine function. A coroutine has 30 seconds, and a GET may be cancelled."""
+
+
+def json_answer(code: int, content: Mapping[str, Any]) -> Answer:
+    """An answer with a JSON object."""
+    text = json.dumps(content, indent=2, sort_keys=True, default=str)
+    return code, "application/json", text.encode() + b"\n"
