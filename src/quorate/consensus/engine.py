@@ -388,6 +388,7 @@ class PeerStatistics(NamedTuple):
     match_index: int
     is_active: bool  # answered within the last election timeout
     state: str  # "probe", "replicate", "snapshot", "disk"
+    sent_index: int = 0  # it has entries up to here, or they are on their way
 
 
 class CatchUp(NamedTuple):

@@ -25,6 +25,7 @@ from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.versions import LEVEL_VARIABLE, highest_level, spoken_versions
 from quorate.protocol.peer import Hello
 from quorate.replication.log_state import LEVEL_MAX
+from quorate.replication.reporter import INTERVAL_MS_MIN
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.service.settings import OUTPUT_BYTES_MAX, ServiceSettings
@@ -63,6 +64,7 @@ def make_hello(settings: NodeSettings, store: Store, bootstrap: Bootstrap) -> He
         began_with=fingerprint(str(bootstrap.logged or "")),
         level=level,
         engine=settings.engine,
+        reports=True,
     )
 
 
@@ -198,6 +200,7 @@ def _server_settings(settings: NodeSettings, code: KeptCode | None) -> ServerSet
             snapshot_bytes_min=settings.snapshot_every_bytes,
             level_max=highest_level(os.environ),
             release=f"{__version__} {short_commit()}".rstrip(),
+            report_ms=max(INTERVAL_MS_MIN, 2 * settings.election_timeout_ms),
         ),
         service=ServiceSettings(
             session_timeout_min_ms=limits.session_timeout_min_ms,

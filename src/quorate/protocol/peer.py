@@ -12,6 +12,7 @@ Sans-IO, like ``connection.py``: no socket, no clock. Payloads are opaque, excep
             4: further addresses, text, with commas      5: cluster feature level u16
             6: fingerprint of its address in the log u32 7: expected node u32
             8: consensus engine, text; absent for raft
+            9: empty; present if it exchanges reports
 
 The hello's own layout is fixed, because it is read before anything is agreed: later
 releases add fields, and unknown fields are skipped. Each side announces the protocol versions
@@ -60,6 +61,7 @@ _LOWEST_VERSION, _ADDRESS, _CLIENT_ADDRESS, _MORE_ADDRESSES, _LEVEL, _BEGAN_WITH
     1, 8
 )
 _ENGINE: Final = 8
+_REPORTS: Final = 9
 _IMPLIED_ENGINE: Final = "raft"
 # The checksum starts with the channel, which is known before the payload: no copy is needed.
 _CHANNEL_CRC: Final = tuple(crc32(bytes((channel,))) for channel in range(256))
@@ -87,6 +89,7 @@ class Hello(NamedTuple):
         meant: the node that the sender expects at this address, or 0. Any other node must not
             accept the connection as its link.
         engine: its consensus engine; links never cross engines.
+        reports: whether it sends and reads reports (``replication/reporter.py``).
     """
 
     cluster_id: str
@@ -103,6 +106,7 @@ class Hello(NamedTuple):
     began_with: int = 0
     meant: int = 0
     engine: str = _IMPLIED_ENGINE
+    reports: bool = False
 
     @property
     def versions(self) -> str:
@@ -144,6 +148,7 @@ class Hello(NamedTuple):
                 ),
                 *((_FIELD.pack(_MEANT, 4), _NODE.pack(self.meant)) if self.meant else ()),
                 *((_FIELD.pack(_ENGINE, len(engine)), engine) if engine else ()),
+                *((_FIELD.pack(_REPORTS, 0),) if self.reports else ()),
             )
         )
 
@@ -191,6 +196,7 @@ class Hello(NamedTuple):
             began_with,
             meant,
             engine,
+            _REPORTS in fields,
         )
 
 

@@ -58,6 +58,8 @@ from quorate.replication.digests import DigestAgreement
 from quorate.replication.outbox import Outbox
 from quorate.replication.proposer import Proposer
 from quorate.replication.replicated import Replicated
+from quorate.replication.report import REPORT
+from quorate.replication.reporter import Reporter
 from quorate.replication.snapshots import SnapshotPolicy, split_withheld
 from quorate.replication.state_machine import StateMachine
 from quorate.replication.timekeeper import Timekeeper
@@ -117,6 +119,7 @@ class Replica(Replicated):
             settings.snapshot_bytes_min, settings.snapshot_factor, node_id
         )
         self.timekeeper = Timekeeper(node_id, settings.level_max, settings.release)
+        self.reporter = Reporter(node_id, engine.configuration(), settings.report_ms)
         self._now_ms = 0
         self._issued = self._durable = 0  # persistence sequences
         self._waiting_for_disk: deque[tuple[int, int, bytes]] = deque()
@@ -156,6 +159,11 @@ class Replica(Replicated):
         self.engine.step(Tick(now_ms))
         if self.timekeeper.tick(now_ms, wall_ms, self.log_state):
             self._keep_time()
+        if now_ms >= self.reporter.due_ms:
+            reports = self.reporter.check(
+                self.engine.statistics(), now_ms, self._durable, self._issued
+            )
+            self._out.sends += [(peer, Channel.NOTICE, data) for peer, data in reports]
         self._proposer.tick()
         self._outbox.tick(now_ms)
         if self._barriers.unanswered and self.leadership.leader != NO_LEADER:
@@ -191,13 +199,16 @@ class Replica(Replicated):
         elif channel == Channel.DIGEST:
             self._digests.receive(peer, payload)
             self._check_digests()
+        elif channel == Channel.NOTICE and payload.startswith(REPORT):
+            self.reporter.receive(peer, payload, self._now_ms)
         elif channel == Channel.NOTICE:
             self.timekeeper.receive(peer, payload, self.leadership.leader, self.log_state)
         else:
             raise RemoteProtocolError(f"unknown channel {channel}")
 
-    def peer_opened(self, peer: int) -> None:
+    def peer_opened(self, peer: int, reports: bool = True) -> None:
         """Note that the link to this peer is up; earlier messages may have been lost."""
+        self.reporter.opened(peer, reports=reports)
         self.engine.step(PeerOpened(peer))
         self.timekeeper.forget(peer)
         if peer == self.leadership.leader:
@@ -205,6 +216,7 @@ class Replica(Replicated):
 
     def peer_closed(self, peer: int) -> None:
         """Note that the operating system closed the link to this peer."""
+        self.reporter.closed(peer)
         self.engine.step(PeerClosed(peer))
         self.timekeeper.forget(peer)
 
@@ -237,7 +249,8 @@ class Replica(Replicated):
     def disk_space(self, *, is_full: bool) -> None:
         """Set whether the disk is full; while it is, proposals and snapshots are suspended."""
         if self._is_disk_full is not is_full:
-            self._is_disk_full = is_full
+            self._is_disk_full = self.reporter.is_disk_full = is_full
+            self.reporter.changed()
             self._snapshot_not_before_ms = 0
             self.engine.step(DiskSpace(is_full))
 
@@ -449,6 +462,7 @@ class Replica(Replicated):
             self._barriers.add(token, index)
         if effects.configuration is not None:
             turn.configuration = effects.configuration
+            self.reporter.configured(effects.configuration.configuration)
         if effects.leadership is not None:
             self._apply_committed(turn, self._slice(effects.leadership.leader))
             self._on_leadership(effects.leadership, turn)
@@ -466,6 +480,7 @@ class Replica(Replicated):
         before, self.leadership = self.leadership, leadership
         turn.leadership = leadership
         self._counters.leads(leadership.leader)
+        self.reporter.changed()
         if leadership[:2] != before[:2]:
             self._outbox.resend()
             self._proposer.close()

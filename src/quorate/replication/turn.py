@@ -30,7 +30,7 @@ class Channel(IntEnum):
 
     ENGINE = 1  # for the consensus engine; encoded by it
     FORWARD = 2  # sub-batches for the leader
-    NOTICE = 3  # hints for the leader (sessions heard from), and clocks (``timekeeper.py``)
+    NOTICE = 3  # hints for the leader (sessions heard from), clocks and reports
     DIGEST = 4  # a state digest at an index
 
 
@@ -130,6 +130,7 @@ class ReplicaSettings:
         snapshot_retry_ms: delay before retrying a snapshot that did not fit on the disk.
         level_max: the highest feature level that this node applies (``log_state.py``).
         release: name of a release that supports ``level_max``, for messages.
+        report_ms: interval between reports on links and disk (``reporter.py``); 0: none.
     """
 
     entry_bytes_max: int = 1 << 20
@@ -142,6 +143,7 @@ class ReplicaSettings:
     snapshot_retry_ms: int = 30_000
     level_max: int = LEVEL_MAX
     release: str = ""
+    report_ms: int = 0
 
     def __post_init__(self) -> None:
         if self.queued_bytes_max < self.entry_bytes_max:

@@ -249,9 +249,9 @@ class CoordinationServer:
 
     # ---- peers and disk ------------------------------------------------------------------------
 
-    def peer_opened(self, peer: int) -> None:
-        """The link to this peer is up."""
-        self.replica.peer_opened(peer)
+    def peer_opened(self, peer: int, reports: bool = True) -> None:
+        """The link to this peer is up; ``reports`` is from its hello."""
+        self.replica.peer_opened(peer, reports)
         if self._objects is not None:
             self._objects.forget(peer)
 
@@ -260,6 +260,10 @@ class CoordinationServer:
         self.replica.peer_closed(peer)
         if self._objects is not None:
             self._objects.forget(peer)
+
+    def peer_failed(self, peer: int, reason: str) -> None:
+        """Note why the link to this peer does not come up, for the status of every node."""
+        self.replica.reporter.failed(peer, reason)
 
     def peer_received(self, peer: int, channel: int, payload: bytes) -> None:
         """Process a message from a peer.
@@ -553,9 +557,8 @@ class CoordinationServer:
         """Leadership, members and failure tolerance; cheap, and part of ``status``."""
         engine = self.replica.engine.statistics()
         configuration = self.replica.engine.configuration()
-        active = [peer.node_id for peer in engine.peers if peer.is_active]
         voters = configuration.voters
-        alive = {self.node_id, *active}
+        tolerance = self.replica.reporter.status(engine, self._now_ms)
         halves = [half for half in (voters, configuration.outgoing) if half]
         leads = self.replica.leadership.established
         behind = engine.commit_heard - self.replica.applied_index
@@ -576,9 +579,8 @@ class CoordinationServer:
             "objects_frozen": [path.decode() for path in frozen],
             **self._clocks(),
             **self._membership(engine, configuration),
-            "failures_tolerated": min(_failures_tolerated(half, alive) for half in halves)
-            if leads
-            else None,
+            **tolerance,
+            "failures_tolerated": tolerance["tolerates"] if leads else None,
             "failures_tolerated_when_whole": min(
                 ((len(half) - 1) // 2 for half in halves), default=0
             ),
@@ -635,9 +637,3 @@ class CoordinationServer:
             "connections_closed": dict(sorted(self.service.closed.items())),
             **self.service.statistics()._asdict(),
         }
-
-
-def _failures_tolerated(half: tuple[int, ...], alive: set[int]) -> int:
-    """How many more voters may fail in one half of a (possibly joint) configuration."""
-    living = sum(1 for node in half if node in alive)
-    return max(0, living - (len(half) // 2 + 1))

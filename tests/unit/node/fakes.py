@@ -55,12 +55,16 @@ class FakeServer:
         self.events: list[tuple[Any, ...]] = []
         self.turns: list[FakeTurn] = []
         self.takes = 0
+        self.reasons: dict[int, str] = {}
 
     def __getattr__(self, name: str) -> Callable[..., None]:
         def record(*args: Any, **keywords: Any) -> None:
             self.events.append((name, *args, *keywords.values()))
 
         return record
+
+    def peer_failed(self, peer: int, reason: str) -> None:
+        self.reasons[peer] = reason
 
     def install(self, meta: SnapshotMeta, chunks: Iterable[bytes]) -> None:
         self.events.append(("install", meta, b"".join(chunks)))

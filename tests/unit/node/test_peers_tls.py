@@ -164,6 +164,7 @@ def test_a_plain_node_does_not_link_to_one_that_requires_tls(
             await eventually(lambda: "it speaks plaintext, and this address" in words.text)
             await eventually(lambda: "it speaks TLS, and --peer-tls is off here" in words.text)
             await eventually(lambda: "in the middle of the TLS handshake" in words.text)
+            assert "TLS handshake" in first.server.reasons[2]
             assert first.server.events == second.server.events == []
             words.clear()
 

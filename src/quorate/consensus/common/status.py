@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from quorate.consensus.common.state import EngineState, Role
 from quorate.consensus.engine import EngineStatistics, MembershipStatistics, PeerStatistics
+from quorate.consensus.progress import REPLICATE
 
 
 def statistics(
@@ -30,6 +31,7 @@ def statistics(
                 match_index=peer.match_index,
                 is_active=state.actives[peer.node_id] > active_since,
                 state=peer.state.value,
+                sent_index=peer.next_index - 1 if peer.state is REPLICATE else peer.match_index,
             )
             for peer in state.peers
         ),

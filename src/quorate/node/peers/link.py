@@ -159,7 +159,7 @@ class PeerLink:
         self._backoff_seconds = _BACKOFF_SECONDS_MIN
         self._said.clear()
         LINK_STANDS.say(peer=self.node_id, address=self.address)
-        self.context.server.peer_opened(self.node_id)
+        self.context.server.peer_opened(self.node_id, hello.reports)
         self.context.wake()
 
     def lost(self, connection: OutgoingConnection) -> None:
@@ -184,6 +184,7 @@ class PeerLink:
                 self._said.clear()
             self._said[self.address] = words
             LINK_TROUBLE.say(peer=self.node_id, address=self.address, words=words)
+            self.context.server.peer_failed(self.node_id, words)
 
     # ---- dialling ------------------------------------------------------------------------------
 

@@ -114,9 +114,13 @@ class RecordedServer(CoordinationServer):
         self._call("client_congested", connection, congested)
         super().client_congested(connection, congested)
 
-    def peer_opened(self, peer: int) -> None:
-        self._call("peer_opened", peer)
-        super().peer_opened(peer)
+    def peer_opened(self, peer: int, reports: bool = True) -> None:
+        self._call("peer_opened", peer, reports)
+        super().peer_opened(peer, reports)
+
+    def peer_failed(self, peer: int, reason: str) -> None:
+        self._call("peer_failed", peer, reason)
+        super().peer_failed(peer, reason)
 
     def peer_closed(self, peer: int) -> None:
         self._call("peer_closed", peer)

@@ -1,0 +1,112 @@
+"""The report that a voter sends to the other members, and its bytes.
+
+    notice   ~8 | ~JSON, in ASCII, padded with blanks to a multiple of 8 bytes
+
+``~`` inverts every bit, so that the notice reads as negative 64-bit numbers like the others of its
+channel (``timekeeper.py``). Unknown keys are ignored.
+
+Invariant: a decoded report is bounded, and its texts are printable.
+"""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from typing import Any, Final
+
+from quorate.errors import RemoteProtocolError
+from quorate.replication.tolerance import Verdict, Weakness
+
+REPORT: Final = (~8).to_bytes(8, signed=True)
+REASON_LENGTH_MAX: Final = 300
+WEAKNESSES_MAX: Final = 64
+
+_MESSAGE_LENGTH_MAX: Final = 1000
+_BYTES_MAX: Final = 2 << 20
+_INVERTED: Final = bytes(range(255, -1, -1))
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """What a member says of itself.
+
+    Attributes:
+        condition: what is wrong with its disk (``tolerance.CONDITIONS``); empty: nothing.
+        linked: the voters that it has a connection to, and hears from.
+        reasons: why it has no link to others, where it knows.
+        epoch: in which it leads; 0 if it does not.
+        verdict: a leader's.
+    """
+
+    condition: str
+    linked: tuple[int, ...]
+    reasons: tuple[tuple[int, str], ...] = ()
+    epoch: int = 0
+    verdict: Verdict | None = None
+
+
+def printable(text: str, length_max: int) -> str:
+    """The start of a text, without control characters."""
+    return "".join([each if each.isprintable() else " " for each in text[:length_max]])
+
+
+def encode_report(report: Report) -> bytes:
+    """The payload of a notice."""
+    fields: dict[str, object] = {"condition": report.condition, "linked": report.linked}
+    if report.reasons:
+        fields["reasons"] = report.reasons
+    if report.verdict is not None:
+        weaknesses = report.verdict.weaknesses[:WEAKNESSES_MAX]
+        fields["epoch"] = report.epoch
+        fields["tolerates"] = report.verdict.tolerates
+        fields["weaknesses"] = [(each.kind, each.nodes, each.message) for each in weaknesses]
+    text = json.dumps(fields, separators=(",", ":")).encode()
+    return REPORT + (text + b" " * (-len(text) % 8)).translate(_INVERTED)
+
+
+def decode_report(notice: bytes) -> Report:
+    """Read a notice that starts with ``REPORT``.
+
+    Raises:
+        RemoteProtocolError: it is malformed.
+    """
+    if len(notice) > _BYTES_MAX:
+        raise RemoteProtocolError(f"a report of {len(notice)} bytes; at most {_BYTES_MAX}")
+    try:
+        return _read(json.loads(notice[len(REPORT) :].translate(_INVERTED)))
+    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+        raise RemoteProtocolError("a malformed report") from None
+
+
+def _read(fields: Any) -> Report:
+    verdict = None
+    if "tolerates" in fields:
+        weaknesses = [
+            Weakness(_text(kind), _numbers(nodes), _text(message, _MESSAGE_LENGTH_MAX))
+            for kind, nodes, message in fields["weaknesses"][:WEAKNESSES_MAX]
+        ]
+        verdict = Verdict(_number(fields["tolerates"]), tuple(weaknesses))
+    reasons = [(_number(node), _text(reason)) for node, reason in fields.get("reasons", ())]
+    return Report(
+        _text(fields["condition"]),
+        _numbers(fields["linked"]),
+        tuple(reasons),
+        _number(fields.get("epoch", 0)),
+        verdict,
+    )
+
+
+def _number(value: object) -> int:
+    if not isinstance(value, int) or isinstance(value, bool) or not 0 <= value < 1 << 64:
+        raise ValueError(value)
+    return value
+
+
+def _numbers(values: Any) -> tuple[int, ...]:
+    return tuple([_number(value) for value in values])
+
+
+def _text(value: object, length_max: int = REASON_LENGTH_MAX) -> str:
+    if not isinstance(value, str):
+        raise TypeError(value)
+    return printable(value, length_max)

@@ -1,0 +1,278 @@
+"""The exchange of reports, from which a leader learns what its cluster tolerates.
+
+Every voter sends its ``Report`` to every member: when it changes, when a link comes up, and once
+per interval. So a report also tests the link that it travels on, and a new leader has all reports
+at once. The leader's own report carries the verdict (``tolerance.py``).
+
+A node of a release without reports is sent none. If it answers the leader and keeps up, its disk
+and its links to other such nodes are assumed to work.
+
+This is soft state of one node, and nothing but status depends on it.
+
+Invariant: a report counts for ``FRESH_INTERVALS``, and not after the link to its sender has closed.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Any, Final
+
+from quorate.consensus.engine import NO_LEADER, EngineStatistics, PeerStatistics
+from quorate.consensus.membership import Configuration
+from quorate.replication import tolerance
+from quorate.replication.report import (
+    REASON_LENGTH_MAX,
+    Report,
+    decode_report,
+    encode_report,
+    printable,
+)
+from quorate.replication.tolerance import Facts, Verdict, Voter, Weakness
+
+INTERVAL_MS_MIN: Final = 1_000
+FRESH_INTERVALS: Final = 3
+CHECK_MS: Final = 200
+"""How often to look for changes that no event announces: lag, silence, a stalled disk."""
+SOON_MS: Final = 20
+"""The same while a leader waits for a voter to catch up."""
+
+_NEVER_MS: Final = 1 << 61
+_SILENT: Final = "connected, but nothing arrives"
+
+
+class Reporter:
+    """Sends this node's reports, and keeps the others'.
+
+    Args:
+        node_id: this node.
+        configuration: the one in force; ``configured`` gives the later ones.
+        interval_ms: between reports; also how long a disk may stall or a voter trail the leader.
+            0: this node acts like a release without reports.
+    """
+
+    def __init__(self, node_id: int, configuration: Configuration, interval_ms: int) -> None:
+        self.due_ms = 0 if interval_ms else _NEVER_MS
+        """When to call ``check``."""
+        self.is_disk_full = False
+        self._node_id = node_id
+        self._configuration = self._committed = configuration
+        self._interval_ms = interval_ms
+        self._open: dict[int, bool] = {}  # connected peers, and whether they send reports
+        self._reasons: dict[int, str] = {}
+        self._heard: dict[int, tuple[int, bytes, Report]] = {}  # by sender: when, and what
+        self._told: dict[int, int] = {}  # when each peer was last sent the present report
+        self._report = Report("", ())
+        self._notice = encode_report(self._report)
+        self._disk_mark = (0, 0)  # the durable step, and since when a later one waits
+        self._is_disk_stalled = False
+        self._epoch = 0  # of the marks
+        self._marks: deque[tuple[int, int]] = deque()  # a leader's time and last index
+        self._decided: tuple[Facts, Verdict] | None = None
+
+    # ---- events --------------------------------------------------------------------------------
+
+    def changed(self) -> None:
+        """Check at the next tick."""
+        if self._interval_ms:
+            self.due_ms = 0
+
+    def configured(self, configuration: Configuration) -> None:
+        """Another configuration is in force."""
+        self._configuration = configuration
+        self.changed()
+
+    def opened(self, peer: int, *, reports: bool) -> None:
+        """The link to a peer is up; ``reports``: its release sends them."""
+        self._open[peer] = reports and self._interval_ms > 0
+        self._reasons.pop(peer, None)
+        self._told.pop(peer, None)
+        self.changed()
+
+    def closed(self, peer: int) -> None:
+        """The link to a peer is down."""
+        self._open.pop(peer, None)
+        self._heard.pop(peer, None)
+        self._told.pop(peer, None)
+        self.changed()
+
+    def failed(self, peer: int, reason: str) -> None:
+        """Note why the link to a peer does not come up."""
+        if peer in self._configuration.members:
+            self._reasons[peer] = printable(reason, REASON_LENGTH_MAX)
+
+    def receive(self, peer: int, notice: bytes, now_ms: int) -> None:
+        """Keep a peer's report.
+
+        Raises:
+            RemoteProtocolError: it is malformed.
+        """
+        before = self._heard.get(peer)
+        if before is not None and before[1] == notice and self._fresh(peer, now_ms) is not None:
+            report = before[2]
+        else:
+            report = decode_report(notice)
+            if self._node_id not in report.linked:  # it may have dropped ours with an old link
+                self._told.pop(peer, None)
+            self.changed()
+        self._heard[peer] = (now_ms, notice, report)
+
+    def check(
+        self, engine: EngineStatistics, now_ms: int, durable: int, issued: int
+    ) -> list[tuple[int, bytes]]:
+        """The (peer, notice) pairs to send; ``durable`` and ``issued`` count persistence steps."""
+        self.due_ms = now_ms + CHECK_MS
+        if durable == issued or durable != self._disk_mark[0]:
+            self._disk_mark = (durable, now_ms)
+        self._is_disk_stalled = now_ms - self._disk_mark[1] > self._interval_ms
+        configuration = self._configuration
+        if engine.membership.is_committed:
+            self._committed = configuration
+        report = self._own_report(engine, now_ms)
+        if engine.leader == self._node_id:
+            self._mark(engine, now_ms)
+            facts = self._facts(engine, report, now_ms)
+            verdict = self._decide(facts)
+            self._decided = (facts, verdict)
+            report = Report(report.condition, report.linked, report.reasons, engine.epoch, verdict)
+            if any(voter.condition == tolerance.LAGGING for voter in facts.voters):
+                self.due_ms = now_ms + SOON_MS
+        elif self._node_id not in _voting(configuration):
+            return []
+        if report != self._report:
+            self._report, self._notice = report, encode_report(report)
+            self._told.clear()
+        sends = []
+        for peer in configuration.members:
+            told_ms = self._told.get(peer)
+            if self._open.get(peer) and (told_ms is None or now_ms - told_ms >= self._interval_ms):
+                self._told[peer] = now_ms
+                sends.append((peer, self._notice))
+        return sends
+
+    # ---- status --------------------------------------------------------------------------------
+
+    def status(self, engine: EngineStatistics, now_ms: int) -> dict[str, Any]:
+        """The leader's verdict and this node's links, for JSON; changes nothing."""
+        own = self._own_report(engine, now_ms)
+        verdict = self._verdict(engine, own, now_ms)
+        configuration = self._configuration
+        voters = [node for node in configuration.members if configuration.is_voter(node)]
+        return {
+            "tolerates": None if verdict is None else verdict.tolerates,
+            "weaknesses": [
+                {"kind": each.kind, "nodes": list(each.nodes), "message": each.message}
+                for each in (() if verdict is None else verdict.weaknesses)
+            ],
+            "assumed_sound": [node for node in voters if self._is_older(node)],
+            "missing": [node for node in voters if node not in (self._node_id, *own.linked)],
+            "missing_reasons": {str(node): reason for node, reason in own.reasons},
+        }
+
+    def _verdict(self, engine: EngineStatistics, own: Report, now_ms: int) -> Verdict | None:
+        leader = engine.leader
+        if leader == self._node_id:
+            return self._decide(self._facts(engine, own, now_ms))
+        if leader == NO_LEADER or not self._interval_ms or self._is_older(leader):
+            return None
+        report = self._fresh(leader, now_ms)
+        if report is not None and report.epoch == engine.epoch:
+            return report.verdict
+        message = f"node {leader} leads, but node {self._node_id} has no recent report from it"
+        return Verdict(0, (Weakness(tolerance.UNREPORTED, (leader,), message),))
+
+    def _decide(self, facts: Facts) -> Verdict:
+        if self._decided is not None and self._decided[0] == facts:
+            return self._decided[1]
+        return tolerance.decide(facts)
+
+    # ---- what this node knows ------------------------------------------------------------------
+
+    def _is_older(self, peer: int) -> bool:
+        return not self._open.get(peer, True)
+
+    def _fresh(self, peer: int, now_ms: int) -> Report | None:
+        heard = self._heard.get(peer)
+        if heard is None or now_ms - heard[0] > FRESH_INTERVALS * self._interval_ms:
+            return None
+        return heard[2]
+
+    def _own_report(self, engine: EngineStatistics, now_ms: int) -> Report:
+        linked, reasons = [], []
+        for node in _voting(self._configuration):
+            if node not in self._open:
+                if node in self._reasons:
+                    reasons.append((node, self._reasons[node]))
+            elif self._is_older(node) or self._fresh(node, now_ms) is not None:
+                linked.append(node)
+            elif node in self._heard:
+                reasons.append((node, _SILENT))
+        condition = ""
+        if engine.role == "repairing":
+            condition = tolerance.REPAIRING
+        elif self.is_disk_full:
+            condition = tolerance.DISK_FULL
+        elif self._is_disk_stalled:
+            condition = tolerance.DISK_STALLED
+        return Report(condition, tuple(linked), tuple(reasons))
+
+    # ---- on the leader -------------------------------------------------------------------------
+
+    def _mark(self, engine: EngineStatistics, now_ms: int) -> None:
+        """Keep the last index of one interval ago, or of the start of this leadership, in front."""
+        marks = self._marks
+        if engine.epoch != self._epoch:
+            self._epoch = engine.epoch
+            marks.clear()
+        if not marks or marks[-1][1] != engine.last_index:
+            marks.append((now_ms, engine.last_index))
+        while len(marks) > 1 and now_ms - marks[1][0] >= self._interval_ms:
+            marks.popleft()
+
+    def _facts(self, engine: EngineStatistics, own: Report, now_ms: int) -> Facts:
+        configuration = self._configuration
+        peers = {peer.node_id: peer for peer in engine.peers if peer.is_active}
+        groups = [configuration.voters, configuration.outgoing]
+        if not engine.membership.is_committed:  # the next leader may not have it
+            groups += [self._committed.voters, self._committed.outgoing]
+        newcomers = [node for node in configuration.next_voters if not configuration.is_voter(node)]
+        if any(node in peers for node in newcomers):  # the change goes on, whoever fails
+            groups.append(configuration.next_voters)
+        nodes = sorted({node for group in groups for node in group})
+        witnesses = configuration.witnesses
+        stored = self._marks[0][1] if engine.epoch == self._epoch else engine.commit_index
+        # A witness refuses its vote to a shorter log, and cannot supply the difference.
+        sent = max([peers[node].match_index for node in witnesses if node in peers], default=0)
+        voters = []
+        for node in nodes:
+            report = own if node == self._node_id else self._fresh(node, now_ms)
+            condition = own.condition
+            if node != self._node_id:
+                condition = self._condition(peers.get(node), report)
+                if not condition and node not in newcomers:  # these vote once they have caught up
+                    peer = peers[node]
+                    is_short = peer.sent_index < sent and node not in witnesses
+                    condition = tolerance.LAGGING if is_short or peer.match_index < stored else ""
+            voters.append(Voter(node, condition, _unlinked(node, report, nodes), node in witnesses))
+        return Facts(self._node_id, tuple([group for group in groups if group]), tuple(voters))
+
+    def _condition(self, peer: PeerStatistics | None, report: Report | None) -> str:
+        if peer is None or peer.node_id not in self._open:
+            return tolerance.ABSENT
+        if report is None:
+            return "" if self._is_older(peer.node_id) else tolerance.UNREPORTED
+        if report.condition and report.condition not in tolerance.CONDITIONS:  # of a later release
+            return tolerance.UNREPORTED
+        return report.condition
+
+
+def _voting(configuration: Configuration) -> list[int]:
+    """The members that vote, or will once the present change is done."""
+    return sorted({*configuration.voters, *configuration.outgoing, *configuration.next_voters})
+
+
+def _unlinked(node: int, report: Report | None, nodes: list[int]) -> tuple[tuple[int, str], ...]:
+    if report is None:
+        return ()
+    reasons = dict(report.reasons)
+    others = [other for other in nodes if other != node and other not in report.linked]
+    return tuple([(other, reasons.get(other, "")) for other in others])
