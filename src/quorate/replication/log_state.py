@@ -14,8 +14,8 @@ up, so that timestamps stay ordered. A larger correction steps it back, to avoid
 
 Invariants:
     * ``time_ms`` and ``level`` never decrease
-    * at level 0 all fields but ``time_ms`` are 0 and encode to nothing, so snapshots and digests
-      match those of releases without levels
+    * at level 0, level and date are 0 and encode to nothing, so snapshots and digests match those
+      of releases without levels
 """
 
 from __future__ import annotations
@@ -44,6 +44,10 @@ LEVEL_WITH_RECIPE_PATHS: Final = 2
 LEVEL_WITH_AUDITS: Final = 2
 """From this level on, classes run with budgets and audits, and any edit is an upgrade."""
 
+LEVEL_WITH_FLOORS: Final = 2
+"""From this level on, every member can apply a zxid floor (``zxid_floor.py``)."""
+
+GAPS_MAX: Final = 16
 FREEZE_MS_MAX: Final = 60_000
 RELEASE_BYTES_MAX: Final = 20
 
@@ -51,6 +55,7 @@ _LEVEL, _DATE = 1, 2
 _LEVEL_NOTE: Final = Struct(">BH")
 _DATE_NOTE: Final = Struct(">Bq")
 _BYTES: Final = Struct(">HqQB")
+_GAP: Final = Struct(">qq")
 
 
 def level_note(level: int, release: str) -> bytes:
@@ -72,9 +77,10 @@ class LogState:
         release: the one that raised it.
         offset_ms: the date minus the time.
         still_ms: lower bound of the date.
+        gaps: the newest ranges of zxids that a floor skipped, without their ends.
     """
 
-    __slots__ = ("level", "offset_ms", "release", "still_ms", "time_ms")
+    __slots__ = ("gaps", "level", "offset_ms", "release", "still_ms", "time_ms")
 
     def __init__(self, time_ms: int = 0) -> None:
         self.time_ms = time_ms
@@ -82,6 +88,7 @@ class LogState:
         self.release = ""
         self.offset_ms = 0
         self.still_ms = 0
+        self.gaps: list[tuple[int, int]] = []
 
     def refuse_above(self, level_max: int) -> None:
         """Check that a release supporting up to ``level_max`` can continue.
@@ -127,6 +134,14 @@ class LogState:
             pass
         raise InvariantBroken(f"unknown note in the log: {note.hex()}")
 
+    def skip(self, before: int, after: int) -> None:
+        """Record that the zxid has jumped."""
+        self.gaps = [*self.gaps, (before, after)][-GAPS_MAX:]
+
+    def is_skipped(self, zxid: int) -> bool:
+        """Whether only a cluster before a restore or a recovery can have given this zxid."""
+        return any(before < zxid < after for before, after in self.gaps)
+
     def _correct(self, offset_ms: int) -> None:
         before_ms = self.date_ms(self.time_ms)
         self.offset_ms = offset_ms
@@ -136,14 +151,25 @@ class LogState:
     # ---- bytes ---------------------------------------------------------------------------------
 
     def encode(self) -> bytes:
-        """Encode all but the time; empty at level 0. Later releases may only append fields."""
-        if not self.level:
-            return b""
+        """Encode level and date; empty at level 0."""
+        return self._encode() if self.level else b""
+
+    def encode_with_gaps(self) -> bytes:
+        """Encode all but the time, for a snapshot. Later releases may only append fields.
+
+        The digest leaves the gaps out, because earlier releases drop them.
+        """
+        if not self.gaps:
+            return self.encode()
+        gaps = [_GAP.pack(before, after) for before, after in self.gaps]
+        return b"".join([self._encode(), bytes([len(gaps)]), *gaps])
+
+    def _encode(self) -> bytes:
         release = self.release.encode()
         return _BYTES.pack(self.level, self.offset_ms, self.still_ms, len(release)) + release
 
     def decode(self, data: bytes) -> None:
-        """Inverse of ``encode``. Ignores fields that a later release appends.
+        """Inverse of ``encode_with_gaps``. Ignores fields that a later release appends.
 
         Raises:
             RemoteProtocolError: the data is malformed.
@@ -153,6 +179,10 @@ class LogState:
         try:
             self.level, self.offset_ms, self.still_ms, size = _BYTES.unpack_from(data)
             self.release = data[_BYTES.size : _BYTES.size + size].decode()
+            rest = data[_BYTES.size + size :]
+            for number in range(rest[0] if rest else 0):
+                before, after = _GAP.unpack_from(rest, 1 + number * _GAP.size)
+                self.skip(before, after)
         except (struct_error, UnicodeDecodeError) as error:
             raise RemoteProtocolError(f"malformed level and date: {error}") from None
 

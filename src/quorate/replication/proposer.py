@@ -131,6 +131,11 @@ class Proposer:
         self._queue.append(raw)
         self.queued_bytes += len(raw)
 
+    def put_first(self, raw: bytes) -> None:
+        """Queue a sub-batch of node 0 before all others."""
+        self._queue.appendleft(raw)
+        self.queued_bytes += len(raw)
+
     def is_due(self, *, is_disk_idle: bool, is_alone: bool) -> bool:
         """Whether the queue should be proposed now.
 

@@ -55,6 +55,7 @@ from quorate.replication.barriers import ReadBarriers
 from quorate.replication.batch import decode_entry, encode_sub_batch
 from quorate.replication.counters import ReplicaCounters, ReplicaStatistics
 from quorate.replication.digests import DigestAgreement
+from quorate.replication.log_state import LEVEL_WITH_FLOORS
 from quorate.replication.outbox import Outbox
 from quorate.replication.proposer import Proposer
 from quorate.replication.replicated import Replicated
@@ -64,6 +65,7 @@ from quorate.replication.snapshots import SnapshotPolicy, split_withheld
 from quorate.replication.state_machine import StateMachine
 from quorate.replication.timekeeper import Timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, SnapshotJob, Turn
+from quorate.replication.zxid_floor import encode_floor, floor_in, is_floor_due
 
 # Comparing with an enum member is slow, compiled or not.
 _ENGINE: Final = int(Channel.ENGINE)
@@ -90,6 +92,7 @@ class Replica(Replicated):
         new_turn: factory for an empty Turn or a subclass of it.
         may_compare: whether the machine's digest is cheap now; else a comparison is left out.
         may_snapshot: whether a snapshot that is due may be taken now.
+        raise_zxid: applies a floor, and returns the zxid before and after; None: there is no zxid.
     """
 
     def __init__(
@@ -103,6 +106,7 @@ class Replica(Replicated):
         new_turn: Callable[[], Turn] = Turn,
         may_compare: Callable[[], bool] = lambda: True,
         may_snapshot: Callable[[], bool] | None = None,
+        raise_zxid: Callable[[int], tuple[int, int]] | None = None,
     ) -> None:
         assert incarnation > 0
         super().__init__(machine, settings.level_max)
@@ -137,6 +141,8 @@ class Replica(Replicated):
         self._snapshot_not_before_ms = 0  # retry time after a failed snapshot
         self._keep_from = 0
         self._may_snapshot = may_snapshot
+        self._raise_zxid = raise_zxid
+        self._is_floor_due = False
         self._new_turn = new_turn
         self._out = new_turn()
 
@@ -417,9 +423,16 @@ class Replica(Replicated):
 
     def _maybe_propose(self) -> None:
         if self._may_propose():
+            if self._is_floor_due:
+                self._queue_floor()
             for payload in self._proposer.entries(self.timekeeper.clock.time_ms):
                 self.engine.step(Propose(payload))
             self._out.departed = self._outbox.number_last
+
+    def _queue_floor(self) -> None:
+        clock = self.timekeeper.clock
+        self._proposer.put_first(encode_floor(clock.wall_ms, self.log_state.date_ms(clock.time_ms)))
+        self._is_floor_due = False
 
     def _keep_time(self) -> None:
         """Send the timekeeper's messages, and propose its note if one is due."""
@@ -489,6 +502,9 @@ class Replica(Replicated):
             # After an aborted leadership transfer the proposer is still open, and keeps its state.
             assert leadership.leader == self.node_id
             self._proposer.open(self._applied)
+            self._is_floor_due = self._raise_zxid is not None and is_floor_due(
+                self.incarnation, self._applied.newest_incarnation()
+            )
             self.timekeeper.lead(self.log_state)
         if leadership.leader != NO_LEADER and self._barriers.unanswered:
             self._retry_barriers()
@@ -593,8 +609,7 @@ class Replica(Replicated):
                 if node:
                     self._counters.duplicates_refused += 1
                 else:
-                    self._take_note(payload)
-                    self.timekeeper.noted()
+                    self._apply_note(payload, entry.index)
                 continue
             self._applied.record(node, incarnation, number)
             self._counters.batches_applied += 1
@@ -608,6 +623,17 @@ class Replica(Replicated):
             if local:
                 self._outbox.applied(number)
                 self._out.results.append((number, result))
+
+    def _apply_note(self, note: bytes, index: int) -> None:
+        floor = floor_in(note)
+        if floor is None or self._raise_zxid is None:
+            self._take_note(note)
+            self.timekeeper.noted()
+            return
+        before, after = self._raise_zxid(floor)
+        self.log_state.skip(before, after)
+        if self.log_state.level < LEVEL_WITH_FLOORS:  # an earlier release must never apply it
+            self.ask_for_snapshot(index + 1)
 
     def _check_role(self) -> None:
         """Stop a former witness that became a voter or learner: it has no data to serve."""

@@ -5,7 +5,8 @@ the log metadata (``log_state.py``) and the table of applied batches (the client
 Raft §7 must travel with the snapshot, or a resent batch would be applied again).
 
     header = magic "QSNP", version u16, time_ms u64, table length u32, table
-             version 2, from feature level 1 on: then length u16, level and date
+             version 2, from feature level 1 on: then length u16, level and date,
+             and after a restore a count u8 and the gaps in the zxids (``zxid_floor.py``)
 
 Invariant: at most one local snapshot is in progress; installing a received one aborts it.
 """
@@ -146,7 +147,7 @@ def _spread(node_id: int, round_: int) -> int:
 
 def encode_header(state: LogState, applied: AppliedBatches) -> bytes:
     """Encode replication's part of a snapshot."""
-    table, more = applied.encode(), state.encode()
+    table, more = applied.encode(), state.encode_with_gaps()
     version = _VERSION_WITH_LEVEL if more else _VERSION
     head = _HEADER.pack(_MAGIC, version, state.time_ms, len(table)) + table
     return head + _LENGTH.pack(len(more)) + more if more else head

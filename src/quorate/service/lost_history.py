@@ -3,7 +3,8 @@
 A client whose zxid is ahead of this node is disconnected at once, so that it tries another node.
 Usually this node only lags. After a restore, though, every node would refuse that client for ever.
 So the node remembers the handshake and requests a read point. If the client is ahead of that too,
-no node has what it saw, and its next attempt can be answered.
+no node has what it saw, and its next attempt can be answered. Once the zxid has jumped past it
+(``replication/zxid_floor.py``), such a client is known by the gap that its zxid lies in.
 
 Invariant: a handshake is judged only at a read point that was requested after it arrived.
 """

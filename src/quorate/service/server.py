@@ -166,13 +166,18 @@ class CoordinationServer:
             new_turn=ServerTurn,
             may_compare=self._may_compare_digests,
             may_snapshot=self._objects.may_snapshot if self._objects is not None else None,
+            raise_zxid=self.service.tree.raise_zxid,
         )
+        self.service.is_skipped = self._is_skipped
         if recovered.snapshot is not None:
             self.replica.restore(recovered.snapshot, restore(recovered.snapshot))
         self.replica.tick(now_ms, wall_ms)
 
     def _may_compare_digests(self) -> bool:
         return not self.service.tree.is_digest_behind
+
+    def _is_skipped(self, zxid: int) -> bool:
+        return self.replica.log_state.is_skipped(zxid)
 
     # ---- clock ---------------------------------------------------------------------------------
 
@@ -300,6 +305,10 @@ class CoordinationServer:
     def ask_for_snapshot(self) -> int:
         """Take a snapshot soon; returns the index that it will have at least."""
         return self.replica.ask_for_snapshot()
+
+    def ask_read_point(self) -> int:
+        """Request a read barrier; ``service.is_waiting`` is false for the result once it passed."""
+        return self.service.open_read_point()
 
     def snapshot_saved(self, meta: SnapshotMeta, size_bytes: int) -> None:
         """The snapshot of ``Turn.save_snapshot`` is durable."""

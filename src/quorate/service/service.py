@@ -188,6 +188,7 @@ class ClientService(RequestHandler):
         self.members = ConfigZnodeWriter(random_bytes, settings)
         self._session_tracker = SessionTracker(settings)
         self._lost_history = LostHistory(settings.sessions_max)
+        self.is_skipped: Callable[[int], bool] | None = None  # a zxid from before a restore
         self._hangups = HangupTimers(settings.sessions_max)
         self._admission = AdmissionControl(settings)
         self._counters = Counters()
@@ -654,19 +655,24 @@ class ClientService(RequestHandler):
             request.timeout_ms, is_own_client=is_own
         )
         self._handshake_due_ms.pop(client.number, None)
-        if self.read_only.accepts(request, self.tree.zxid):
+        seen = request.last_zxid_seen
+        if request.session_id and self.is_skipped is not None and self.is_skipped(seen):
+            self._refuse_lost_history(client, seen)
+        elif self.read_only.accepts(request, self.tree.zxid):
             self._connect_read_only(client, request)
-        elif request.last_zxid_seen <= self.tree.zxid:
+        elif seen <= self.tree.zxid:
             self._connect_through_log(client, request)
         elif not self._lost_history.is_lost(request):
             if self._unserved_since_ms is None:
                 self._lost_history.suspect(request, self._open_token())
             self._close(client, "it has seen what this node has not yet")
         elif request.session_id:
-            seen = request.last_zxid_seen
-            self._refuse_session(client, f"it has seen zxid {seen:#x}, which this cluster has lost")
+            self._refuse_lost_history(client, seen)
         else:
             self._connect_through_log(client, request)
+
+    def _refuse_lost_history(self, client: Client, seen: int) -> None:
+        self._refuse_session(client, f"it has seen zxid {seen:#x}, which this cluster has lost")
 
     def _connect_through_log(self, client: Client, request: ConnectRequest) -> None:
         session_id = request.session_id
@@ -760,6 +766,10 @@ class ClientService(RequestHandler):
             client.read_token = token
             self._readers.setdefault(token, []).append(client)
         return token
+
+    def open_read_point(self) -> int:
+        """A read point that is not requested yet, for a caller that is no client."""
+        return self._open_token()
 
     def _open_token(self) -> int:
         if not self._token_open:

@@ -13,7 +13,7 @@ client sends raises out of ``apply_frames``; ``zxid`` grows by one for each writ
 each session that opened and each that ended, each switch of a class and each retry that answered a
 parked call. With a class at feature level 2 it also grows for audits, and for every call, retry,
 setData, delete and multi, whatever its outcome. A read, and the reply of a refused write, carry the
-last zxid.
+last zxid. After a restore it jumps once (``replication/zxid_floor.py``).
 
 Rejected: resolving writes at the leader and shipping idempotent transactions (ZAB). Deciding at
 apply, in log order, is simpler and lets raw frames travel.
@@ -35,6 +35,7 @@ from quorate.protocol.zookeeper import (
     EventType,
     OpCode,
 )
+from quorate.replication.zxid_floor import raised
 from quorate.tree import audits, classes, object_tables, parked_calls, reads
 from quorate.tree.acl import OPEN_ACL, Acl, Identities
 from quorate.tree.audits import Audit
@@ -165,6 +166,12 @@ class Tree:
         """Set the log's time and the cluster feature level for the writes that follow."""
         self._state.time_ms = time_ms
         self._state.level = level
+
+    def raise_zxid(self, floor: int) -> tuple[int, int]:
+        """Skip the zxids that a cluster before a restore may have used; return old and new zxid."""
+        state = self._state
+        before, state.zxid = state.zxid, raised(state.zxid, floor)
+        return before, state.zxid
 
     # ---- sessions ------------------------------------------------------------------------------
 

@@ -34,6 +34,9 @@ WHAT IT MAY BRING BACK
 WHAT YOU MUST NOT DO
   Start any node of the old cluster again. Its clients would write to an abandoned history.
 
+New transaction ids, and so the fences of locks, are above all of the old cluster. They are derived
+from the clock: check it on every member before you start them.
+
 For a new cluster with several members run it once for each member, with the same DIR and
 --cluster and its own --id and --to, and start them all. Or make one member and add others later.
 """

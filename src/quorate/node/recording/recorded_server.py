@@ -150,6 +150,10 @@ class RecordedServer(CoordinationServer):
         self._call("ask_for_snapshot")
         return super().ask_for_snapshot()
 
+    def ask_read_point(self) -> int:
+        self._call("ask_read_point")
+        return super().ask_read_point()
+
     def snapshot_saved(self, meta: SnapshotMeta, size_bytes: int) -> None:
         self._call("snapshot_saved", meta, size_bytes)
         super().snapshot_saved(meta, size_bytes)
