@@ -140,6 +140,9 @@ class Node:
         )
         self._clients = ClientListener(server, driver.wake, _client_bounds(settings, owner))
         self._damage = recovered.damage
+        self._backups = SnapshotPages(
+            store, server, driver.wake, self._ask_for_snapshot, store.identity.cluster_id.hex()
+        )
         self._make_threads()
         self._manager = owner.service_manager()
         self._watch = self._make_watch()
@@ -359,6 +362,7 @@ class Node:
             process=read_process_usage(settings.data),
             peers=tuple(self._members.addresses()),
             lines_left_out=self._log.bound.suppressed if self._log is not None else 0,
+            backup_seconds=self._backups.saved_seconds,
         )
         return render(METRICS, sources)
 
@@ -436,10 +440,7 @@ class Node:
             cluster, gate = ClusterPages(self._api.answer), gate_of(settings)
             gate.warn_if_open()
             pages = AdminPages(self.status, self.why_not_ready, self.metrics, cluster, gate)
-            cluster_id = self._store.identity.cluster_id.hex()
-            pages.more["/snapshot"] = SnapshotPages(
-                self._store, self._ask_for_snapshot, cluster_id, settings.node_id
-            ).answer
+            pages.more["/snapshot"] = self._backups.answer
             add_zookeeper_pages(
                 pages,
                 server=self._server,

@@ -17,7 +17,7 @@ import json
 import struct
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import BinaryIO
+from typing import BinaryIO, Final
 
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import BadInput
@@ -25,6 +25,10 @@ from quorate.fast_zlib import crc32
 
 PIECE_BYTES_MAX = 64 << 20
 TEXT_BYTES_MAX = 1 << 20
+
+FRESH: Final = "fresh"
+STALE: Final = "stale"
+UNKNOWN: Final = "unknown"
 
 _MAGIC = b"QUORBACK"
 _VERSION = 1
@@ -42,8 +46,10 @@ class BackupHead:
         meta: the snapshot's place in the log, and the membership at that time.
         cluster_id: of the cluster that it was taken from, in hex.
         node_id: the node that it was taken from.
-        taken_at: ISO 8601; informational.
+        taken_at: when the backup began, ISO 8601.
         format_version: of the file.
+        freshness: ``FRESH`` if it holds every write acknowledged before ``taken_at``; ``STALE`` if
+            the operator waived that; ``UNKNOWN`` if its release did not check.
     """
 
     meta: SnapshotMeta
@@ -51,6 +57,7 @@ class BackupHead:
     node_id: int
     taken_at: str
     format_version: int = _VERSION
+    freshness: str = UNKNOWN
 
 
 def write_backup(file: BinaryIO, head: BackupHead, pieces: Iterable[bytes]) -> int:
@@ -63,6 +70,7 @@ def write_backup(file: BinaryIO, head: BackupHead, pieces: Iterable[bytes]) -> i
             "cluster_id": head.cluster_id,
             "node_id": head.node_id,
             "taken_at": head.taken_at,
+            "freshness": head.freshness,
         }
     ).encode()
     begin = _HEAD.pack(_MAGIC, _VERSION, len(text)) + text
@@ -108,7 +116,8 @@ def read_backup(file: BinaryIO, name: str) -> tuple[BackupHead, Iterator[bytes]]
         raise BadInput(name, 0, "the backup is damaged in its header; use another one")
     known = json.loads(text)
     meta = SnapshotMeta(known["index"], known["epoch"], bytes.fromhex(known["configuration"]))
-    head = BackupHead(meta, known["cluster_id"], known["node_id"], known["taken_at"], version)
+    origin = known["cluster_id"], known["node_id"], known["taken_at"]
+    head = BackupHead(meta, *origin, version, known.get("freshness", UNKNOWN))
     return head, _pieces(file, chain, name)
 
 

@@ -120,6 +120,19 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
     state.update_accounting()
 
 
+def verify_blocks(chunks: Iterable[bytes]) -> None:
+    """Check a snapshot's checksums and its end, without building the tree.
+
+    Raises:
+        CorruptData: the bytes are not a complete snapshot.
+    """
+    end, kind = 0, 0
+    for offset, payload in _read_blocks(chunks):
+        end, kind = offset, payload[0]
+    if kind != KIND_END:
+        raise CorruptData(_NAME, end, "it is cut off; use another snapshot")
+
+
 def _read_blocks(chunks: Iterable[bytes]) -> Iterator[tuple[int, bytes]]:
     """Yield the offset and payload of each block, regardless of chunk boundaries."""
     buffer = bytearray()

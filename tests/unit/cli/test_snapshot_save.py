@@ -6,7 +6,7 @@ import zlib
 
 import pytest
 
-from quorate.cli.snapshot.save import _unfold
+from quorate.cli.snapshot.sources import unfold
 from quorate.errors import DidNotHappen
 
 
@@ -18,11 +18,11 @@ def pieces_of(data: bytes, size: int) -> list[bytes]:
 def test_a_stored_snapshot_unfolds_whatever_its_pieces(size):
     """FrameKind boundaries mean nothing."""
     plain = b"state " * 500
-    assert b"".join(_unfold(iter(pieces_of(zlib.compress(plain), size)))) == plain
+    assert b"".join(unfold(iter(pieces_of(zlib.compress(plain), size)))) == plain
 
 
 def test_a_stored_snapshot_that_ends_early_is_refused():
     """Nothing is saved of half a snapshot, and the error says so."""
     stored = zlib.compress(b"state " * 500)
-    with pytest.raises(DidNotHappen, match="nothing is saved"):
-        list(_unfold(iter(pieces_of(stored[:-5], 9))))
+    with pytest.raises(DidNotHappen, match="is damaged"):
+        list(unfold(iter(pieces_of(stored[:-5], 9))))

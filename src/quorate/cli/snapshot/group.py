@@ -1,6 +1,6 @@
 """``quorate snapshot``: online backups, and new clusters from them.
 
-save         from a running cluster into a file     save.py
+save         from a running cluster into a file     save.py, sources.py, files.py
 status       verify and describe a backup file      status.py
 restore      a member's data directory from a file  restore.py
 """
@@ -15,6 +15,7 @@ _HELP = """Save a running cluster into a file; make a new cluster from one.
 
 \b
 quorate snapshot save backup.q --admin 127.0.0.1:7001
+quorate snapshot save /var/backups/quorate --keep 48
 quorate snapshot status backup.q
 quorate snapshot restore backup.q --data DIR --id 1 --cluster 1=HOST:PORT
 """

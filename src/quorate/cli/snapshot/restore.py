@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from pathlib import Path
 
 import click
 
 from quorate.cli.new_directory import describe_member, make_directory, member_options
-from quorate.cli.snapshot.status import with_data
+from quorate.cli.snapshot.files import with_data
 from quorate.errors import UsageError
 from quorate.identity.incarnations import before_era_after
 from quorate.replication.eras import newest_in_snapshot
-from quorate.storage.backup import read_backup
+from quorate.storage.backup import STALE, BackupHead, read_backup
 from quorate.storage.transplant import Source
 
 _HELP = """Make the data directory of a member of a NEW cluster from a backup.
@@ -21,8 +22,11 @@ must be empty.
 
 Znodes are restored as of the backup, with their versions and transaction ids. So are sessions:
 clients may resume them; otherwise they time out and their ephemeral znodes are deleted. Watches are
-not restored. A client that saw a newer state of the old cluster is refused until it starts afresh,
-because it would see the state go back in time.
+not restored. A client that saw a newer state of the old cluster is told that its session has
+expired, because it would see the state go back in time.
+
+New transaction ids, and so the fences of locks, are above all of the old cluster. They are derived
+from the clock: check it on every member before you start them.
 """
 
 
@@ -58,3 +62,16 @@ def command(file: Path, data: Path, node_id: int, cluster: str) -> None:
         f"{head.cluster_id} had it at {head.taken_at}.\n"
         f"Start it: quorate serve --id {node_id} --data {data} --cluster {cluster}"
     )
+    _warn(head)
+
+
+def _warn(head: BackupHead) -> None:
+    if head.freshness == STALE:
+        click.echo("warning: the backup is stale: it may lack writes from before then", err=True)
+    now = datetime.now(UTC).isoformat(timespec="seconds")
+    if now < head.taken_at:
+        click.echo(
+            f"warning: this machine's clock says {now}, which is before the backup was taken. "
+            "Correct it before you start the node: new fences are derived from the clock",
+            err=True,
+        )

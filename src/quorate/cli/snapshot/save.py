@@ -1,42 +1,42 @@
 """``quorate snapshot save``: an online backup into a file.
 
-Asks the node with the highest applied index for a snapshot, waits for it, and downloads it in
-chunks. The file is renamed into place only when it is complete and synced.
+Tries the nodes in turn (``sources.py``): asks for a fresh snapshot, waits for it, and downloads it
+into a new file (``files.py``).
 """
 
 from __future__ import annotations
 
 import os
-import ssl
 import time
-from collections.abc import Iterator
-from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
 import click
 
-from quorate.cli.ask import read_page, request, status_page
 from quorate.cli.cluster.api import Cluster, admin_option
+from quorate.cli.snapshot import files
+from quorate.cli.snapshot.sources import Node, Replaced, confirmed_index, find_nodes
 from quorate.consensus.entry import SnapshotMeta
-from quorate.errors import DidNotHappen, UsageError
-from quorate.node.settings.units import Address
-from quorate.storage.backup import BackupHead, write_backup
-from quorate.storage.snapshot_file import decompress
+from quorate.errors import BadInput, CorruptData, DidNotHappen, UsageError
+from quorate.storage.backup import FRESH, STALE, BackupHead
 
-_TIMEOUT_SECONDS = 30.0
-_POLL_SECONDS = 0.1
 _TRIES = 3
 
 
-class _Gone(Exception):
-    """A newer snapshot replaced the one being downloaded."""
-
-
 @click.command("save", short_help="Save a running cluster into FILE.")
-@click.argument("file", metavar="FILE", type=click.Path(path_type=Path, dir_okay=False))
+@click.argument("file", metavar="FILE", type=click.Path(path_type=Path))
 @admin_option
+@click.option(
+    "--keep",
+    type=click.IntRange(min=1),
+    metavar="N",
+    help="FILE is a directory: add a dated file, then keep only this cluster's newest N.",
+)
+@click.option(
+    "--stale",
+    is_flag=True,
+    help="Take what a node has, even without a quorum. Acknowledged writes may be missing.",
+)
 @click.option(
     "--wait",
     "wait_seconds",
@@ -44,143 +44,93 @@ class _Gone(Exception):
     metavar="SECONDS",
     default=600.0,
     show_default=True,
-    help="Longest wait for the node to take its snapshot.",
+    help="Longest wait for a node to take its snapshot.",
 )
-def command(file: Path, admin: str, wait_seconds: float) -> None:
+def command(file: Path, admin: str, keep: int | None, stale: bool, wait_seconds: float) -> None:
     """Back up a running cluster into FILE.
 
-    The backup holds all writes acknowledged before the command started, if the chosen node had
-    applied them; list all nodes in --admin, and the most up-to-date one is chosen. The backup holds
-    all data regardless of ACLs: protect it as you do the cluster.
+    The backup holds every write that was acknowledged before the command began, or the command
+    fails. If one node of --admin fails, the next is tried. The backup holds all data regardless of
+    ACLs, so only its owner can read it.
     """
-    if file.exists():
-        raise UsageError(f"{file} exists; name a new file")
-    if not file.parent.is_dir():
-        raise UsageError(f"there is no directory {file.parent} for {file.name}")
-    node = _furthest(Cluster(admin))
-    deadline = time.monotonic() + wait_seconds
-    wanted = node.begin()
-    if wanted == 0:
-        raise DidNotHappen(f"{node.address} has applied nothing yet; there is nothing to save")
-    part = file.with_name(file.name + ".part")
-    try:
-        for attempt in range(_TRIES):
-            page = node.wait_for(wanted, deadline)
-            try:
-                size = _fetch(node, page, part)
-            except _Gone:
-                if attempt == _TRIES - 1:
-                    raise DidNotHappen(
-                        f"{node.address} takes snapshots faster than they can be fetched"
-                    ) from None
-            else:
-                break
-        part.replace(file)
-        _sync_directory(file.parent)
-    finally:
-        with suppress(FileNotFoundError):
-            part.unlink()
-    click.echo(f"{file}: everything up to entry {page['index']}, {size} bytes, from {node.address}")
-
-
-class _Node:
-    """The node whose snapshot is fetched.
-
-    Args:
-        address: its admin address.
-        context: for TLS; None: none.
-    """
-
-    def __init__(self, address: Address, context: ssl.SSLContext | None) -> None:
-        self.address = address
-        self._context = context
-
-    def ask(self, method: str, target: str) -> tuple[int, bytes]:
-        """One request; a node that does not answer is an error."""
-        try:
-            return request(self.address, method, target, _TIMEOUT_SECONDS, self._context)
-        except OSError as error:
-            raise DidNotHappen(f"{self.address} does not answer: {error}") from None
-
-    def begin(self) -> int:
-        """Trigger a snapshot; return the index that it will at least cover."""
-        code, body = self.ask("POST", "/snapshot")
-        if code >= 300:
-            raise DidNotHappen(f"{self.address} refused to take a snapshot: {_text(body)}")
-        return int(read_page(body)["index"])
-
-    def wait_for(self, wanted: int, deadline: float) -> dict[str, Any]:
-        """Wait until the newest snapshot covers index ``wanted``; return its metadata."""
-        while True:
-            code, body = self.ask("GET", "/snapshot")
-            if code == 200:
-                page = read_page(body)
-                if int(page["index"]) >= wanted:
-                    return page
-            if time.monotonic() > deadline:
-                raise DidNotHappen(
-                    f"{self.address} has not finished its snapshot in time; nothing is saved"
-                )
-            time.sleep(_POLL_SECONDS)
-
-    def pieces(self, meta: SnapshotMeta, size: int) -> Iterator[bytes]:
-        """Download the snapshot in its stored form."""
-        offset = 0
-        while offset < size:
-            target = f"/snapshot?index={meta.index}&epoch={meta.epoch}&offset={offset}"
-            code, body = self.ask("GET", target)
-            if code == 410:
-                raise _Gone
-            if code != 200 or not body:
-                raise DidNotHappen(f"{self.address}: {_text(body)}")
-            offset += len(body)
-            yield body
-
-
-def _text(body: bytes) -> str:
-    return body.decode(errors="replace").strip()
-
-
-def _furthest(cluster: Cluster) -> _Node:
-    """The node with the highest applied index; nodes with a full disk (no snapshots) rank last."""
-    best: tuple[bool, int, Address] | None = None
-    for address in cluster.addresses:
-        page = status_page(address, _TIMEOUT_SECONDS, cluster.context)
-        if page is None:
+    _check_target(file, keep)
+    began = datetime.now(UTC)
+    nodes = find_nodes(Cluster(admin))
+    for node in nodes:
+        if node.failure:
             continue
-        rank = not page.get("disk_full"), int(page["applied_index"])
-        if best is None or rank > best[:2]:
-            best = *rank, address
-    if best is None:
-        names = ", ".join(str(address) for address in cluster.addresses)
-        raise DidNotHappen(f"none of {names} answers as an admin address (--admin)")
-    return _Node(best[2], cluster.context)
+        deadline = time.monotonic() + wait_seconds
+        try:
+            wanted = _begin(node, nodes, deadline, stale=stale)
+            saved, head, size = _fetch(node, wanted, deadline, file, began, stale=stale)
+        except (DidNotHappen, BadInput, CorruptData) as error:
+            node.failure = str(error)
+            continue
+        except OSError as error:
+            raise DidNotHappen(f"cannot write {file}: {error.strerror}; nothing is saved") from None
+        click.echo(
+            f"{saved}: everything up to entry {head.meta.index}, {size} bytes, from {node.address}"
+        )
+        if stale:
+            click.echo("The backup is marked as stale: it may lack acknowledged writes.")
+        else:
+            node.report_saved()
+        if keep is not None:
+            _prune(saved, head, keep)
+        return
+    failures = "; ".join(f"{node.address}: {node.failure}" for node in nodes)
+    raise DidNotHappen(f"nothing is saved. {failures}")
 
 
-def _fetch(node: _Node, page: dict[str, Any], part: Path) -> int:
-    meta = SnapshotMeta(page["index"], page["epoch"], bytes.fromhex(page["configuration"]))
-    taken_at = datetime.now(UTC).isoformat(timespec="seconds")
-    head = BackupHead(meta, page["cluster_id"], page["node_id"], taken_at)
-    with part.open("wb") as out:
-        pieces = node.pieces(meta, int(page["bytes"]))
-        size = write_backup(out, head, _unfold(pieces) if page["compressed"] else pieces)
-        out.flush()
-        os.fsync(out.fileno())
-    return size
+def _check_target(file: Path, keep: int | None) -> None:
+    if keep is not None:
+        if not file.is_dir():
+            raise UsageError(f"--keep needs a directory that exists, and {file} is none")
+    elif file.is_dir():
+        raise UsageError(f"{file} is a directory; name a new file, or pass --keep N")
+    elif os.path.lexists(file):
+        raise UsageError(f"{file} exists; name a new file")
+    elif not file.parent.is_dir():
+        raise UsageError(f"there is no directory {file.parent} for {file.name}")
 
 
-def _unfold(pieces: Iterator[bytes]) -> Iterator[bytes]:
-    """Decompress a snapshot, so that a backup does not depend on how nodes store snapshots."""
-    return decompress(pieces, _damaged)
+def _begin(node: Node, nodes: list[Node], deadline: float, *, stale: bool) -> int:
+    """Trigger a snapshot; return the index that a backup must cover."""
+    wanted, is_fresh = node.begin(fresh=not stale)
+    if not stale and not is_fresh:
+        confirmed = confirmed_index([each.status for each in nodes if each.status])
+        if wanted < confirmed:
+            wanted = node.begin_at(confirmed, deadline)
+    if wanted == 0:
+        raise DidNotHappen("it has applied nothing yet")
+    return wanted
 
 
-def _damaged(offset: int, words: str) -> DidNotHappen:
-    return DidNotHappen(f"the snapshot is damaged at byte {offset}: {words}; nothing is saved")
+def _fetch(
+    node: Node, wanted: int, deadline: float, target: Path, began: datetime, *, stale: bool
+) -> tuple[Path, BackupHead, int]:
+    """Download the node's newest snapshot; again if a newer one replaces it meanwhile."""
+    taken_at, freshness = began.isoformat(timespec="seconds"), STALE if stale else FRESH
+    tries = 0
+    while True:
+        page = node.wait_for(wanted, deadline)
+        meta = SnapshotMeta(page["index"], page["epoch"], bytes.fromhex(page["configuration"]))
+        head = BackupHead(meta, page["cluster_id"], page["node_id"], taken_at, freshness=freshness)
+        file = target / files.dated_name(head, began) if target.is_dir() else target
+        try:
+            return file, head, files.create(file, head, node.download(meta, page))
+        except Replaced:
+            tries += 1
+            if tries == _TRIES:
+                raise
+            time.sleep(tries)  # a snapshot that replaces a damaged one may still be running
 
 
-def _sync_directory(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+def _prune(saved: Path, head: BackupHead, keep: int) -> None:
     try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+        for line in files.prune(saved, head, keep):
+            click.echo(line)
+    except OSError as error:
+        raise DidNotHappen(
+            f"the backup is saved, but {error.filename} cannot be removed: {error.strerror}"
+        ) from None

@@ -7,16 +7,17 @@ accepts can be restored.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import click
 
 from quorate.cli.columns import readable
+from quorate.cli.snapshot.files import with_data
 from quorate.consensus.membership import Configuration
 from quorate.errors import BadInput, CorruptData, RemoteProtocolError, UsageError
-from quorate.replication.snapshots import split_header, split_withheld
+from quorate.replication.snapshots import split_header
 from quorate.storage.backup import read_backup
 from quorate.tree.tree import Tree
 
@@ -27,7 +28,9 @@ from quorate.tree.tree import Tree
 def command(file: Path, as_json: bool) -> None:
     """Check a backup byte by byte, and show what is in it.
 
-    Shows cluster, node, time, index and epoch, znodes, sessions, size, digest and format version.
+    Freshness is "fresh" if the backup holds every write acknowledged before it was taken, "stale"
+    if it was saved with --stale, and "unknown" if an earlier release saved it.
+
     The digest is equal for equal trees, whichever node they were saved from; a running node shows
     its own with the four-letter word hash. Takes as much memory as a node with that tree.
 
@@ -47,18 +50,6 @@ def command(file: Path, as_json: bool) -> None:
         click.echo(f"{name.replace('_', ' '):<15} {readable(shown)}")
 
 
-def with_data(pieces: Iterable[bytes], file: Path) -> Iterator[bytes]:
-    """Pass a backup's chunks through, checking that they contain data.
-
-    Raises:
-        BadInput: a witness saved it.
-    """
-    is_withheld, pieces = split_withheld(pieces)
-    if is_withheld:
-        raise BadInput(str(file), 0, "it was saved from a witness, which holds no data")
-    return pieces
-
-
 def inspect_backup(file: Path) -> dict[str, Any]:
     """Read all of a backup.
 
@@ -69,19 +60,24 @@ def inspect_backup(file: Path) -> dict[str, Any]:
     tree = Tree()
     with file.open("rb") as stream:
         head, pieces = read_backup(stream, str(file))
-        _, _, rest = split_header(with_data(pieces, file))
+        state, _, rest = split_header(with_data(pieces, file))
         tree.restore(rest)
+    last_entry_at = datetime.fromtimestamp(state.date_ms(state.time_ms) // 1000, UTC)
     members = Configuration.decode(head.meta.configuration)
     return {
         "file": str(file),
         "cluster_id": head.cluster_id,
         "node_id": head.node_id,
         "taken_at": head.taken_at,
+        "freshness": head.freshness,
+        "last_entry_at": last_entry_at.isoformat(),
         "index": head.meta.index,
         "epoch": head.meta.epoch,
         "members": list(members.members),
         "znodes": len(tree.znodes),
         "sessions": len(tree.sessions),
+        "classes": sorted(name.decode() for name in tree.state.classes),
+        "feature_level": state.level,
         "bytes": file.stat().st_size,
         "digest": f"{tree.digest():x}",
         "zxid": tree.zxid,

@@ -38,6 +38,7 @@ class MetricSources:
         process: what the operating system knows.
         peers: ids of the other members that this node dials.
         lines_left_out: suppressed log lines.
+        backup_seconds: Unix time of the last fresh backup from this process; 0: none.
     """
 
     status: dict[str, Any]
@@ -47,6 +48,7 @@ class MetricSources:
     process: ProcessUsage
     peers: tuple[int, ...]
     lines_left_out: int
+    backup_seconds: int = 0
 
 
 def _status(key: str) -> Callable[[MetricSources], Samples]:
@@ -269,6 +271,9 @@ _DISK = (
     Metric("quorate_snapshots_installed_total", "counter",
            "Snapshots received from a leader and installed.",
            _status("snapshots_installed")),
+    Metric("quorate_backup_timestamp_seconds", "gauge",
+           "When the last fresh backup was saved from this node; 0: none since it started.",
+           lambda p: p.backup_seconds),
     Metric("quorate_log_since_snapshot_bytes", "gauge", "Log growth since the last snapshot.",
            _status("log_bytes_since_snapshot")),
     Metric("quorate_snapshot_threshold_bytes", "gauge", "Log growth that triggers a snapshot.",

@@ -1,16 +1,20 @@
 """The ``/snapshot`` admin endpoint: online backup in chunks.
 
     POST /snapshot                                  take a snapshot now
+    POST /snapshot?fresh=1                          the same after a read barrier, or 503
     GET /snapshot                                   the newest one, as JSON
     GET /snapshot?index=N&epoch=N&offset=N          up to 1 MiB of its payload, as it is stored
+    POST /snapshot?saved=1                          a fresh backup is complete, for the metrics
 
-``quorate snapshot save`` asks for them in this order. A backup holds everything, whatever its ACL:
-access to the admin address is read access to all data.
+``quorate snapshot save`` asks for them in this order. A backup holds everything, whatever its ACL;
+``access.py`` decides who may ask.
 """
 
 from __future__ import annotations
 
+import asyncio
 import json
+import time
 from collections.abc import Callable
 from typing import Protocol
 from urllib.parse import parse_qs
@@ -18,9 +22,12 @@ from urllib.parse import parse_qs
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import CorruptData, DiskFull
 from quorate.node.admin.request import AdminRequest, Answer
+from quorate.service.server import CoordinationServer
 from quorate.storage.snapshot import SnapshotPiece
 
 PIECE_BYTES = 1 << 20
+BARRIER_SECONDS = 5.0
+_POLL_SECONDS = 0.01
 
 
 class SnapshotStore(Protocol):
@@ -38,27 +45,36 @@ class SnapshotPages:
 
     Args:
         store: has the files.
+        server: gives read barriers.
+        wake: schedules a turn.
         ask: asks for a snapshot now; returns the index that it will have at least, or raises
             DiskFull.
         cluster_id: in hex.
-        node_id: this node.
+
+    Attributes:
+        saved_seconds: when a fresh backup from this process was last reported, Unix time; 0: never.
     """
 
     def __init__(
-        self, store: SnapshotStore, ask: Callable[[], int], cluster_id: str, node_id: int
+        self,
+        store: SnapshotStore,
+        server: CoordinationServer,
+        wake: Callable[[], None],
+        ask: Callable[[], int],
+        cluster_id: str,
     ) -> None:
         self._store = store
+        self._server = server
+        self._wake = wake
         self._ask = ask
-        self._about = {"cluster_id": cluster_id, "node_id": node_id}
+        self._about = {"cluster_id": cluster_id, "node_id": server.node_id}
+        self.saved_seconds = 0
 
-    def answer(self, request: AdminRequest) -> Answer:
+    async def answer(self, request: AdminRequest) -> Answer:
         """Status code, content type and body for one request."""
         method, query = request.method, request.target.partition("?")[2]
         if method == "POST":
-            try:
-                return _json(202, {"index": self._ask()})
-            except DiskFull as error:
-                return 507, "text/plain", f"{error}\n".encode()
+            return await self._post(query)
         if method != "GET":
             return 405, "text/plain", b"only GET and POST\n"
         newest = self._store.newest_snapshot()
@@ -76,6 +92,34 @@ class SnapshotPages:
             }
             return _json(200, page)
         return self._piece(meta, query)
+
+    async def _post(self, query: str) -> Answer:
+        if query == "saved=1":
+            self.saved_seconds = int(time.time())
+            return _json(200, {})
+        is_fresh = query == "fresh=1"
+        if is_fresh and not await self._pass_barrier():
+            reason = self._server.why_not_serving() or "it lags, or its leader has no majority"
+            message = (
+                f"no quorum confirmed within {BARRIER_SECONDS:g} s that this node is up to date "
+                f"({reason}); --stale saves what it has, which may lack acknowledged writes\n"
+            )
+            return 503, "text/plain", message.encode()
+        try:
+            return _json(202, {"index": self._ask(), "fresh": is_fresh})
+        except DiskFull as error:
+            return 507, "text/plain", f"{error}\n".encode()
+
+    async def _pass_barrier(self) -> bool:
+        """Wait until this node has applied everything that was acknowledged before now."""
+        token = self._server.ask_read_point()
+        self._wake()
+        deadline = time.monotonic() + BARRIER_SECONDS
+        while self._server.service.is_waiting(token):
+            if time.monotonic() > deadline:
+                return False
+            await asyncio.sleep(_POLL_SECONDS)
+        return True
 
     def _piece(self, newest: SnapshotMeta, query: str) -> tuple[int, str, bytes]:
         try:

@@ -1,0 +1,138 @@
+"""Backup files on disk: private and atomic creation, verification, dated names and retention.
+
+Invariants:
+    * a file has mode 0600 from its creation, and gets its name only when it is synced and verified
+    * no file is overwritten
+    * ``prune`` removes only files that ``dated_name`` named, of the cluster and the kind (fresh or
+      stale) of the backup that was just saved
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import tempfile
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from datetime import datetime
+from pathlib import Path
+
+from quorate.errors import BadInput, UsageError
+from quorate.replication.snapshots import split_header, split_withheld
+from quorate.storage.backup import STALE, BackupHead, read_backup, write_backup
+from quorate.tree.restore import verify_blocks
+
+_DATED = re.compile(r"quorate-\d{8}T\d{6}\.\d{3}Z-[0-9a-f]{8}(-stale)?\.backup")
+_PART = re.compile(rf"\.{_DATED.pattern}\.\w+\.part")
+_ABANDONED_SECONDS = 24 * 3600
+
+
+def dated_name(head: BackupHead, now: datetime) -> str:
+    """The name of a backup in a directory; names sort by date."""
+    date = f"{now:%Y%m%dT%H%M%S}.{now.microsecond // 1000:03}Z"
+    kind = "-stale" if head.freshness == STALE else ""
+    return f"quorate-{date}-{head.cluster_id[:8]}{kind}.backup"
+
+
+def create(file: Path, head: BackupHead, pieces: Iterable[bytes]) -> int:
+    """Write a new backup; return the bytes of its payload. After an error nothing is left.
+
+    Raises:
+        OSError: it cannot be written.
+        BadInput, CorruptData: what was written is not a whole backup.
+        UsageError: another file has taken its name.
+    """
+    descriptor, name = tempfile.mkstemp(".part", f".{file.name}.", file.parent)
+    part = Path(name)
+    try:
+        with os.fdopen(descriptor, "wb") as out:
+            size = write_backup(out, head, pieces)
+            out.flush()
+            os.fsync(descriptor)
+        verify(part)
+        try:
+            os.link(part, file)  # unlike a rename, it fails if the name is taken
+        except OSError:
+            if os.path.lexists(file):
+                raise UsageError(f"{file} exists; name a new file") from None
+            part.rename(file)  # a file system without hard links
+    finally:
+        part.unlink(missing_ok=True)
+    _sync_directory(file.parent)
+    return size
+
+
+def verify(file: Path) -> None:
+    """Check the file's checksums and those of the tree inside it, in little memory.
+
+    Raises:
+        OSError, BadInput, CorruptData: it is unreadable, or not a whole backup.
+    """
+    with file.open("rb") as stream:
+        _, pieces = read_backup(stream, str(file))
+        verify_blocks(split_header(with_data(pieces, file))[2])
+
+
+def with_data(pieces: Iterable[bytes], file: Path) -> Iterator[bytes]:
+    """Pass a backup's chunks through, checking that they contain data.
+
+    Raises:
+        BadInput: a witness saved it.
+    """
+    is_withheld, pieces = split_withheld(pieces)
+    if is_withheld:
+        raise BadInput(str(file), 0, "it was saved from a witness, which holds no data")
+    return pieces
+
+
+def prune(saved: Path, head: BackupHead, keep: int) -> Iterator[str]:
+    """Remove all but ``keep`` backups like ``saved``, which stays; yield what was done.
+
+    The position in the log decides which are newest, so a wrong clock costs no good backup. A
+    damaged file does not count as one of those kept.
+
+    Raises:
+        OSError: a file cannot be removed.
+    """
+    others = []
+    for file in saved.parent.iterdir():
+        if file == saved or file.is_symlink() or not file.is_file():
+            continue
+        if _PART.fullmatch(file.name):
+            with suppress(FileNotFoundError):  # another run has finished with it
+                if time.time() - file.stat().st_mtime > _ABANDONED_SECONDS:
+                    file.unlink()
+        elif _DATED.fullmatch(file.name):
+            with suppress(OSError, BadInput), file.open("rb") as stream:
+                other, _ = read_backup(stream, str(file))
+                if (other.cluster_id, other.freshness) == (head.cluster_id, head.freshness):
+                    others.append((other.meta.index, file))
+    kept = 1
+    for index, file in sorted(others, reverse=True):
+        if kept < keep:
+            if _is_whole(file):
+                kept += 1
+            else:
+                yield f"{file} is damaged, and does not count for --keep"
+        elif index <= head.meta.index:
+            file.unlink(missing_ok=True)
+            yield f"removed {file}"
+
+
+def _is_whole(file: Path) -> bool:
+    try:
+        with file.open("rb") as stream:
+            for _ in read_backup(stream, str(file))[1]:
+                pass
+    except (OSError, BadInput):
+        return False
+    return True
+
+
+def _sync_directory(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

@@ -1,0 +1,172 @@
+"""The nodes that a backup can come from, and the proof that their snapshot is fresh.
+
+A snapshot is *fresh* if it holds every write that was acknowledged before the command began. A node
+proves that with a read barrier. Nodes of earlier releases offer none, so the command does the same
+from outside (Raft dissertation §6.4): it takes the commit index of an established leader, and
+checks that a majority of the voters still follows that leader.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from typing import Any
+
+from quorate.cli.ask import read_page
+from quorate.cli.cluster.api import Cluster
+from quorate.consensus.entry import SnapshotMeta
+from quorate.errors import DidNotHappen, NoQuorum, UsageError
+from quorate.node.settings.units import Address
+from quorate.storage.snapshot_file import decompress
+
+_STATUS_SECONDS = 5.0
+_TIMEOUT_SECONDS = 30.0
+_POLL_SECONDS = 0.1
+
+
+class Replaced(DidNotHappen):
+    """A download failed in a way that a newer snapshot on the node explains."""
+
+
+class Node:
+    """One node's admin address.
+
+    Attributes:
+        status: its status page, read after the command began; empty if it gave none.
+        failure: why it gave no backup.
+    """
+
+    def __init__(self, address: Address, cluster: Cluster) -> None:
+        self.address = address
+        self.status: dict[str, Any] = {}
+        self.failure = ""
+        self._cluster = cluster
+        self._takes_reports = False
+
+    def look(self) -> None:
+        """Read the status page."""
+        try:
+            page = read_page(self._ask("GET", "/status", _STATUS_SECONDS))
+        except DidNotHappen as error:
+            self.failure = str(error)
+            return
+        if "node_id" not in page:
+            self.failure = "it is not an admin address of quorate (--admin)"
+        elif not page.get("cluster_id"):
+            self.failure = str(page.get("why_not_serving"))
+        else:
+            self.status = page
+            if page["node_id"] in page.get("witnesses", ()):
+                self.failure = "it is a witness, which holds no data"
+
+    def begin(self, *, fresh: bool) -> tuple[int, bool]:
+        """Trigger a snapshot; return the index that it will cover, and whether that is fresh."""
+        page = read_page(self._ask("POST", "/snapshot?fresh=1" if fresh else "/snapshot"))
+        self._takes_reports = page.get("fresh") is True
+        return int(page.get("index", 0)), self._takes_reports
+
+    def begin_at(self, wanted: int, deadline: float) -> int:
+        """Trigger a snapshot as soon as the node has applied entry ``wanted``."""
+        while read_page(self._ask("GET", "/status")).get("applied_index", 0) < wanted:
+            _pause(deadline, f"it has not applied entry {wanted}")
+        return max(wanted, self.begin(fresh=False)[0])
+
+    def wait_for(self, wanted: int, deadline: float) -> dict[str, Any]:
+        """Wait until the newest snapshot covers index ``wanted``; return its metadata."""
+        while True:
+            page = read_page(self._ask("GET", "/snapshot", also=404))
+            if page.get("index", 0) >= wanted:
+                if page["cluster_id"] != self.status["cluster_id"]:
+                    raise DidNotHappen("a node of another cluster has taken its address")
+                return page
+            _pause(deadline, "it has not finished its snapshot")
+
+    def download(self, meta: SnapshotMeta, page: dict[str, Any]) -> Iterator[bytes]:
+        """The snapshot's plain bytes, so that a backup does not depend on how nodes store it."""
+        pieces = self._pieces(meta, int(page["bytes"]))
+        return unfold(pieces) if page["compressed"] else pieces
+
+    def report_saved(self) -> None:
+        """Tell the node that a fresh backup is complete, for its metrics."""
+        if self._takes_reports:  # an earlier release would take another snapshot
+            with suppress(DidNotHappen):  # the backup is good; an alert errs on the safe side
+                self._ask("POST", "/snapshot?saved=1")
+
+    def _pieces(self, meta: SnapshotMeta, size: int) -> Iterator[bytes]:
+        offset = 0
+        while offset < size:
+            body = self._ask(
+                "GET", f"/snapshot?index={meta.index}&epoch={meta.epoch}&offset={offset}"
+            )
+            if not body:
+                raise Replaced(f"the snapshot ends at byte {offset} of {size}")
+            offset += len(body)
+            yield body
+
+    def _ask(
+        self, method: str, target: str, seconds: float = _TIMEOUT_SECONDS, also: int = 0
+    ) -> bytes:
+        try:
+            code, body = self._cluster.request(self.address, method, target, seconds)
+        except OSError as error:
+            raise DidNotHappen(f"it does not answer: {error}") from None
+        if code < 300 or code == also:
+            return body
+        message = read_page(body).get("words") or body.decode(errors="replace").strip()[:500]
+        raise (Replaced if code in (410, 500) else DidNotHappen)(message or f"HTTP code {code}")
+
+
+def find_nodes(cluster: Cluster) -> list[Node]:
+    """All nodes of ``--admin``, the most promising first.
+
+    Raises:
+        UsageError: they belong to several clusters.
+    """
+    nodes = [Node(address, cluster) for address in cluster.addresses]
+    with ThreadPoolExecutor(len(nodes) or 1) as pool:
+        list(pool.map(Node.look, nodes))
+    clusters = {node.status["cluster_id"]: node.address for node in nodes if node.status}
+    if len(clusters) > 1:
+        found = " and ".join(f"{address} of {name}" for name, address in clusters.items())
+        raise UsageError(f"--admin names nodes of different clusters: {found}; name only one")
+    return sorted(nodes, key=_rank, reverse=True)
+
+
+def _rank(node: Node) -> tuple[bool, bool, int]:
+    page = node.status
+    return not page.get("disk_full"), bool(page.get("serving")), page.get("applied_index", 0)
+
+
+def confirmed_index(pages: Sequence[dict[str, Any]]) -> int:
+    """An index that covers every write acknowledged before these status pages were read.
+
+    Raises:
+        NoQuorum: the pages do not show a leader that a majority follows.
+    """
+    for leader in pages:
+        if leader["leader"] != leader["node_id"] or not leader["serving"]:
+            continue
+        reign = leader["leader"], leader["epoch"]
+        following = {page["node_id"] for page in pages if (page["leader"], page["epoch"]) == reign}
+        halves = [half for half in (leader["voters"], leader.get("outgoing")) if half]
+        if all(2 * len(following.intersection(half)) > len(half) for half in halves):
+            return int(leader["commit_index"])
+    raise NoQuorum(
+        "its release cannot prove that a snapshot is fresh; list the leader and a majority of the "
+        "voters in --admin, or a node of this release"
+    )
+
+
+def unfold(pieces: Iterator[bytes]) -> Iterator[bytes]:
+    """Decompress a stored snapshot."""
+    return decompress(
+        pieces, lambda offset, why: Replaced(f"the snapshot is damaged at byte {offset}: {why}")
+    )
+
+
+def _pause(deadline: float, message: str) -> None:
+    if time.monotonic() > deadline:
+        raise DidNotHappen(f"{message} in time (--wait)")
+    time.sleep(_POLL_SECONDS)
