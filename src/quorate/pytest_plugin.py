@@ -247,13 +247,15 @@ class QuorateCluster:
         __tracebackhide__ = True
         from quorate.simulation.isolated import IsolatedRuns  # noqa: PLC0415 - see check
         from quorate.simulation.machines.report import report_replay  # noqa: PLC0415
-        from quorate.simulation.scenario import parse_scenario  # noqa: PLC0415
+        from quorate.simulation.scenario import SCENARIO_BYTES_MAX, parse_scenario  # noqa: PLC0415
         from quorate.simulation.trial import Failure  # noqa: PLC0415
         from quorate.simulation.workloads.machines import machine_test_of  # noqa: PLC0415
+        from quorate.user_files import read_small  # noqa: PLC0415
 
         with _usage_errors_are_short():
             runs = IsolatedRuns(machine_test_of(machine, **test))
-            scenario = parse_scenario(Path(file).read_text(encoding="utf-8-sig"), str(file))
+            data = read_small(Path(file), SCENARIO_BYTES_MAX, str(file))
+            scenario = parse_scenario(data.decode("utf-8-sig"), str(file))
             (verdict,) = runs.verdicts([scenario], self._jobs)
             if isinstance(verdict, Failure):
                 again = f"pytest {_quoted(self._name)}"

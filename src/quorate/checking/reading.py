@@ -24,6 +24,7 @@ from quorate.errors import BadInput, UsageError
 
 FILE_BYTES_MAX: Final = 256 << 20
 """Maximum file size: one to two million operations."""
+TOO_LARGE: Final = f"larger than {FILE_BYTES_MAX >> 20} MiB; check it in parts, object by object"
 
 _LEADING = re.compile(r"(?:[\s,]+|;[^\n]*(?:\n|\Z))*")
 _JSON_ARRAY = re.compile(r"\[\s*(?:\{\s*\"|\])")
@@ -83,11 +84,7 @@ def read_history(
 
 def _decoded(data: bytes, source: str) -> str:
     if len(data) > FILE_BYTES_MAX:
-        raise BadInput(
-            source,
-            0,
-            f"larger than {FILE_BYTES_MAX >> 20} MiB; check it in parts, object by object",
-        )
+        raise BadInput(source, 0, TOO_LARGE)
     for magic, words in _PACKED.items():
         if data.startswith(magic):
             raise BadInput(source, 0, f"this is {words}")

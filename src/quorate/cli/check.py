@@ -25,11 +25,12 @@ from quorate.checking.linearizability import AUTO, SEARCHES, check
 from quorate.checking.model import Model
 from quorate.checking.models import MODEL_NAMES, model_named
 from quorate.checking.pace import LimitReached, Pace
-from quorate.checking.reading import FILE_BYTES_MAX, model_for, read_history
+from quorate.checking.reading import FILE_BYTES_MAX, TOO_LARGE, model_for, read_history
 from quorate.checking.timeline import render_timeline
 from quorate.checking.verdict import Answer, Budget, Verdict
 from quorate.errors import BadInput, SettingsError, UsageError
 from quorate.node.settings.units import parse_duration_ms, parse_size_bytes
+from quorate.user_files import read_at_most
 
 _TIMEOUT_DEFAULT = "60s"
 _MEMORY_DEFAULT = "2GiB"
@@ -180,13 +181,17 @@ def check_file(
 def _read(path: str, source: str) -> bytes:
     try:
         if path == "-":
-            return sys.stdin.buffer.read(FILE_BYTES_MAX + 1)
-        with Path(path).open("rb") as file:
-            return file.read(FILE_BYTES_MAX + 1)
+            data = read_at_most(sys.stdin.buffer, FILE_BYTES_MAX)
+        else:
+            with Path(path).open("rb") as file:
+                data = read_at_most(file, FILE_BYTES_MAX)
     except IsADirectoryError:
         raise BadInput(source, 0, "a directory; name the history files inside it") from None
     except OSError as error:
         raise BadInput(source, 0, f"cannot be read: {error.strerror}") from None
+    if data is None:
+        raise BadInput(source, 0, TOO_LARGE)
+    return data
 
 
 # ---- what is printed ----------------------------------------------------------------------------

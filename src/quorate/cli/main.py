@@ -19,6 +19,7 @@ import sys
 import click
 
 from quorate import __version__
+from quorate.cli.paths import expand_paths
 from quorate.errors import QuorateError, UsageError
 
 _COMMANDS = {
@@ -73,6 +74,7 @@ class _LazyGroup(click.Group):
         module, _, attribute = _COMMANDS[cmd_name][0].partition(":")
         command = getattr(importlib.import_module(module), attribute or "command")
         assert isinstance(command, click.Command)
+        expand_paths(command)
         return command
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002

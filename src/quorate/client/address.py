@@ -45,7 +45,7 @@ def parse_hosts(hosts: str | Iterable[str]) -> tuple[tuple[Endpoint, ...], str]:
 
 def _parse_endpoint(text: str) -> Endpoint:
     """``host``, ``host:port``, ``[::1]:port`` or ``::1``."""
-    host, colon, port = text.rpartition(":")
+    host, colon, port = map(str.strip, text.rpartition(":"))
     is_bare_ipv6 = ":" in host and not text.startswith("[")
     if not colon or text.endswith("]") or is_bare_ipv6:
         host, port = text, ""
@@ -54,6 +54,8 @@ def _parse_endpoint(text: str) -> Endpoint:
     host = host.removeprefix("[").removesuffix("]")
     if not host:
         raise UsageError(f"{text!r} names no host; write host:port")
+    if " " in host:
+        raise UsageError(f"{text!r} has a blank in its host; write a comma between nodes")
     return Endpoint(host, int(port) if port else DEFAULT_PORT)
 
 

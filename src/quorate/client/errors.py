@@ -212,13 +212,17 @@ _REFUSALS: Final[dict[int, tuple[type[Refused], str]]] = {
     ErrorCode.UNIMPLEMENTED: (Unsupported, "the service does not support this request"),
 }
 _MISTAKES: Final[dict[int, tuple[type[UsageError], str]]] = {
-    ErrorCode.INVALID_ACL: (InvalidAcl, "the service cannot use this access control list"),
+    ErrorCode.INVALID_ACL: (
+        InvalidAcl,
+        "the service cannot use this access control list: it needs 1 to 1,000 entries, all valid",
+    ),
     ErrorCode.BAD_ARGUMENTS: (UsageError, "the service rejected the arguments as invalid"),
     ErrorCode.MARSHALLING_ERROR: (
         UsageError,
-        "the service could not read the request, or its answer would be too long",
+        "the service could not read the request, or its answer would be too long (reply_max)",
     ),
 }
+_SHOWN_CHARS_MAX: Final = 300
 _LATER: Final = (ErrorCode.THROTTLED_OP, ErrorCode.RESULTS_FULL)
 
 
@@ -233,6 +237,13 @@ def as_unknown(error: QuorateError, reason: str) -> OutcomeUnknown:
     return OutcomeUnknown(f"{error}; {reason}")
 
 
+def shown_path(path: str) -> str:
+    """A path for a message; a long one without its middle."""
+    if len(path) <= _SHOWN_CHARS_MAX:
+        return path
+    return f"{path[:100]}...{path[-50:]} ({len(path):,} characters)"
+
+
 def error_of(code: int, name: str, path: str, part: int | None = None) -> QuorateError:
     """The exception for an error code in a reply.
 
@@ -242,7 +253,9 @@ def error_of(code: int, name: str, path: str, part: int | None = None) -> Quorat
         path: of the znode, for the message.
         part: which part of a transaction, from 0.
     """
-    where = f"{name} {path}".rstrip() if part is None else f"part {part}, {name} {path}"
+    where = f"{name} {shown_path(path)}".rstrip()
+    if part is not None:
+        where = f"part {part}, {where}"
     if code in _REFUSALS:
         refusal, reason = _REFUSALS[code]
         if refusal is NoNode and name == "create":
@@ -251,6 +264,11 @@ def error_of(code: int, name: str, path: str, part: int | None = None) -> Quorat
     if code == ErrorCode.BAD_ARGUMENTS and name == "set" and part is None:
         reason = "the service rejected the arguments as invalid; for an object, its log says why"
         return UnfitData(f"{where}: {reason}", path)
+    if code == ErrorCode.BAD_ARGUMENTS and name == "create":
+        cause = "the path may exceed path_max (64 KiB by default), or have a forbidden character"
+        if path.endswith(("/zookeeper_limits", "/zookeeper_stats")):
+            cause = "a subtree with a quota may be at most 16 levels deep"
+        return UsageError(f"{where}: the service rejected the arguments as invalid: {cause}")
     if code in _MISTAKES:
         mistake, reason = _MISTAKES[code]
         return mistake(f"{where}: {reason}")

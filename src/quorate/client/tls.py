@@ -8,6 +8,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from quorate.errors import UsageError
+from quorate.user_files import typed_path
+
+_FILE_BYTES_MAX = 16 << 20
 
 File = str | os.PathLike[str] | None
 
@@ -28,6 +31,7 @@ def tls_context(
         UsageError: the files do not match or cannot be used.
     """
     ca_name, cert_name, key_name = names
+    ca, cert, key = map(_located, (ca, cert, key), names)
     if (cert is None) != (key is None):
         raise UsageError(f"{cert_name} and {key_name} belong together: give both or none")
     if ca is not None:
@@ -46,11 +50,22 @@ def tls_context(
     return context
 
 
+def _located(file: File, name: str) -> File:
+    """Expand ``~``, and refuse a huge file, of which OpenSSL would read every line."""
+    if file is None:
+        return None
+    with _blaming(f"{name} {file}"):
+        path = typed_path(os.fspath(file))
+        if path.is_file() and path.stat().st_size > _FILE_BYTES_MAX:
+            raise ValueError(f"it is larger than the limit of {_FILE_BYTES_MAX >> 20} MiB")
+    return path
+
+
 @contextmanager
 def _blaming(files: str) -> Iterator[None]:
     try:
         yield
-    except (OSError, ValueError) as error:  # ssl.SSLError is an OSError
+    except (OSError, ValueError, UsageError) as error:  # ssl.SSLError is an OSError
         words = getattr(error, "strerror", None) or error
         raise UsageError(f"{files} cannot be used: {words}") from None
 

@@ -11,6 +11,9 @@ from types import ModuleType
 from quorate.errors import SettingsError
 from quorate.objects.classes import ObjectClass, register
 from quorate.objects.host import Host
+from quorate.user_files import typed_path
+
+_FILE_BYTES_MAX = 16 << 20
 
 
 def load_classes(text: str) -> tuple[ObjectClass, ...]:
@@ -23,7 +26,7 @@ def load_classes(text: str) -> tuple[ObjectClass, ...]:
     """
     classes, where = [], ""
     for item in filter(None, map(str.strip, text.split(","))):
-        module, _, name = item.rpartition(":")
+        module, _, name = map(str.strip, item.rpartition(":"))
         where = module or where
         if not where or not name.isidentifier():
             raise SettingsError(f"{item!r} is not like shop.py:Stock or shop:Stock")
@@ -44,9 +47,11 @@ def load_classes(text: str) -> tuple[ObjectClass, ...]:
 
 
 def _import(where: str) -> ModuleType:
-    file = Path(where).resolve() if where.endswith(".py") else None
+    file = typed_path(where).resolve() if where.endswith(".py") else None
     if file is not None and not file.is_file():
         raise SettingsError(f"there is no file {file}")
+    if file is not None and file.stat().st_size > _FILE_BYTES_MAX:
+        raise SettingsError(f"{file} is larger than the limit of {_FILE_BYTES_MAX >> 20} MiB")
     # Last, so that a file there cannot replace a module of the node itself.
     directory = str(file.parent if file else Path.cwd())
     if directory not in sys.path:

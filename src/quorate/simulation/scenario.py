@@ -37,6 +37,7 @@ from quorate.simulation.units import format_duration, parse_duration_us, parse_w
 FORMAT = "quorate scenario 1"
 NODES_MAX = 9
 CLIENTS_MAX = 64
+SCENARIO_BYTES_MAX = 16 << 20
 
 
 class Step(NamedTuple):
@@ -181,7 +182,7 @@ def parse_scenario(text: str, source: str) -> Scenario:
             _parse_line(words, head, settings, actions, steps)
         except (ValueError, IndexError) as error:
             reason = str(error) if isinstance(error, ValueError) else "the line ends too early"
-            raise BadInput(source, number, reason) from None
+            raise BadInput(source, number, reason[:1000]) from None
     for needed in ("seed", "workload"):
         if needed not in head:
             raise BadInput(source, 0, f"the scenario has no line {needed!r}")

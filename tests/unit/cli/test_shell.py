@@ -171,7 +171,7 @@ def test_data_on_a_terminal_cannot_play_tricks() -> None:
 
 def test_entries_of_access_lists_read_as_they_are_written() -> None:
     """What ``acl`` shows, ``chacl`` takes; a password becomes a digest."""
-    texts = ["world:anyone:r", "ip:10.0.0.0/8:rw", "auth::cdrwa", "digest:bob:x=:cd"]
+    texts = ["world:anyone:r", "ip:10.0.0.0/8:rw", "auth::cdrwa", f"digest:bob:{'A' * 27}=:cd"]
     assert sorted(map(sorted, map(format_entry, parse_entries(texts)))) == sorted(
         map(sorted, texts)
     )

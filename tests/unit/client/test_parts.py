@@ -250,7 +250,14 @@ print(*sorted({name.split(".")[1] for name in sys.modules if name.startswith("qu
     done = subprocess.run(
         [sys.executable, "-c", script], capture_output=True, text=True, check=True
     )
-    assert done.stdout.split() == ["client", "errors", "objects", "protocol", "sources"]
+    assert done.stdout.split() == [
+        "client",
+        "errors",
+        "objects",
+        "protocol",
+        "sources",
+        "user_files",
+    ]
     assert EventKind is quorate.EventKind
     assert [name for name in quorate.__all__ if getattr(quorate, name, None) is None] == []
     with pytest.raises(AttributeError):

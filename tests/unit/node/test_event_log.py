@@ -161,7 +161,9 @@ def test_every_event_can_be_said(capsys: pytest.CaptureFixture[str]) -> None:
 
 def test_settings_are_told_without_secrets() -> None:
     """Every setting in force is named; the digest that opens everything is not shown."""
-    told = describe(load_settings(FLAGS | {"super_digest": "super:c2VjcmV0"}, {}))
+    told = describe(
+        load_settings(FLAGS | {"super_digest": "super:c2VjcmV0c2VjcmV0c2VjcmV0c2U="}, {})
+    )
     assert told["super_digest"] == "set"
     assert "c2VjcmV0" not in str(told)
     assert told["cluster"] == "1=a:1,2=b:1,3=c:1"

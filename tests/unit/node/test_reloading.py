@@ -52,7 +52,7 @@ def test_the_log_level_changes_and_the_rest_waits(
 ) -> None:
     """What needs a restart is named with its new value; a secret without it."""
     node = Reloading(tmp_path, "")
-    text = 'log_level = "error"\ntick = "3s"\nsuper_digest = "super:c2VjcmV0"\n'
+    text = 'log_level = "error"\ntick = "3s"\nsuper_digest = "super:c2VjcmV0c2VjcmV0c2VjcmV0c2U="\n'
     assert node.with_text(text).log_level == "error"
     assert LOGGER.level == logging.ERROR
     said = caplog.messages[-1]

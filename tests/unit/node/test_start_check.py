@@ -37,7 +37,10 @@ def words(result: Result) -> str:
 def test_every_setting_is_shown_with_its_source(tmp_path: Path) -> None:
     """Flag, variable, line of the file, or default; nothing is made on the way."""
     file = tmp_path / "q.toml"
-    file.write_text('# ours\ntick = "3s"\nread_only = true\nsuper_digest = "super:c2VjcmV0"\n')
+    file.write_text(
+        '# ours\ntick = "3s"\nread_only = true\n'
+        'super_digest = "super:c2VjcmV0c2VjcmV0c2VjcmV0c2U="\n'
+    )
     environ = {"QUORATE_RECONFIG": "off"}
     result = check(
         tmp_path / "d", "--heartbeat", "50ms", "--config", str(file), "--json", **environ

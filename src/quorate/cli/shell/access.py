@@ -11,6 +11,7 @@ from typing import Final
 
 from quorate.client import AclEntry, Permission
 from quorate.errors import UsageError
+from quorate.protocol.identities import bare_id, hash_bytes
 
 _LETTERS: Final = {
     "c": Permission.CREATE,
@@ -20,6 +21,7 @@ _LETTERS: Final = {
     "a": Permission.ADMIN,
 }
 
+_HASH_BYTES: Final = (16, 20, 28, 32, 48, 64)
 _SECRET: Final = re.compile(r"\s*(auth|chacl)\s|.*--acl")
 
 
@@ -48,6 +50,7 @@ def _parse(text: str, algorithm: str) -> AclEntry:
     name, second, letters = rest.rpartition(":")
     if not colon or not second:
         raise UsageError(f"{text!r} is not an ACL entry such as world:anyone:r")
+    scheme, letters = scheme.strip(), letters.strip()
     permissions = Permission(0)
     for letter in letters:
         if letter not in _LETTERS:
@@ -59,5 +62,16 @@ def _parse(text: str, algorithm: str) -> AclEntry:
         user, separator, password = name.partition(":")
         if not separator:
             raise UsageError(f"{text!r} needs a password: user:NAME:PASSWORD:{letters}")
-        return AclEntry.digest(user, password, permissions, algorithm=algorithm)
+        if password != password.strip():
+            raise UsageError(
+                f"the password of {user!r} begins or ends with a blank; remove it, or if it is "
+                "meant, write digest:NAME:HASH"
+            )
+        return AclEntry.digest(user.strip(), password, permissions, algorithm=algorithm)
+    name = bare_id(scheme, name)
+    if scheme == "digest" and hash_bytes(name.partition(":")[2]) not in _HASH_BYTES:
+        raise UsageError(
+            f"the digest of {name.partition(':')[0]!r} is not a hash in base 64, so no password "
+            f"would match; for a password write user:NAME:PASSWORD:{letters}"
+        )
     return AclEntry(permissions, scheme, name)

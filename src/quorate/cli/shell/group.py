@@ -24,6 +24,7 @@ from quorate.cli.client_options import (
 )
 from quorate.cli.shell import objects, reading, writing
 from quorate.cli.shell.access import may_hold_password
+from quorate.cli.shell.lines import read_lines, split_words
 from quorate.cli.shell.shell import EXIT_COMMANDS, Shell
 from quorate.cli.tls_options import tls_options
 from quorate.client import sync
@@ -117,7 +118,7 @@ def command(
             else:
                 assert isinstance(sys.stdin, TextIOWrapper)
                 sys.stdin.reconfigure(errors="surrogateescape")  # data need not be text
-                run_lines(shell, sys.stdin)
+                run_lines(shell, read_lines(sys.stdin, client.request_bytes_max))
     except OutcomeUnknown as error:
         click.echo(f"quorate: it may or may not have happened: {error}", err=True)
         raise SystemExit(EXIT_UNKNOWN) from None
@@ -136,7 +137,7 @@ def run_lines(shell: Shell, lines: Iterable[str]) -> None:
             run_line(shell, line)
         except QuorateError:
             told = line.split()[0] + " ..." if may_hold_password(line) else line.strip()
-            click.echo(f"quorate: line {number}: {told}", err=True)
+            click.echo(f"quorate: line {number}: {told:.200}", err=True)
             raise
 
 
@@ -147,10 +148,7 @@ def run_line(shell: Shell, line: str) -> None:
         UsageError: it is not a valid command.
         QuorateError: the service refused or did not answer.
     """
-    try:
-        words = shlex.split(line, comments=True)
-    except ValueError as error:
-        raise UsageError(f"the line is not complete: {error}") from None
+    words = split_words(line)
     if words and words[0] == "help":
         click.echo(overview())
     elif words:
@@ -165,7 +163,7 @@ def run_words(shell: Shell | None, words: list[str]) -> None:
     """
     found = COMMANDS.get(words[0])
     if found is None:
-        raise UsageError(f"there is no command {words[0]!r}; `help` lists them")
+        raise UsageError(f"there is no command {words[0]!r:.80}; `help` lists them")
     try:
         found.main(words[1:], prog_name=words[0], standalone_mode=False, obj=shell)
     except click.NoSuchOption as error:

@@ -13,10 +13,17 @@ from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.errors import SettingsError, UsageError
 from quorate.simulation.farm import Job
 from quorate.simulation.plan import MEMBERSHIP, ScenarioOptions, parse_kinds
-from quorate.simulation.scenario import CLIENTS_MAX, NODES_MAX, Scenario, parse_scenario
+from quorate.simulation.scenario import (
+    CLIENTS_MAX,
+    NODES_MAX,
+    SCENARIO_BYTES_MAX,
+    Scenario,
+    parse_scenario,
+)
 from quorate.simulation.trial import WorkloadOf
 from quorate.simulation.units import format_duration, parse_duration_us
 from quorate.simulation.workloads.catalogue import workload_names
+from quorate.user_files import read_small
 
 if TYPE_CHECKING:
     _IntType = click.ParamType[int]
@@ -157,7 +164,7 @@ def read_scenario(path: Path, machine: str | None) -> Scenario:
         UsageError: it is unreadable or invalid, or needs a machine that was not given.
     """
     try:
-        text = path.read_text(encoding="utf-8")
+        text = read_small(path, SCENARIO_BYTES_MAX, str(path)).decode("utf-8-sig")
     except (OSError, UnicodeDecodeError) as error:
         raise UsageError(f"{path}: {error}") from error
     scenario = parse_scenario(text, str(path))

@@ -37,6 +37,7 @@ from quorate.client.errors import (
     TimedOutBefore,
     TimedOutMeanwhile,
     Unreachable,
+    shown_path,
 )
 from quorate.errors import OutcomeUnknown, QuorateError, RemoteProtocolError, UsageError
 from quorate.protocol import zookeeper_client as wire
@@ -113,12 +114,13 @@ class Traffic:
             return True
         reason = (
             f"{len(request.body)} bytes is too large; including headers, a request may have "
-            f"at most {self.request_bytes_max}"
+            f"at most {self.request_bytes_max} (request_max)"
         )
         if request.kind is _WRITE and request.sendings:  # to a node with a higher limit
             self.finish(request, None, _lost(request, reason))
         else:
-            self.finish(request, None, UsageError(f"{request.name} {request.path}: {reason}"))
+            where = f"{request.name} {shown_path(request.path)}"
+            self.finish(request, None, UsageError(f"{where}: {reason}"))
         return False
 
     def finish(

@@ -5,12 +5,14 @@ Invariant: if authentication is required, the node starts only if it offers a re
 
 from __future__ import annotations
 
+import hashlib
 import re
 
 from quorate.errors import SettingsError
 from quorate.node.settings.setting import OneOf, Setting
 from quorate.node.tls.sasl_users import UsersFile
 from quorate.node.tls.settings import TlsSettings
+from quorate.protocol.identities import bare_id, hash_bytes
 
 _SCHEMES = ("digest", "sasl", "x509")
 _HASHES = (
@@ -25,7 +27,8 @@ _HASHES = (
     "sha3_512",
     "md5",
 )
-_SUPERUSER = re.compile(r"(sasl|x509):.+", re.DOTALL)
+_SUPERUSER = re.compile(r"(sasl|x509)\s*:(.+)", re.DOTALL)
+_ANOTHER_SUPERUSER = re.compile(r"[,\s](sasl|x509)\s*:")
 
 
 def _parse_schemes(text: str) -> tuple[str, ...]:
@@ -50,14 +53,41 @@ def _parse_hash(text: str) -> str:
 
 def _parse_superusers(text: str) -> tuple[str, ...]:
     # A semicolon in a subject is written with a backslash before it.
-    users = tuple(word.strip() for word in re.split(r"(?<!\\);", text) if word.strip())
-    for user in users:
-        if not _SUPERUSER.fullmatch(user):
+    users = []
+    for user in filter(None, map(str.strip, re.split(r"(?<!\\);", text))):
+        found = _SUPERUSER.fullmatch(user)
+        if found is None or _ANOTHER_SUPERUSER.search(user):
             raise SettingsError(
                 f"{user!r} is not an identity; write sasl:NAME or x509:SUBJECT, with ; between "
                 "several"
             )
-    return users
+        if found[1] == "x509" and "=" not in user:
+            raise SettingsError(f"{user!r} is not a subject; write it as in x509:CN=ops,O=Example")
+        users.append(f"{found[1]}:{bare_id(found[1], found[2])}")
+    return tuple(users)
+
+
+def parse_super_digest(text: str) -> str:
+    """Read ``super:HASH``, or nothing; ``check_super_digest`` comes next."""
+    text = bare_id("digest", text)
+    if text and (not text.startswith("super:") or text == "super:"):
+        raise SettingsError("it must look like super:<base64 of sha1>, as in ZooKeeper")
+    return text
+
+
+def check_super_digest(digest: str, algorithm: str) -> None:
+    """Refuse a digest that no password can match. The message does not repeat it.
+
+    Raises:
+        SettingsError: it is not a hash of this algorithm.
+    """
+    if digest and hash_bytes(digest.partition(":")[2]) != hashlib.new(algorithm).digest_size:
+        raise SettingsError(
+            f"--super-digest is not a {algorithm} hash (--digest-algorithm), so no password would "
+            "match. After super: write what this prints, not the password: printf %s "
+            f"'super:PASSWORD' | openssl dgst -{algorithm.replace('_', '-')} -binary | "
+            "openssl base64 -A"
+        )
 
 
 ACCESS_SETTINGS: tuple[Setting, ...] = (

@@ -21,7 +21,12 @@ from typing import Any
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.consensus.settings import DRIFT_PERCENT_MAX, DRIFT_PERCENT_MIN
 from quorate.errors import SettingsError
-from quorate.node.settings.access_settings import ACCESS_SETTINGS, check_access
+from quorate.node.settings.access_settings import (
+    ACCESS_SETTINGS,
+    check_access,
+    check_super_digest,
+    parse_super_digest,
+)
 from quorate.node.settings.admin_settings import ADMIN_SETTINGS, PUBLIC_DEFAULT
 from quorate.node.settings.client_limits import (
     LIMIT_SETTINGS,
@@ -63,12 +68,6 @@ def _parse_drift_percent(text: str) -> int:
             "ratio of the fastest clock rate in the cluster to the slowest"
         )
     return percent
-
-
-def _parse_super_digest(text: str) -> str:
-    if text and (not text.startswith("super:") or len(text) == len("super:")):
-        raise SettingsError("it must look like super:<base64 of sha1>, as in ZooKeeper")
-    return text
 
 
 SETTINGS: tuple[Setting, ...] = (
@@ -262,7 +261,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "super_digest",
         "super_digest",
-        _parse_super_digest,
+        parse_super_digest,
         "",
         "super:DIGEST",
         "Digest of the superuser, who bypasses every ACL (default: none).",
@@ -516,6 +515,7 @@ def _check(settings: NodeSettings) -> None:
     check_access(settings.required_schemes, settings.sasl_users, settings.tls)
     if settings.admin_subjects and settings.tls.admin_tls != "mutual":
         raise SettingsError("--admin-subjects names certificates, so it needs --admin-tls mutual")
+    check_super_digest(settings.super_digest, settings.digest_algorithm)
     if settings.slow_disk_ms < 1:
         raise SettingsError("--slow-disk must be at least 1ms")
     used: dict[Address, str] = {}

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from quorate.errors import SettingsError
 from quorate.node.settings.text_file import read_text
 
+_KEYS_MAX = 256  # far more than there are settings; each costs a search and a message
 _LOOK_ALIKES = (
     ("\N{NO-BREAK SPACE}", "a no-break space"),
     ("\N{LEFT DOUBLE QUOTATION MARK}", "a typographic quotation mark"),
@@ -48,11 +49,17 @@ def read_settings_file(path: Path) -> SettingsFile:
         raise SettingsError(f"settings file {path}: {error.strerror}; check --config") from None
     try:
         table = tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
+    except RecursionError:
+        raise SettingsError(f"settings file {path} is nested too deeply; lists are flat") from None
+    except ValueError as error:  # also a number with thousands of digits
         raise SettingsError(
-            f"settings file {path} is not TOML: {error}{_invisible(text)}; a line is like "
+            f"settings file {path} is not TOML: {error!s:.200}{_invisible(text)}; a line is like "
             'tick = "2s"'
         ) from None
+    if len(table) > _KEYS_MAX:
+        raise SettingsError(
+            f"settings file {path} has {len(table):,} keys; at most {_KEYS_MAX} are read"
+        )
     return SettingsFile(path, table, {key: _line_of(key, text) for key in table})
 
 

@@ -4,25 +4,27 @@ Every error names its source. An unknown key is an error that suggests the neare
 ignored ``electon_timeout`` would only be noticed in an outage.
 
 Quotes and line endings that an environment file left around a value are stripped. TOML numbers,
-booleans and lists are equivalent to their text form.
+booleans and lists are equivalent to their text form. In a path, ``~`` is the home directory.
 """
 
 from __future__ import annotations
 
 import difflib
+import os
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from quorate.errors import SettingsError
+from quorate.errors import SettingsError, UsageError
 from quorate.node.clock import CLOCK_VARIABLE
 from quorate.node.settings.node_settings import BY_KEY, SETTINGS, NodeSettings, complete
 from quorate.node.settings.setting import OneOf, Setting
 from quorate.node.settings.settings_file import SettingsFile, read_settings_file
-from quorate.node.settings.units import add_member, parse_address
+from quorate.node.settings.units import add_member, parse_address, parse_count
 from quorate.node.versions import LEVEL_VARIABLE, VARIABLE
+from quorate.user_files import typed_path
 
 CONFIG_VARIABLE = "QUORATE_CONFIG"
 OTHER_VARIABLES = frozenset(
@@ -36,6 +38,7 @@ OTHER_VARIABLES = frozenset(
 
 BY_VARIABLE: Mapping[str, Setting] = {setting.variable: setting for setting in SETTINGS}
 DEFAULT = "default"
+_MESSAGE_CHARS_MAX = 800
 
 _SERVICE_LINK = re.compile(
     r"QUORATE_(?:\w+?_)??(?:SERVICE_HOST|SERVICE_PORT(?:_\w+)?|(?P<url>PORT)"
@@ -70,8 +73,8 @@ class Gathered:
         try:
             self.values[setting.field] = _parse(setting, value)
             self.origins[setting.key] = origin
-        except SettingsError as error:
-            self.problems.append(SettingsError(f"{where}: {error}"))
+        except UsageError as error:
+            self.problems.append(SettingsError(f"{where}: {_shortened(str(error))}"))
 
     def complete(self, *, is_embedded: bool = False) -> NodeSettings:
         """Validate the values and build the settings.
@@ -114,7 +117,7 @@ def gather(
         config = Path(_path_text(environ[CONFIG_VARIABLE]))
     if config is not None:
         try:
-            _take_file(gathered, read_settings_file(config))
+            _take_file(gathered, read_settings_file(_config_path(config)))
         except SettingsError as error:
             gathered.problems.append(error)
     _take_environment(gathered, environ)
@@ -122,6 +125,20 @@ def gather(
         setting = BY_KEY[key]
         gathered.take(setting, text, setting.flag, setting.flag)
     return gathered
+
+
+def _config_path(config: Path) -> Path:
+    try:
+        return typed_path(str(config))
+    except UsageError as error:
+        raise SettingsError(f"settings file {error}") from None
+
+
+def _shortened(message: str) -> str:
+    """A message that quotes a long value, without its middle: the advice is at its end."""
+    if len(message) <= _MESSAGE_CHARS_MAX:
+        return message
+    return f"{message[: _MESSAGE_CHARS_MAX // 4]} ... {message[-_MESSAGE_CHARS_MAX // 2 :]}"
 
 
 def service_links(environ: Mapping[str, str]) -> list[str]:
@@ -163,17 +180,17 @@ def _bare(text: str) -> str:
 
 def _path_text(text: str) -> str:
     """The same for a path, unless a file has exactly the name that is written."""
-    return text if Path(text).exists() else _bare(text)
+    return text if os.path.lexists(text) else _bare(text)
 
 
 def _take_file(gathered: Gathered, file: SettingsFile) -> None:
     for key, value in file.table.items():
-        where = f"settings file {file.where(key)}: {key}"
+        where = f"settings file {file.where(key)}: {key:.80}"
         setting = BY_KEY.get(key.replace("-", "_"))
         if setting is not None:
             gathered.take(setting, value, file.where(key), where)
             continue
-        hint = suggestion(key, BY_KEY)
+        hint = suggestion(key[:80], BY_KEY)
         if isinstance(value, dict) and value.keys() & BY_KEY.keys():
             hint = f"settings belong at the top of the file: leave [{key}] out"
         gathered.problems.append(SettingsError(f"{where} is not a setting; {hint}"))
@@ -181,7 +198,8 @@ def _take_file(gathered: Gathered, file: SettingsFile) -> None:
 
 def _parse(setting: Setting, value: object) -> Any:
     if isinstance(value, str):
-        return setting.parse(value)
+        is_typed_path = setting.is_path and value != setting.default
+        return setting.parse(str(typed_path(value)) if is_typed_path else value)
     if setting.key == "cluster" and isinstance(value, dict):
         return _cluster_from_table(value)
     if isinstance(value, list) and setting.separator and all(isinstance(x, str) for x in value):
@@ -206,7 +224,7 @@ def _cluster_from_table(table: Mapping[str, object]) -> Any:
             raise SettingsError(f"{id_text} is below [cluster]; write it above that line")
         if not id_text.isdecimal() or not isinstance(address, str):
             raise SettingsError('write one line per node, as in 1 = "10.0.0.1:2281"')
-        add_member(members, int(id_text), parse_address(address))
+        add_member(members, parse_count(id_text), parse_address(address))
     return members
 
 

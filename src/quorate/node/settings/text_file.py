@@ -8,7 +8,10 @@ from __future__ import annotations
 import codecs
 from pathlib import Path
 
-from quorate.errors import SettingsError
+from quorate.errors import SettingsError, UsageError
+from quorate.user_files import read_small
+
+FILE_BYTES_MAX = 1 << 20
 
 _WIDE_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)
 
@@ -22,9 +25,12 @@ def read_text(path: Path, what: str) -> str:
 
     Raises:
         OSError: it cannot be read.
-        SettingsError: it is not UTF-8; the message says where.
+        SettingsError: it is too large, or not UTF-8; the message says where.
     """
-    data = path.read_bytes()
+    try:
+        data = read_small(path, FILE_BYTES_MAX, what)
+    except UsageError as error:
+        raise SettingsError(str(error)) from None
     if data.startswith(_WIDE_MARKS) or b"\0" in data:
         raise SettingsError(
             f"{what} is in UTF-16, which some editors call Unicode: save it as UTF-8"

@@ -15,6 +15,8 @@ from quorate.identity.addresses import is_loopback
 _NUMBER_AND_UNIT = re.compile(r"\s*(\d+(?:\.\d+)?)\s*([A-Za-z]*)\s*\Z")
 _MILLISECONDS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000}
 _BYTES = {"B": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30}
+_DIGITS_MAX = 19
+_NUMBER_MAX = 2**63 - 1
 _PORT_MAX = 65535
 _HOST_BYTES_MAX = 253  # of a name in the DNS
 
@@ -80,6 +82,8 @@ def parse_count(text: str) -> int:
     """
     if not text.strip().isdecimal():
         raise SettingsError(f"{text!r} is not a whole number")
+    if len(text.strip()) > _DIGITS_MAX or int(text) > _NUMBER_MAX:
+        raise SettingsError(f"{text!r:.80} is too large; at most {_NUMBER_MAX:,}")
     return int(text)
 
 
@@ -90,11 +94,11 @@ def parse_address(text: str) -> Address:
         SettingsError: the port is missing or impossible, an IPv6 address has no brackets, or the
             host name is invalid.
     """
-    host, colon, port_text = text.strip().rpartition(":")
+    host, colon, port_text = map(str.strip, text.rpartition(":"))
     if not colon or not host:
         raise SettingsError(f"{text!r} is not HOST:PORT; write for example 127.0.0.1:2181")
     if host.startswith("[") and host.endswith("]"):
-        host = host[1:-1]
+        host = host[1:-1].strip()
     elif ":" in host:
         raise SettingsError(f"{text!r}: put an IPv6 address in brackets, as in [::1]:2181")
     is_port = port_text.isdecimal() and len(port_text) <= len(str(_PORT_MAX))
@@ -111,7 +115,7 @@ def _is_name(host: str) -> bool:
         longest = max(len(host.encode("idna")), len(host.encode()))
     except UnicodeError:  # a label that is empty or too long, or half a character
         return False
-    return longest <= _HOST_BYTES_MAX and "\0" not in host
+    return longest <= _HOST_BYTES_MAX and not re.search(r"[\0\s]", host)
 
 
 def parse_addresses(text: str) -> tuple[Address, ...]:
@@ -137,7 +141,7 @@ def parse_cluster(text: str) -> dict[int, Address]:
                 f"{item.strip()!r} is not ID=HOST:PORT; write for example "
                 "1=10.0.0.1:2281,2=10.0.0.2:2281,3=10.0.0.3:2281"
             )
-        add_member(members, int(id_text), parse_address(address_text))
+        add_member(members, parse_count(id_text), parse_address(address_text))
     return members
 
 
@@ -167,7 +171,12 @@ def _scaled(text: str, units: dict[str, int], what: str, example: str) -> int:
     if unit not in units:
         known = ", ".join(units)
         raise SettingsError(f"{text!r}: unknown unit {unit!r}; known units: {known}")
-    value = float(number) * units[unit]
-    if value != int(value):
+    whole, _, fraction = number.partition(".")
+    if max(len(whole), len(fraction)) > _DIGITS_MAX:
+        raise SettingsError(f"{text!r:.80} has too many digits; at most {_DIGITS_MAX}")
+    value, rest = divmod(int(whole + fraction) * units[unit], 10 ** len(fraction))
+    if value > _NUMBER_MAX:
+        raise SettingsError(f"{text!r} is too large; at most {_NUMBER_MAX:,}{next(iter(units))}")
+    if rest:
         raise SettingsError(f"{text!r} is too fine; the smallest step is 1{next(iter(units))}")
     return int(value)

@@ -7,6 +7,8 @@ One user a line, or ZooKeeper's own JAAS file, of which the section ``Server`` c
     user_eve="hers"                     user_bob="his password";
                                     };
 
+Blanks around a name or a password are dropped, unless they are in the quotes of ``user_NAME``.
+
 The file is checked for changes on each authentication, which is rare: a new user needs no restart
 and no signal. A file that has become unusable changes nothing, and the log says so.
 
@@ -26,9 +28,9 @@ from quorate.node.tls.secret_files import check_file, signature_of
 from quorate.protocol.sasl import Secrets, secrets_of
 
 _SETTING = "--sasl-users"
-_IS_JAAS = re.compile(r"^\s*[\w.-]+\s*\{", re.MULTILINE)
+_IS_JAAS = re.compile(r"^[ \t]*+[\w.-]++\s*+\{", re.MULTILINE)
 _TOKEN = re.compile(
-    r'\s+|//[^\n]*|/\*.*?\*/|(?P<word>"(?:[^"\\]|\\.)*"|[{};=]|[^\s{};="]+)', re.DOTALL
+    r'\s+|//[^\n]*|/\*.*?(?:\*/|\Z)|(?P<word>"(?:[^"\\]|\\.)*"|[{};=]|[^\s{};="]+)', re.DOTALL
 )
 _OPTION = re.compile(r'user_([^\s="]+)\s*=\s*("(?:[^"\\]|\\.)*")\s*;?')
 
@@ -88,9 +90,9 @@ def _secrets(users: Iterator[tuple[str, str]]) -> dict[str, Secrets]:
     found: dict[str, Secrets] = {}
     for user, password in users:
         if user in found:
-            raise SettingsError(f"user {user!r} appears twice; keep one of them")
+            raise SettingsError(f"user {user!r:.80} appears twice; keep one of them")
         if not user or not password:
-            raise SettingsError(f"user {user!r} has no name or no password")
+            raise SettingsError(f"user {user!r:.80} has no name or no password")
         found[user] = secrets_of(user, password)
     if not found:
         raise SettingsError("it names no user; write one per line, as in bob:his password")
@@ -117,7 +119,7 @@ def read_users(text: str) -> Iterator[tuple[str, str]]:
         user, colon, password = stripped.partition(":")
         if not colon:
             raise SettingsError(f"line {number} is neither name:password nor a comment")
-        yield user, password
+        yield user.strip(), password.strip()
 
 
 def _read_jaas(text: str) -> Iterator[tuple[str, str]]:
