@@ -27,6 +27,7 @@ from typing import NamedTuple
 
 from quorate.errors import DiskFull, RemoteProtocolError, WrongDirectory
 from quorate.identity.incarnations import are_of_one_directory, start_of
+from quorate.identity.seats import NO_ID
 from quorate.protocol.peer import Hello, common_version
 
 CONTROL_CHANNEL = 255
@@ -172,7 +173,8 @@ class PeerChecks:
         Raises:
             RemoteProtocolError: the hello is malformed.
         """
-        if hello.node_id != node_id:
+        is_new = hello.node_id == NO_ID and not hello.cluster_id
+        if hello.node_id != node_id and not is_new:
             return DialOutcome.ANOTHER, f"{_WRONG_NODE}: it is node {hello.node_id}, not {node_id}"
         if refusal is not None and not hello.cluster_id:  # it has no cluster yet
             return DialOutcome.ANOTHER, f"{REFUSES}: {refusal.reason}"

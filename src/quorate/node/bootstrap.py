@@ -21,6 +21,8 @@ from quorate.consensus.membership import Configuration
 from quorate.errors import SettingsError, WrongDirectory
 from quorate.node.settings.node_settings import NodeSettings, cluster_text
 from quorate.node.settings.units import Address, parse_address, parse_cluster
+from quorate.node.tls.identity import NODE_NAME, names_nodes
+from quorate.node.tls.security import Security
 from quorate.storage.identity import Identity
 
 JOINED = "joined"
@@ -71,6 +73,21 @@ def check_may_begin(settings: NodeSettings, identity: Identity | None) -> None:
         raise WrongDirectory(
             f"{settings.data} is empty, and --empty-data is refuse: is the volume of this node "
             "mounted? If its disk was lost, remove the member and let a new node join"
+        )
+
+
+def check_certificate_for_auto_id(security: Security) -> None:
+    """Check that the peer certificate holds for whichever id this node gets.
+
+    Raises:
+        SettingsError: it names a node id.
+    """
+    material = security.peers.material
+    if material is not None and names_nodes(material.certificate):
+        raise SettingsError(
+            f"--id auto: the peer certificate names a node id ({NODE_NAME}N), but the id changes "
+            "when the disk is replaced: use a certificate that names only the host of "
+            "--peer-address"
         )
 
 

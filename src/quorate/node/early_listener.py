@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 
 from quorate.identity.peer_checks import PeerChecks, Refusal
+from quorate.identity.seats import NO_ID
 from quorate.node.listening import bind, serve
 from quorate.node.peers.network import PeerNetwork
 from quorate.node.peers.requests import Answer
@@ -33,7 +34,8 @@ class _NoLinks(PeerChecks):
 
     def judge(self, hello: Hello, linked: Hello | None) -> Refusal | None:  # noqa: ARG002
         self._dialled(hello)
-        return Refusal(f"node {self.own.node_id} {self._words}", is_final=False)
+        who = "a new node" if self.own.node_id == NO_ID else f"node {self.own.node_id}"
+        return Refusal(f"{who} {self._words}", is_final=False)
 
 
 @asynccontextmanager

@@ -178,14 +178,19 @@ class JsonFormatter(logging.Formatter):
 def configure_logging(settings: NodeSettings) -> EventHandler:
     """Install and return the handler; call its ``report_suppressed`` periodically."""
     handler = EventHandler()
-    formatters = {"text": TextFormatter, "json": JsonFormatter}
-    handler.setFormatter(formatters[settings.log_format](settings.node_id))
+    set_format(handler, settings)
     for name in _LOGGERS:
         logger = logging.getLogger(name)
         logger.handlers[:] = [handler]
         logger.propagate = False
     set_log_level(settings.log_level)
     return handler
+
+
+def set_format(handler: logging.Handler, settings: NodeSettings) -> None:
+    """From now on write lines in the format, and with the node id, of these settings."""
+    formatters = {"text": TextFormatter, "json": JsonFormatter}
+    handler.setFormatter(formatters[settings.log_format](settings.node_id))
 
 
 def set_log_level(level: str) -> None:

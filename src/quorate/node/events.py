@@ -254,6 +254,25 @@ JOIN_WAITS = Event(
     "no member is reachable, or another change is in progress",
     key="words",
 )
+SEAT_WAITS = Event(
+    "seat_waits",
+    WARNING,
+    "not a member of a cluster, waiting: {reason}",
+    "with --id auto: there is no quorum, a founder is missing, or the node was removed",
+    key="reason",
+)
+SET_ASIDE = Event(
+    "set_aside",
+    WARNING,
+    "this node was removed and joins anew; its old files are in {folder}",
+    "--rejoin-ticket has changed; delete that folder when it is not needed",
+)
+REPLACING = Event(
+    "replacing",
+    WARNING,
+    "node {new} replaces node {old}, which does not answer, at {address}",
+    "logged by the leader: a node with a new data directory joins at a dead member's address",
+)
 CATCHING_UP = Event(
     "catching_up",
     INFO,

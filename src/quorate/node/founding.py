@@ -180,7 +180,7 @@ class _Founder:
         """Ask all other founders; return the answer or error of each."""
         others = {node: self._addresses[node] for node in self._founding.others}
         answers = await asyncio.gather(
-            *(_asked(address, own, request, self._asking) for address in others.values())
+            *(asked(address, own, request, self._asking) for address in others.values())
         )
         return dict(zip(others, answers, strict=True))
 
@@ -250,7 +250,7 @@ async def check_peer_cluster(
     deadline = loop.time() + _PEER_CHECK_SECONDS
     while others:
         for address in others:
-            answer = await _asked(address, own, request, security.asking)
+            answer = await asked(address, own, request, security.asking)
             found = str(answer.get("cluster_id", ""))
             if answer.get("state") != "begun":
                 continue
@@ -267,7 +267,7 @@ async def check_peer_cluster(
         await asyncio.sleep(_PAUSE_SECONDS_MAX)
 
 
-async def _asked(address: Address, own: Hello, request: Message, secured: Secured) -> Message:
+async def asked(address: Address, own: Hello, request: Message, secured: Secured) -> Message:
     """Return the answer of the node at this address, or the error as an answer."""
     try:
         hello, answer = await ask(address, own, request, _ASK_SECONDS, secured)

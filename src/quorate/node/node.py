@@ -147,7 +147,7 @@ class Node:
         self._manager = owner.service_manager()
         self._watch = self._make_watch()
         self._object_watch = ObjectWatch(server.service.tree.host)
-        own = make_hello(settings, store, bootstrap)
+        self.hello = own = make_hello(settings, store, bootstrap)
         server.introduce(own.node_id, own.address, own.client_address)
         self._api = self._make_api(own)
         self._members = Members(
@@ -157,7 +157,7 @@ class Node:
             api=self._api,
             joiner=Joiner(settings, own, self.status, self._not_joined, security.peers.asking),
             reconfigurations=ReconfigRelay(server, self._api.answer, driver.wake),
-            removed=self._was_removed,
+            removed=self.was_removed,
             remember=store.note_members,
         )
         logged = newest_in_log(recovered.entries)
@@ -534,7 +534,8 @@ class Node:
             return peer_addresses(self._peers.established())
         return await self._api.answer(request)
 
-    def _was_removed(self, words: str) -> None:
+    def was_removed(self, words: str) -> None:
+        """Retire the directory, and stop."""
         self._store.retire(REMOVED_NAME, words)  # before the exit: a supervisor may start it again
         self._finish(exit_codes.EXIT_REMOVED, words)
 

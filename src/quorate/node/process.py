@@ -12,40 +12,43 @@ import os
 import secrets
 import sys
 from collections.abc import Callable, Coroutine, Iterator
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from quorate.errors import (
     CorruptData,
     QuorateError,
 )
 from quorate.node.bootstrap import (
-    JOINED,
     begin_again,
+    check_certificate_for_auto_id,
     check_joiner,
     check_may_begin,
     founders_of,
 )
 from quorate.node.data_directory import check_access
-from quorate.node.event_log import configure_logging
-from quorate.node.events import DIRECTORY_FOREIGN, NODE_FAILED, PROFILED
-from quorate.node.exit_codes import EXIT_CLEAN, EXIT_SETTINGS, RESTART, exit_code
+from quorate.node.event_log import configure_logging, set_format
+from quorate.node.events import DIRECTORY_FOREIGN, NODE_FAILED, PROFILED, SEAT_WAITS, SET_ASIDE
+from quorate.node.exit_codes import EXIT_CLEAN, EXIT_REMOVED, EXIT_SETTINGS, RESTART, exit_code
 from quorate.node.owner import Owner, ProcessOwner
+from quorate.node.removed_directory import REMOVED_WAITS, is_half_moved, is_wanted_again, set_aside
 from quorate.node.service_manager import report_while_waiting
 from quorate.node.settings.node_settings import NodeSettings, cluster_text
 from quorate.node.tls.security import Security
 from quorate.storage.disk import Disk
 from quorate.storage.identity import (
     Identity,
-    forget_founder,
     load_identity,
     prepare_founder,
     refuse_foreign,
-    save_identity,
 )
-from quorate.storage.notes import check_not_retired, load_members
+from quorate.storage.notes import REMOVED_NAME, check_not_retired, load_members
 from quorate.storage.real_disk import RealDisk
+
+if TYPE_CHECKING:
+    from quorate.node.node import Node
 
 _T = TypeVar("_T")
 
@@ -70,19 +73,56 @@ def run_node(
             "data; start python without it\n"
         )
         return EXIT_SETTINGS
-    owner = ProcessOwner(configure_logging(settings), load_again, stop_with_stdin=stop_with_stdin)
+    log = configure_logging(settings)
+    owner = ProcessOwner(log, load_again, stop_with_stdin=stop_with_stdin)
     try:
+        if settings.is_id_auto:
+            settings = replace(settings, node_id=_find_id(settings, owner))
+            set_format(log, settings)
         code = run_once(settings, owner)
-        if code == RESTART:
+        if code == RESTART or (code == EXIT_REMOVED and settings.rejoin_ticket):
             logging.shutdown()
             os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - ourselves
         return code
+    except _Stopped:
+        return EXIT_CLEAN
     except QuorateError as error:
         NODE_FAILED.say(reason=str(error))
         return exit_code(error)
     except OSError as error:
         NODE_FAILED.say(reason=f"cannot start: {error}")
         return EXIT_SETTINGS
+
+
+def _find_id(settings: NodeSettings, owner: Owner) -> int:
+    """Return the id of the data directory, after founding or joining a cluster if it has none.
+
+    Raises:
+        QuorateError, OSError: the node could not start.
+        _Stopped: by the owner.
+    """
+    from quorate.node.seating import take_seat  # noqa: PLC0415 - only with --id auto
+
+    path, ticket = settings.data, settings.rejoin_ticket
+    check_access(path)
+    security = Security(settings.tls, 0, settings.dialled_address)
+    check_certificate_for_auto_id(security)
+    is_moving = is_half_moved(path)
+    with contextlib.closing(
+        RealDisk(path) if is_moving else RealDisk(path, refuse_foreign)
+    ) as disk:
+        if is_moving or is_wanted_again(disk, ticket):
+            check_may_begin(settings, None)
+            SET_ASIDE.say(folder=set_aside(disk))
+        elif ticket and REMOVED_NAME in disk.names():
+            SEAT_WAITS.say(reason=REMOVED_WAITS)
+            _run_loop(lambda: _waiting(asyncio.Event().wait, owner, settings, security))
+        check_not_retired(disk)
+        identity = load_identity(disk)
+        if identity is None or not (identity.is_founded or identity.is_made):
+            work = partial(take_seat, settings, disk, security.peers)
+            identity = _run_loop(lambda: _waiting(work, owner, settings, security))
+        return identity.node_id
 
 
 def run_once(settings: NodeSettings, owner: Owner) -> int:
@@ -132,7 +172,7 @@ def _run(settings: NodeSettings, owner: Owner, disk: RealDisk, security: Securit
                 )
                 await _unless_stopped(asking, owner)
             await _unless_stopped(node.listen, owner)
-            with owner.serving(node):
+            with owner.serving(node), _confirming(settings, node, disk, security):
                 return await node.run()
 
         with _profiling(settings.profile):
@@ -156,7 +196,7 @@ def _begin(
         SettingsError, WrongDirectory, NoQuorum: that failed; the message says why.
     """
     from quorate.node.founding import found  # noqa: PLC0415 - first start only
-    from quorate.node.membership.joining import ask_permission  # noqa: PLC0415
+    from quorate.node.membership.joining import ask_permission, begin_as_joiner  # noqa: PLC0415
 
     peers, is_empty = security.peers, identity is None or not identity.is_made
     check_may_begin(settings, identity)
@@ -165,19 +205,7 @@ def _begin(
         directory_id = secrets.token_bytes(16)
         asking = partial(ask_permission, settings, directory_id, peers.asking)
         permission = _run_loop(lambda: _waiting(asking, owner, settings, security))
-        starts = permission.first_incarnation - 1
-        if identity is not None:
-            forget_founder(disk)
-        identity = Identity(
-            permission.cluster_id,
-            settings.node_id,
-            directory_id,
-            starts,
-            founding=JOINED,
-            files_id=permission.files_id,
-        )
-        save_identity(disk, identity)
-        return identity
+        return begin_as_joiner(disk, settings.node_id, directory_id, permission)
     founders = founders_of(settings, identity)
     text = cluster_text(founders)
     identity = prepare_founder(disk, identity, settings.node_id, text, secrets.token_bytes)
@@ -224,6 +252,23 @@ async def _unless_stopped(work: Callable[[], Coroutine[Any, Any, _T]], owner: Ow
         if is_told:
             raise _Stopped from None
         raise
+
+
+@contextlib.contextmanager
+def _confirming(
+    settings: NodeSettings, node: Node, disk: Disk, security: Security
+) -> Iterator[None]:
+    """With ``--id auto``, find out beside the running node whether it still is a member."""
+    if not settings.is_id_auto:
+        yield
+        return
+    from quorate.node.seating import confirm_seat  # noqa: PLC0415
+
+    task = asyncio.ensure_future(confirm_seat(settings, node, disk, node.hello, security.peers))
+    try:
+        yield
+    finally:
+        task.cancel()
 
 
 @contextlib.contextmanager

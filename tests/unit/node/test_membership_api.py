@@ -53,6 +53,7 @@ class Leader:
             "leader": 1,
             "serving": True,
             "configuration_committed": True,
+            "configuration_index": 5,
             "members": [{"node_id": node, "active": node != 3} for node in (2, 3)],
         }
 
@@ -215,7 +216,9 @@ def test_a_node_of_an_older_release_may_not_join(said: dict[str, Any]) -> None:
 def test_who_may_not_join(known: dict[int, bytes], changes: dict[str, Any], words: str) -> None:
     """Taken ids and addresses, lost disks, other clusters: refused before anything is changed."""
     leader = Leader()
-    answer = answers(desk_of(leader, known), JOIN | changes)
+    desk = desk_of(leader, known)
+    desk._linked_at = {2: Address("b", 2)}.get
+    answer = answers(desk, JOIN | changes)
     assert answer["code"] == 409
     assert words in answer["words"]
     assert not answer.get("retry")

@@ -14,6 +14,7 @@ import click
 
 from quorate.cli.cluster.api import Cluster, Refused, admin_option, json_option
 from quorate.cli.cluster.progress import is_already_requested, watch
+from quorate.cli.cluster.removal import members_at, members_except, parse_kept, parse_members
 from quorate.cli.cluster.view import ClusterView, describe
 from quorate.errors import SettingsError, UsageError
 from quorate.node.settings.units import parse_cluster
@@ -61,18 +62,40 @@ def add(
 
 
 @click.command("remove")
-@_ids
+@click.argument("members", nargs=-1, metavar="[ID|HOST:PORT]...")
+@click.option(
+    "--all-but",
+    metavar="HOST:PORT,...",
+    help="Remove every member whose peer address is not one of these.",
+)
 @_yes_option
 @_wait_option
 @admin_option
 @json_option
-def remove(nodes: tuple[int, ...], yes: bool, wait: bool, admin: str, as_json: bool) -> None:
-    """Remove members, running or not.
+def remove(
+    members: tuple[str, ...], all_but: str | None, yes: bool, wait: bool, admin: str, as_json: bool
+) -> None:
+    """Remove members, running or not, by id or by peer address.
+
+    An address at which no member is counts as removed, so the command can be repeated.
 
     A running node stops once it is removed. Its id cannot be reused: to reuse the machine, start a
     node with an empty directory, --join and a new --id.
     """
+    if bool(members) == (all_but is not None):
+        raise UsageError("name the members to remove, or give --all-but with those that stay")
     cluster = Cluster(admin)
+    nodes, addresses = parse_members(members)
+    if all_but is not None:
+        kept = parse_kept(all_but)
+        nodes = members_except(describe(cluster.page()), kept)
+    elif addresses:
+        nodes = sorted({*nodes, *members_at(describe(cluster.page()), addresses)})
+    if not nodes:
+        view = describe(cluster.page())
+        done = json.dumps({"done": True, **view.to_json()}, indent=2)
+        click.echo(done if as_json else f"nothing to remove: {view.verdict}")
+        return
     if not yes and sys.stdin.isatty() and sys.stdout.isatty():
         _confirm_removal(describe(cluster.page()), set(nodes))
     _change(cluster, {"remove": list(nodes)}, wait=wait, as_json=as_json)

@@ -13,7 +13,8 @@ Any node accepts requests, from operators (``admin/cluster.py``) and from other 
 
 A dry run for a new directory (incarnation 0) also returns its ``first_incarnation`` and
 ``files_id``, which must be equal on nodes that exchange snapshots. Older releases neither send nor
-expect these.
+expect these. With ``"node_id": "auto"`` the leader reserves a fresh id and returns it with them.
+A node that joins at the address of a dead member replaces it (``identity/seats.py``).
 
 Followers forward requests to the leader. A change is answered (202) once it is in the leader's log;
 it then proceeds under any leader, and ``status`` shows its progress. Only ``reconfigure`` is
@@ -40,8 +41,9 @@ from quorate.consensus.registry import has_fixed_membership
 from quorate.errors import OutcomeUnknown, QuorateError, SettingsError
 from quorate.identity.incarnations import INCARNATION_MAX, era_of, first_incarnation
 from quorate.identity.node_ids import Claim, MemberRows, is_free, judge_claim
+from quorate.identity.seats import ANY_ID, NO_ID, Seat, check_seat, fresh_id
 from quorate.node.bootstrap import addresses_of
-from quorate.node.events import CHANGE_ANSWERED
+from quorate.node.events import CHANGE_ANSWERED, REPLACING
 from quorate.node.membership.change_json import parse_change
 from quorate.node.membership.reconfig_outcome import read_request
 from quorate.node.peers.requests import Request, Secured, ask, in_the_clear
@@ -238,6 +240,11 @@ class MembershipApi:
         """Where members are dialled."""
         return {**self._founders, **addresses_of(self._server.configuration())}
 
+    def _member_addresses(self) -> dict[int, Address]:
+        """Like ``addresses``, without founders that have left."""
+        members = self._server.configuration().members
+        return {node: address for node, address in self.addresses().items() if node in members}
+
     # ---- at the leader -------------------------------------------------------------------------
 
     async def _show(self, request: Request) -> Request:  # noqa: ARG002 - handler signature
@@ -304,7 +311,7 @@ class MembershipApi:
 
     def _unreachable(self, change: Change) -> str:
         """Why a change would make a cluster whose nodes cannot dial each other, or nothing."""
-        known = self.addresses()
+        known = self._member_addresses()
         for new in change.add:
             if not new.address:
                 continue  # its address is learnt when it dials us
@@ -388,13 +395,18 @@ class MembershipApi:
         if words := self._server.why_not_level(level if isinstance(level, int) else 0, who):
             return _response(409, words)
         member = {key: request.get(key) for key in ("node_id", "address", "role")}
-        change = parse_change({"add": [member]})
+        wants_id = member["node_id"] == ANY_ID and not is_asking_only
+        change = parse_change({"add": [(member | {"node_id": NO_ID}) if wants_id else member]})
         if not self._leads(self._server.status()):
             return _response(503, _NOT_ESTABLISHED)
+        if wants_id:
+            async with self._admission:
+                return await self._reserve_id(change, directory)
         if is_asking_only:
-            if words := self._objection(change, directory, incarnation):
-                return _response(409, words)
+            if refusal := self._refusal(change, directory, incarnation):
+                return refusal | self._absence(change)
             answer = _response(200, f"node {change.add[0].node_id} may join")
+            answer |= self._absence(change)
             if not incarnation:
                 answer["first_incarnation"] = first_incarnation(self._era, directory)
                 answer["files_id"] = self._files_id
@@ -402,17 +414,69 @@ class MembershipApi:
         async with self._admission:
             return await self._admit(change, directory, incarnation)
 
+    async def _reserve_id(self, change: Change, directory: bytes) -> Request:
+        """Choose an id for a new directory, and log whose it is; that takes a quorum."""
+        node = fresh_id(
+            self._server.configuration().members,
+            lambda node: self._was_used(node) or self._directory_of(node) is not None,
+        )
+        change = Change(add=(change.add[0]._replace(node_id=node),))
+        if refusal := self._refusal(change, directory, 0):
+            return refusal
+        first = first_incarnation(self._era, directory)
+        if not await self._noted(node, first - 1) or self._server.incarnation_of(node) >= first:
+            return _response(503, f"the claim to node id {node} is not committed; ask again")
+        answer = _response(200, f"node id {node} is reserved")
+        return {**answer, "node_id": node, "first_incarnation": first, "files_id": self._files_id}
+
     async def _admit(self, change: Change, directory: bytes, incarnation: int | None) -> Request:
         """Log the owner of the node id, then add the node unless it is already a member."""
         node = change.add[0].node_id
-        if words := self._objection(change, directory, incarnation):
-            return _response(409, words)
+        if refusal := self._refusal(change, directory, incarnation):
+            return refusal
         if incarnation and not await self._noted(node, incarnation - 1):
             return _response(503, f"the claim to node id {node} is not committed yet; ask again")
         configuration = self._server.configuration()
         if node in configuration.members:
             return _response(200, f"node {node} is a member ({configuration.role(node)})")
-        return await self._carry_out(change)
+        seat = self._seat(change)  # again: its holder may have come back meanwhile
+        if seat.refusal:
+            return {**_response(409, seat.refusal), "retry": True}
+        answer = await self._carry_out(replace(change, remove=seat.replaces))
+        for old in seat.replaces if answer["code"] in (200, 202) else ():
+            REPLACING.say(new=node, old=old, address=change.add[0].address)
+        return answer
+
+    def _absence(self, change: Change) -> Request:
+        """``absent_at``: the index of the committed configuration, if that lacks the node."""
+        page, members = self._server.status(), self._server.configuration().members
+        if change.add[0].node_id in members or not page["configuration_committed"]:
+            return {}
+        return {"absent_at": page["configuration_index"]}
+
+    def _seat(self, change: Change) -> Seat:
+        """Whom a joining node would replace, or why it may not."""
+        own, addresses = self._own.node_id, self._member_addresses()
+        followers = self._server.status()["members"]
+        return check_seat(
+            change.add[0],
+            self._server.configuration(),
+            {node: str(address) for node, address in addresses.items()},
+            answering=[own, *(each["node_id"] for each in followers if each["active"])],
+            linked=[own, *(node for node in addresses if self._linked_at(node))],
+        )
+
+    def _refusal(self, change: Change, directory: bytes, incarnation: int | None) -> Request | None:
+        """The answer to a node that may not join; None if it may."""
+        node = change.add[0].node_id
+        is_member = node in self._server.configuration().members
+        if words := self._objection(change, directory, incarnation):
+            return {**_response(409, words), "is_id_used": self._was_used(node)}
+        seat = self._seat(change)
+        if seat.refusal:
+            return {**_response(409, seat.refusal), "retry": seat.is_temporary}
+        words = "" if is_member else self._unreachable(replace(change, remove=seat.replaces))
+        return _response(409, words) if words else None
 
     def _objection(self, change: Change, directory: bytes, incarnation: int | None) -> str:
         """Why this directory may not be the member that the change names, or nothing."""
@@ -434,7 +498,7 @@ class MembershipApi:
             has_left=self._rows.has_left(node),
         )
         if claim is Claim.GRANTED:
-            return "" if is_member else self._unreachable(change)
+            return ""
         if is_member:
             return _LOST.format(node=node)
         return (_USED if claim is Claim.USED else _CLOSED).format(node=node)
@@ -444,11 +508,16 @@ class MembershipApi:
 
         Only the node itself can show that it has the directory that owns a used id.
         """
-        members, era = self._server.configuration().members, self._era
+        members = self._server.configuration().members
         for node in (new.node_id for new in change.add if new.node_id not in members):
-            if self._rows.has_left(node) or not is_free(self._server.incarnation_of(node), era):
+            if self._was_used(node):
                 return _USED_BY_HAND.format(node=node)
         return ""
+
+    def _was_used(self, node: int) -> bool:
+        return self._rows.has_left(node) or not is_free(
+            self._server.incarnation_of(node), self._era
+        )
 
     async def _noted(self, node: int, incarnation: int) -> bool:
         """Log that an incarnation was in use; False if that is not applied in time."""

@@ -9,7 +9,8 @@ if the node cannot become one:
    it. If the leader abandons the change (the node was slow or cut off), the node asks again.
 
 After a restart, a "joined" directory without a configuration resumes at step 2. Temporary refusals
-(``api.py``) are logged and retried; a permanent one stops the node.
+(``api.py``) are logged and retried; a permanent one stops the node. With ``--id auto``, step 1 is
+in ``node/seating.py``, and the node never gives up.
 """
 
 from __future__ import annotations
@@ -17,18 +18,21 @@ from __future__ import annotations
 import asyncio
 import os
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, NamedTuple
 
 from quorate.errors import NoQuorum, QuorateError, SettingsError, WrongDirectory
 from quorate.identity.incarnations import INCARNATION_MAX
-from quorate.node.bootstrap import check_joiner
+from quorate.node import bootstrap
 from quorate.node.events import CATCHING_UP, JOIN_WAITS, JOINED, JOINING
 from quorate.node.peers.requests import Request, Secured, ask, in_the_clear
 from quorate.node.settings.node_settings import NodeSettings
+from quorate.node.settings.units import Address
 from quorate.node.versions import highest_level
 from quorate.protocol.peer import Hello
+from quorate.storage.disk import Disk
+from quorate.storage.identity import Identity, forget_founder, save_identity
 
 _ASK_SECONDS = 25.0
 _PAUSE_SECONDS = 1.0
@@ -60,14 +64,59 @@ async def ask_permission(
         SettingsError: refused, or this node has no dialable address; nothing changed.
         NoQuorum: no member answers; nothing changed, a retry may help.
     """
-    address = check_joiner(settings)
+    address = bootstrap.check_joiner(settings)
     own = Hello("", settings.node_id, directory_id.hex(), 0, secrets.randbits(63), str(address))
     hello, answer = await _ask_until_answered(settings, own, secured, dry_run=True)
+    return read_permission(hello, answer)
+
+
+def read_permission(hello: Hello, answer: Request) -> Permission:
+    """Parse a member's consent.
+
+    Raises:
+        SettingsError: it is malformed.
+    """
     # Older leaders send neither, and expect incarnations to start at 1.
     first, files_id = answer.get("first_incarnation", 1), answer.get("files_id", hello.cluster_id)
     if not isinstance(first, int) or not 1 <= first <= INCARNATION_MAX:
         raise SettingsError(f"--join: node {hello.node_id} sent an invalid incarnation: {first!r}")
     return Permission(_id(hello.cluster_id), first, _id(files_id))
+
+
+def begin_as_joiner(
+    disk: Disk, node_id: int, directory_id: bytes, permission: Permission
+) -> Identity:
+    """Initialise a directory that belongs to no cluster, and return its identity.
+
+    Raises:
+        DiskFailed: calling again is safe.
+    """
+    forget_founder(disk)
+    identity = Identity(
+        permission.cluster_id,
+        node_id,
+        directory_id,
+        permission.first_incarnation - 1,
+        founding=bootstrap.JOINED,
+        files_id=permission.files_id,
+    )
+    save_identity(disk, identity)
+    return identity
+
+
+def join_request(settings: NodeSettings, own: Hello, *, dry_run: bool) -> Request:
+    """Build the request to be added."""
+    return {
+        "ask": "join",
+        "node_id": settings.node_id,
+        "address": own.address,
+        "directory_id": own.directory_id,
+        "incarnation": own.incarnation,  # 0: the directory does not exist yet
+        "cluster_id": own.cluster_id,  # empty until the first dry run has returned it
+        "role": settings.join_as,
+        "dry_run": dry_run,
+        "level": highest_level(os.environ),
+    }
 
 
 def _id(text: object) -> bytes:
@@ -91,26 +140,17 @@ async def _ask_until_answered(
         SettingsError: the request was refused.
         NoQuorum: no member answered in ``_ATTEMPTS_MAX`` rounds.
     """
-    request = {
-        "ask": "join",
-        "node_id": settings.node_id,
-        "address": own.address,
-        "directory_id": own.directory_id,
-        "incarnation": own.incarnation,  # 0: the directory does not exist yet
-        "cluster_id": own.cluster_id,  # empty until the first dry run has returned it
-        "role": settings.join_as,
-        "dry_run": dry_run,
-        "level": highest_level(os.environ),
-    }
+    request = join_request(settings, own, dry_run=dry_run)
     said, attempts = "", 0
-    while attempts < _ATTEMPTS_MAX:
-        found = await _ask_any_member(settings, own, request, secured)
+    while attempts < _ATTEMPTS_MAX or settings.is_id_auto:
+        found = await ask_any_member(settings.seeds, own, request, secured)
         attempts = attempts + 1 if found[0] is None else 0
         hello, answer = found
         code, words = answer.get("code"), str(answer.get("words"))
         if hello is not None and code in (200, 202):
             return hello, answer
-        if hello is not None and code not in (503, 504) and not answer.get("retry"):
+        is_final = code not in (503, 504) and not answer.get("retry")
+        if hello is not None and is_final and not settings.is_id_auto:
             raise SettingsError(f"--join: node {hello.node_id} refuses: {words}")
         if words != said:
             said = words
@@ -119,12 +159,12 @@ async def _ask_until_answered(
     raise NoQuorum(f"--join: {said}; nothing happened")
 
 
-async def _ask_any_member(
-    settings: NodeSettings, own: Hello, request: Request, secured: Secured
+async def ask_any_member(
+    addresses: Iterable[Address], own: Hello, request: Request, secured: Secured
 ) -> tuple[Hello | None, Request]:
     """Return the first answer other than 503; else the last answer or error."""
     last: tuple[Hello | None, Request] = (None, {"words": "no member answers"})
-    for address in settings.join:
+    for address in addresses:
         try:
             hello, answer = await ask(address, own, request, _ASK_SECONDS, secured)
         except QuorateError as error:
@@ -165,8 +205,8 @@ class Joiner:
 
     @property
     def can_ask(self) -> bool:
-        """Whether ``--join`` was given."""
-        return bool(self._settings.join)
+        """Whether the settings name members to ask."""
+        return bool(self._settings.seeds)
 
     def start(self) -> None:
         """Start the background task on the running loop."""

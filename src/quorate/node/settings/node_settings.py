@@ -21,6 +21,7 @@ from typing import Any
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.consensus.settings import DRIFT_PERCENT_MAX, DRIFT_PERCENT_MIN
 from quorate.errors import SettingsError
+from quorate.identity.seats import ANY_ID
 from quorate.node.settings.access_settings import (
     ACCESS_SETTINGS,
     check_access,
@@ -28,6 +29,7 @@ from quorate.node.settings.access_settings import (
     parse_super_digest,
 )
 from quorate.node.settings.admin_settings import ADMIN_SETTINGS, PUBLIC_DEFAULT
+from quorate.node.settings.auto_id import complete_auto_id, parse_id
 from quorate.node.settings.client_limits import (
     LIMIT_SETTINGS,
     ClientLimits,
@@ -42,7 +44,6 @@ from quorate.node.settings.units import (
     parse_address,
     parse_addresses,
     parse_cluster,
-    parse_count,
     parse_duration_ms,
     parse_size_bytes,
 )
@@ -71,7 +72,15 @@ def _parse_drift_percent(text: str) -> int:
 
 
 SETTINGS: tuple[Setting, ...] = (
-    Setting("id", "node_id", parse_count, None, "N", "Id of this node, from 1 (required)."),
+    Setting(
+        "id",
+        "node_id",
+        parse_id,
+        None,
+        "N|auto",
+        "Id of this node, from 1 (required). auto: take it from --data; with an empty directory "
+        "found the cluster, join it, or replace the dead member at --peer-address.",
+    ),
     Setting("data", "data", Path, None, "DIR", "Data directory (required)."),
     Setting(
         "listen",
@@ -133,6 +142,15 @@ SETTINGS: tuple[Setting, ...] = (
         "voter",
         "ROLE",
         "Role to join as: voter, learner or witness.",
+    ),
+    Setting(
+        "rejoin_ticket",
+        "rejoin_ticket",
+        str,
+        "",
+        "TEXT",
+        "With --id auto: a removed node waits instead of exiting, and joins anew once it is "
+        "started with another text than it last served with (default: none).",
     ),
     Setting(
         "empty_data",
@@ -328,7 +346,9 @@ BY_KEY: Mapping[str, Setting] = {setting.key: setting for setting in SETTINGS}
 class NodeSettings:
     """The parsed and checked settings of one node; meanings are in ``SETTINGS``."""
 
-    node_id: int
+    node_id: int  # with ``is_id_auto`` 0, until the data directory gives it
+    is_id_auto: bool
+    rejoin_ticket: str
     data: Path
     listen: tuple[Address, ...]  # empty: nowhere
     peer_listen: Address
@@ -389,6 +409,19 @@ class NodeSettings:
             address = self.cluster[self.node_id] if self.is_cluster_given else self.peer_listen
         return None if address is None or address.is_wildcard else address
 
+    @property
+    def founder_id(self) -> int:
+        """The id that ``--cluster`` gives to ``--peer-address``; 0 if it gives none."""
+        return next((node for node, at in self.cluster.items() if at == self.peer_address), 0)
+
+    @property
+    def seeds(self) -> tuple[Address, ...]:
+        """The peer addresses at which this node asks to join."""
+        if not self.is_id_auto:
+            return self.join
+        named = dict.fromkeys((*self.cluster.values(), *self.join))
+        return tuple(address for address in named if address != self.peer_address)
+
 
 _SEPARATORS = {";": "; "}
 
@@ -402,13 +435,15 @@ def describe(settings: NodeSettings) -> dict[str, str]:
         value = tls[setting.key] if setting.key in tls else getattr(owner, setting.field)
         if setting.key == "four_letter_words":
             value = words_text(value)
+        elif setting.key == "id" and settings.is_id_auto:
+            value = ANY_ID
         elif setting.key == "super_digest":
             value = "set" if value else "not set"
         elif setting.key == "cluster":
             value = ",".join(f"{node}={address}" for node, address in sorted(value.items()))
         elif isinstance(value, tuple) and not isinstance(value, Address):
             value = _SEPARATORS.get(setting.separator, ",").join(map(str, value)) or "none"
-        elif value is None or (setting.key == "client_address" and not value):
+        elif value is None or (setting.key in ("client_address", "rejoin_ticket") and not value):
             value = "none"
         elif setting.key == "clock_drift_bound":
             value = value / 100
@@ -441,23 +476,13 @@ def complete(
                 f"{setting.flag} is missing; give the flag, {setting.variable} in the environment "
                 f"or {key} in the settings file"
             )
-    node_id = known["node_id"]
-    cluster = known.get("cluster") or {}
     known["join"] = tuple(known.get("join") or ())
-    known["is_cluster_given"] = bool(cluster)
-    known["is_peer_listen_given"] = bool(cluster or known.get("peer_listen"))
-    if cluster and known["join"]:
-        raise SettingsError(
-            "--cluster and --join contradict each other: --cluster names the members of a new "
-            "cluster, --join joins a running one; give one of them"
-        )
-    if not cluster:
-        cluster = {node_id: known.get("peer_listen") or Address("127.0.0.1", 2281)}
-    if node_id not in cluster:
-        members = ", ".join(str(node) for node in sorted(cluster))
-        raise SettingsError(f"--id is {node_id}, but --cluster names only {members}; add it there")
-    known["cluster"] = cluster
-    known["peer_listen"] = known.get("peer_listen") or cluster[node_id]
+    known["is_cluster_given"] = bool(known.get("cluster"))
+    known["is_id_auto"] = known["node_id"] == ANY_ID
+    if known["is_id_auto"]:
+        complete_auto_id(known, is_embedded=is_embedded)
+    else:
+        _complete_cluster(known)
     known.setdefault("admin_listen", None)
     known.setdefault("peer_address", None)
     known.setdefault("sasl_users", None)
@@ -486,6 +511,26 @@ def complete(
     return settings
 
 
+def _complete_cluster(known: dict[str, Any]) -> None:
+    """Fill in the founders and the peer address of a node whose id is given."""
+    node_id, cluster = known["node_id"], known.get("cluster") or {}
+    known["is_peer_listen_given"] = bool(cluster or known.get("peer_listen"))
+    if known.get("rejoin_ticket"):
+        raise SettingsError("--rejoin-ticket needs --id auto: a removed node's id is not reused")
+    if cluster and known["join"]:
+        raise SettingsError(
+            "--cluster and --join contradict each other: --cluster names the members of a new "
+            "cluster, --join joins a running one; give one of them"
+        )
+    if not cluster:
+        cluster = {node_id: known.get("peer_listen") or Address("127.0.0.1", 2281)}
+    if node_id not in cluster:
+        members = ", ".join(str(node) for node in sorted(cluster))
+        raise SettingsError(f"--id is {node_id}, but --cluster names only {members}; add it there")
+    known["cluster"] = cluster
+    known["peer_listen"] = known.get("peer_listen") or cluster[node_id]
+
+
 def _advertised_address(listen: tuple[Address, ...]) -> str:
     """The client address to advertise; prefers one that other machines can reach."""
     ours = [address for address in listen if not address.is_wildcard and not address.is_loopback]
@@ -493,7 +538,7 @@ def _advertised_address(listen: tuple[Address, ...]) -> str:
 
 
 def _check(settings: NodeSettings) -> None:
-    if settings.node_id < 1:
+    if settings.node_id < 1 and not settings.is_id_auto:
         raise SettingsError(f"--id is {settings.node_id}; node ids start at 1")
     if settings.heartbeat_ms < 1 or settings.heartbeat_ms * 3 > settings.election_timeout_ms:
         raise SettingsError(
