@@ -123,7 +123,7 @@ class EphemeralParent(Refused):
 
 
 class QuotaExceeded(Refused):
-    """The write would exceed a quota on the znode or on an ancestor."""
+    """The write would exceed a quota on the znode or on an ancestor, or ``data_max``."""
 
 
 class Unsupported(Refused):
@@ -208,7 +208,10 @@ _REFUSALS: Final[dict[int, tuple[type[Refused], str]]] = {
     ErrorCode.NOT_EMPTY: (NotEmpty, "it has children"),
     ErrorCode.NO_AUTH: (NoAuth, "its access control list does not permit this"),
     ErrorCode.NO_CHILDREN_FOR_EPHEMERALS: (EphemeralParent, "its parent is ephemeral"),
-    ErrorCode.QUOTA_EXCEEDED: (QuotaExceeded, "a quota would be exceeded"),
+    ErrorCode.QUOTA_EXCEEDED: (
+        QuotaExceeded,
+        "a quota would be exceeded, or the cluster's data_max",
+    ),
     ErrorCode.UNIMPLEMENTED: (Unsupported, "the service does not support this request"),
 }
 _MISTAKES: Final[dict[int, tuple[type[UsageError], str]]] = {

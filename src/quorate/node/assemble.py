@@ -199,6 +199,8 @@ def _server_settings(settings: NodeSettings, code: KeptCode | None) -> ServerSet
         replica=ReplicaSettings(
             snapshot_bytes_min=settings.snapshot_every_bytes,
             level_max=highest_level(os.environ),
+            level_offered=settings.feature_level_max,
+            data_bytes_max=limits.data_bytes_max,
             release=f"{__version__} {short_commit()}".rstrip(),
             report_ms=max(INTERVAL_MS_MIN, 2 * settings.election_timeout_ms),
         ),

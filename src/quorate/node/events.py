@@ -594,6 +594,19 @@ DISK_HAS_SPACE = Event(
     "the disk has space again, {free_bytes} bytes: accepting writes",
     "after disk_full",
 )
+DATA_FULL = Event(
+    "data_full",
+    ERROR,
+    "the data takes {data_bytes} bytes, and data_max of node {member} is {max_bytes}: writes that "
+    "would pass it are refused; delete znodes, or raise data_max if the memory allows it",
+    "a write was refused, or the data is over the cap (docs/limits.md)",
+)
+DATA_HAS_SPACE = Event(
+    "data_has_space",
+    WARNING,
+    "the data takes {data_bytes} bytes, well below data_max again",
+    "after data_full",
+)
 DISK_DAMAGED = Event(
     "disk_damaged",
     WARNING,

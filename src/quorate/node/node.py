@@ -395,8 +395,10 @@ class Node:
         self._finish(exit_codes.EXIT_CLEAN, reason)
 
     def reload(self) -> None:
-        """Reload certificates, SASL users and the log level."""
+        """Reload the files and settings that can change while the node serves."""
         self._reloader.reload()
+        now = self._reloader.in_force
+        self._server.set_limits(now.feature_level_max, now.limits.data_bytes_max)
 
     def connect_client(self) -> asyncio.Protocol:
         """The protocol for a client connection that did not come through a listener."""

@@ -1,7 +1,7 @@
 """Reloads settings and files on SIGHUP.
 
-Certificates, SASL users and the log level take effect at once. Other changes are logged as needing
-a restart. An invalid file is logged and changes nothing.
+Certificates, SASL users, the log level, ``data_max`` and ``feature_level_max`` take effect at once.
+Other changes are logged as needing a restart. An invalid file is logged and changes nothing.
 
 Invariant: a reload never stops the node or closes a connection.
 """
@@ -48,7 +48,13 @@ class Reloader:
         tls = self._reload_certificates(new.tls if has_same_listeners else old.tls)
         if old.sasl_users is not None and new.sasl_users is not None:
             old.sasl_users.become(new.sasl_users)
-        now = self.in_force = replace(old, tls=tls, log_level=new.log_level)
+        now = self.in_force = replace(
+            old,
+            tls=tls,
+            log_level=new.log_level,
+            feature_level_max=new.feature_level_max,
+            limits=replace(old.limits, data_bytes_max=new.limits.data_bytes_max),
+        )
         waiting = changes(now, new)
         if has_same_listeners:  # invalid files were logged, and a restart would not help
             waiting = {key: text for key, text in waiting.items() if key not in FILE_KEYS}

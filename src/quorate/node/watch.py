@@ -19,6 +19,7 @@ from quorate.node.admin.measures import Measures
 from quorate.node.client_listener import ClientListener
 from quorate.node.clock import Clock
 from quorate.node.clock_watch import ClockWatch
+from quorate.node.data_watch import DataWatch
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.node.disk.space_watch import SpaceWatch
 from quorate.node.event_log import RateLimit
@@ -68,6 +69,7 @@ class Watch:
         self._late_seconds = late_ms / 1000
         self._members = MemberWatch()
         self._clocks = ClockWatch()
+        self._data = DataWatch()
         self._clock = Clock()
         self._loop = asyncio.get_running_loop()
         self._timer: asyncio.TimerHandle | None = None
@@ -117,7 +119,7 @@ class Watch:
     def _check_health(self) -> None:
         health = self._health()
         events = self._members.check(health, self._clock.now_ms())
-        for event, fields in events + self._clocks.check(health):
+        for event, fields in events + self._clocks.check(health) + self._data.check(health):
             event.say(**fields)
         self._manager.status(describe(health))
         if self._log is not None:

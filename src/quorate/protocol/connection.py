@@ -54,6 +54,7 @@ class FrameKind(IntEnum):
     REFUSED = 11  # a write rejected before the log
     DENIED = 13  # needs authentication first; set by the service, never here
     NEGOTIATE = 14  # from quorate's own client
+    NO_SPACE = 15  # a write over the cap on data; set by the service, never here
 
 
 Pieces: TypeAlias = list[tuple[FrameKind, bytes]]

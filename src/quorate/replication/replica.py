@@ -124,6 +124,7 @@ class Replica(Replicated):
         )
         self.timekeeper = Timekeeper(node_id, settings.level_max, settings.release)
         self.reporter = Reporter(node_id, engine.configuration(), settings.report_ms)
+        self.timekeeper.set_limits(settings.level_offered, settings.data_bytes_max)
         self._now_ms = 0
         self._issued = self._durable = 0  # persistence sequences
         self._waiting_for_disk: deque[tuple[int, int, bytes]] = deque()
@@ -437,7 +438,7 @@ class Replica(Replicated):
     def _keep_time(self) -> None:
         """Send the timekeeper's messages, and propose its note if one is due."""
         keeper, configuration = self.timekeeper, self.engine.configuration()
-        messages = keeper.messages(configuration.members)
+        messages = keeper.messages(configuration)
         self._out.sends += [(peer, Channel.NOTICE, data) for peer, data in messages]
         note = keeper.note(self.log_state, configuration) if self._takes_batches else b""
         if note:

@@ -2,12 +2,14 @@
 
 The leader polls every two seconds, and each member replies at its next tick:
 
-    request     ~1 | ~leader's monotonic time | ~log time
-    reply       ~2 | ~leader's monotonic time, echoed | ~wall clock | ~highest feature level
+    request     ~1 | ~leader's monotonic time | ~log time [ | ~smallest cap on data | ~its member ]
+    reply       ~2 | ~leader's monotonic time, echoed | ~wall clock | ~feature level offered
+                [ | ~cap on data | ~highest feature level that it can apply ]
 
 All numbers are 64 bits, and ``~`` makes them negative. Releases without levels read messages on
 ``Channel.NOTICE`` as lists of session ids, which are never negative, so no version negotiation is
-needed. Extra fields and unknown kinds are ignored.
+needed. Extra fields and unknown kinds are ignored. Fields in brackets are left out if there is no
+cap (``member_caps.py``) and the level is not held back.
 
 The leader raises the feature level once every member has recently reported support for it (an
 absent node might return with an older release), and corrects the date (``log_clock.py``). At level
@@ -31,6 +33,7 @@ from quorate.consensus.membership import Configuration
 from quorate.errors import RemoteProtocolError
 from quorate.replication.log_clock import TOLERANCE_MS, Correction, LogClock, agreed_clock
 from quorate.replication.log_state import LEVEL_WITH_DATES, LogState, date_note, level_note
+from quorate.replication.member_caps import MemberCaps
 
 ASK_EVERY_MS: Final = 2_000
 FRESH_MS: Final = 5 * ASK_EVERY_MS
@@ -40,11 +43,20 @@ _ASKED, _ANSWERED = ~1, ~2
 _KIND: Final = Struct(">q")
 _QUESTION: Final = Struct(">qqq")
 _ANSWER: Final = Struct(">qqqq")
+_LIMITS: Final = Struct(">qq")
 
 
 def is_for_timekeeper(notice: bytes) -> bool:
     """Whether a ``Channel.NOTICE`` message is a poll or a reply to one."""
     return notice[:1] >= b"\x80"
+
+
+def _limits_at(notice: bytes, at: int) -> tuple[int, int]:
+    """The two optional fields of a message; zeros if it has none."""
+    if len(notice) < at + _LIMITS.size:
+        return 0, 0
+    first, second = _LIMITS.unpack_from(notice, at)
+    return ~first, ~second
 
 
 class _Reply(NamedTuple):
@@ -53,6 +65,7 @@ class _Reply(NamedTuple):
     clock_ms: int
     level: int
     at_ms: int
+    level_max: int
 
 
 class Timekeeper:
@@ -62,6 +75,10 @@ class Timekeeper:
         node_id: this node.
         level_max: the highest feature level that it can apply.
         release: its release, for notes.
+
+    Attributes:
+        level_offered: the highest feature level that this node agrees to.
+        caps: the members' caps on data.
     """
 
     __slots__ = (
@@ -76,13 +93,16 @@ class Timekeeper:
         "_note_due_ms",
         "_release",
         "_replies",
+        "caps",
         "clock",
+        "level_offered",
     )
 
     def __init__(self, node_id: int, level_max: int, release: str) -> None:
         self.clock = LogClock()
         self._node_id = node_id
-        self._level_max = level_max
+        self._level_max = self.level_offered = level_max
+        self.caps = MemberCaps(node_id)
         self._release = release
         self._correction = Correction()
         self._is_leading = False
@@ -91,6 +111,12 @@ class Timekeeper:
         self._asked: tuple[int, int] | None = None  # unanswered poll: leader and its timestamp
         self._heard_ms = -FRESH_MS  # when a leader last sent the log time
         self._replies: dict[int, _Reply] = {}
+
+    def set_limits(self, level_offered: int, data_bytes_max: int) -> None:
+        """Set what this node reports. A lower level than the cluster has changes nothing."""
+        self.level_offered = min(level_offered, self._level_max)
+        self.caps.own_bytes = data_bytes_max
+        self._ask_due_ms = self._note_due_ms = self.clock.now_ms
 
     # ---- time and leadership -------------------------------------------------------------------
 
@@ -120,8 +146,10 @@ class Timekeeper:
     def forget(self, peer: int) -> None:
         """Discard a peer's reply when its link opens or closes: its release may change."""
         self._replies.pop(peer, None)
+        if self.caps.own_bytes:  # a node that has restarted knows only its own cap
+            self._ask_due_ms = self.clock.now_ms
 
-    def messages(self, members: Iterable[int]) -> list[tuple[int, bytes]]:
+    def messages(self, configuration: Configuration) -> list[tuple[int, bytes]]:
         """The (peer, payload) pairs to send now."""
         clock = self.clock
         sends: list[tuple[int, bytes]] = []
@@ -129,11 +157,17 @@ class Timekeeper:
             leader, stamp = self._asked
             self._asked = None
             wall = ~max(0, clock.wall_ms)
-            sends.append((leader, _ANSWER.pack(_ANSWERED, stamp, wall, ~self._level_max)))
+            answer = _ANSWER.pack(_ANSWERED, stamp, wall, ~self.level_offered)
+            if self.caps.own_bytes or self.level_offered < self._level_max:
+                answer += _LIMITS.pack(~self.caps.own_bytes, ~self._level_max)
+            sends.append((leader, answer))
         if self._is_leading and clock.now_ms >= self._ask_due_ms:
             self._ask_due_ms = clock.now_ms + ASK_EVERY_MS
             question = _QUESTION.pack(_ASKED, ~clock.now_ms, ~clock.time_ms)
-            sends += [(member, question) for member in members if member != self._node_id]
+            cap_bytes, member = self.caps.smallest(configuration)
+            if cap_bytes:
+                question += _LIMITS.pack(~cap_bytes, ~member)
+            sends += [(node, question) for node in configuration.members if node != self._node_id]
         return sends
 
     def receive(self, peer: int, notice: bytes, leader: int, state: LogState) -> None:
@@ -152,12 +186,18 @@ class Timekeeper:
             clock.set(~time, state.time_ms)
             self._heard_ms = clock.now_ms
             self._asked = (peer, stamp)
+            cap_bytes, member = _limits_at(notice, _QUESTION.size)
+            self.caps.told(member, cap_bytes)
         elif kind == _ANSWERED and size >= _ANSWER.size and self._is_leading:
             _, stamp, wall, level = _ANSWER.unpack_from(notice)
             asked_ms = ~stamp
+            cap_bytes, level_max = _limits_at(notice, _ANSWER.size)
+            if self.caps.reported(peer, cap_bytes):
+                self._ask_due_ms = clock.now_ms
             if 0 <= clock.now_ms - asked_ms <= ROUND_TRIP_MS_MAX:
                 then_ms = (asked_ms + clock.now_ms) // 2
-                self._replies[peer] = _Reply(~wall - then_ms, ~level, clock.now_ms)
+                level_max = max(level_max, ~level)
+                self._replies[peer] = _Reply(~wall - then_ms, ~level, clock.now_ms, level_max)
                 self._note_due_ms = clock.now_ms
 
     # ---- notes ---------------------------------------------------------------------------------
@@ -214,7 +254,9 @@ class Timekeeper:
         clock = self.clock
         oldest_ms = clock.now_ms - FRESH_MS
         replies = {node: it for node, it in self._replies.items() if it.at_ms >= oldest_ms}
-        replies[self._node_id] = _Reply(clock.wall_ms - clock.now_ms, self._level_max, clock.now_ms)
+        replies[self._node_id] = _Reply(
+            clock.wall_ms - clock.now_ms, self.level_offered, clock.now_ms, self._level_max
+        )
         return replies
 
     # ---- monitoring ----------------------------------------------------------------------------
@@ -232,8 +274,17 @@ class Timekeeper:
 
     def held_back_by(self, state: LogState, members: Iterable[int]) -> list[int]:
         """Members without which the level would be higher; only a leader knows."""
-        levels = {node: reply.level for node, reply in self._fresh().items()}
-        highest = max(levels.values())
+        replies = self._fresh()
+        levels = {node: reply.level for node, reply in replies.items()}
+        highest = max(reply.level_max for reply in replies.values())
         if not self._is_leading or highest <= state.level:
             return []
         return [node for node in members if levels.get(node, -1) < highest]
+
+    def held_by_setting(self, state: LogState) -> list[int]:
+        """Members that could apply a higher level than the cluster's, and offer less than that."""
+        return [
+            node
+            for node, reply in sorted(self._fresh().items())
+            if self._is_leading and reply.level_max > max(reply.level, state.level)
+        ]

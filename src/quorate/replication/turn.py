@@ -131,6 +131,8 @@ class ReplicaSettings:
         level_max: the highest feature level that this node applies (``log_state.py``).
         release: name of a release that supports ``level_max``, for messages.
         report_ms: interval between reports on links and disk (``reporter.py``); 0: none.
+        level_offered: this node does not let the cluster's level rise above this.
+        data_bytes_max: this node's cap on data (``member_caps.py``); 0 for none.
     """
 
     entry_bytes_max: int = 1 << 20
@@ -144,6 +146,8 @@ class ReplicaSettings:
     level_max: int = LEVEL_MAX
     release: str = ""
     report_ms: int = 0
+    level_offered: int = LEVEL_MAX
+    data_bytes_max: int = 0
 
     def __post_init__(self) -> None:
         if self.queued_bytes_max < self.entry_bytes_max:

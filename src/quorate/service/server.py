@@ -43,6 +43,7 @@ from quorate.replication.timekeeper import is_for_timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, Turn
 from quorate.service.config_znode import Member, members_znode
 from quorate.service.counters import ChangedTimeout, ClosedConnection
+from quorate.service.data_cap import NO_CAP
 from quorate.service.object_upkeep import NOTICES, ObjectUpkeep
 from quorate.service.read_only_mode import READ_ONLY_MODE
 from quorate.service.reconfigurations import ReconfigRequest
@@ -172,6 +173,7 @@ class CoordinationServer:
         if recovered.snapshot is not None:
             self.replica.restore(recovered.snapshot, restore(recovered.snapshot))
         self.replica.tick(now_ms, wall_ms)
+        self._update_cap()
 
     def _may_compare_digests(self) -> bool:
         return not self.service.tree.is_digest_behind
@@ -282,6 +284,8 @@ class CoordinationServer:
             self._objects.receive(peer, payload, self._now_ms)
         else:
             self.replica.peer_received(peer, channel, payload)
+            if channel == _NOTICE:
+                self._update_cap()
 
     def persisted(self, sequence: int) -> None:
         """Persistence step ``sequence`` and all before it are durable."""
@@ -297,6 +301,15 @@ class CoordinationServer:
         self.replica.disk_space(is_full=is_full)
         self.service.set_full(is_full)
         self._update_serving()
+
+    def set_limits(self, level_offered: int, data_bytes_max: int) -> None:
+        """Change these two of ``ReplicaSettings``."""
+        self.replica.timekeeper.set_limits(level_offered, data_bytes_max)
+        self._update_cap()
+
+    def _update_cap(self) -> None:
+        cap_bytes, _member = self.replica.timekeeper.caps.smallest(self.configuration())
+        self.service.data_cap.bytes_max = cap_bytes or NO_CAP
 
     def snapshot_failed(self) -> None:
         """The snapshot of ``Turn.save_snapshot`` does not fit on the disk."""
@@ -406,6 +419,7 @@ class CoordinationServer:
             self._on_leadership(turn.leadership)
         elif turn.configuration is not None:
             self._are_members_due = True
+            self._update_cap()
             self._update_serving()
         if self._notice_due:
             self._notify_leader(turn)
@@ -450,6 +464,7 @@ class CoordinationServer:
                 turn.sends.append((leader, Channel.NOTICE, notice))
 
     def _on_leadership(self, leadership: Leadership) -> None:
+        self._update_cap()
         self._are_members_due = True
         if leadership.established:
             self._established_epoch = leadership.epoch
@@ -540,6 +555,18 @@ class CoordinationServer:
             "feature_level": state.level,
             "feature_level_since": state.release,
             "feature_level_held_back_by": keeper.held_back_by(state, self.configuration().members),
+            "feature_level_held_by_setting": keeper.held_by_setting(state),
+            "feature_level_max": keeper.level_offered,
+        }
+
+    def _data(self) -> dict[str, Any]:
+        """The size of the data, the cap in force (0: none), and the member whose cap that is."""
+        cap_bytes, member = self.replica.timekeeper.caps.smallest(self.configuration())
+        return {
+            "data_used_bytes": self.service.tree.state.size_bytes,
+            "data_max_bytes": cap_bytes,
+            "data_max_member": member,
+            "writes_over_data_max": self.service.data_cap.refused,
         }
 
     @staticmethod
@@ -587,6 +614,7 @@ class CoordinationServer:
             "objects": self._objects.switches.status() if self._objects is not None else [],
             "objects_frozen": [path.decode() for path in frozen],
             **self._clocks(),
+            **self._data(),
             **self._membership(engine, configuration),
             **tolerance,
             "failures_tolerated": tolerance["tolerates"] if leads else None,

@@ -80,6 +80,7 @@ from quorate.service.batch import (
 from quorate.service.client import Client, RequestHandler
 from quorate.service.config_znode import WRITER_CONNECTION, ConfigZnodeWriter, members_znode
 from quorate.service.counters import ChangedTimeout, ClosedConnection, Counters
+from quorate.service.data_cap import MARGIN_FACTOR, DataCap
 from quorate.service.fair_queue import FairQueue
 from quorate.service.four_letter_words import FourLetterWords
 from quorate.service.hangups import CLOSE_FRAME, HangupTimers, grant_hangup_ms
@@ -180,6 +181,8 @@ class ClientService(RequestHandler):
             exists_needs_read=settings.exists_needs_read,
             host=Host(settings.objects, settings.skipped_calls, settings.find_class),
         )
+        self._state = self.tree.state
+        self.data_cap = DataCap(self._state)
         self.authenticator = Authenticator(settings, random_bytes)
         self.read_only = ReadOnlyMode(
             node_id, incarnation, random_bytes, is_allowed=settings.read_only
@@ -252,6 +255,12 @@ class ClientService(RequestHandler):
                 self.answer(client, kind, piece)
             elif kind is _READ and client.may_wait:
                 client.wait_for(piece, self.join_read_point(client))
+            elif (
+                kind is _WRITES
+                and (self._in_log_bytes + client.outstanding_bytes + len(piece)) * MARGIN_FACTOR
+                > self.data_cap.bytes_max - self._state.size_bytes
+            ):
+                self._take_near_cap(client, piece)
             elif kind in _BEFORE_SESSION:
                 self._take_opening(client, kind, piece)
             else:
@@ -262,6 +271,11 @@ class ClientService(RequestHandler):
             and self._admission.should_pause(client, self._in_log_bytes)
         ):
             self._pause(client)
+
+    def _take_near_cap(self, client: Client, run: bytes) -> None:
+        unapplied_bytes = max(self._in_log_bytes, client.outstanding_bytes)
+        for kind, piece in self.data_cap.check(run, client.session, unapplied_bytes):
+            client.take_in(kind, piece, self)
 
     def client_closed(self, connection: int, by_client: bool = False) -> None:
         """A connection is gone. Its session stays, unless the client has a hang-up timeout."""
@@ -844,6 +858,8 @@ class ClientService(RequestHandler):
             self._negotiate(client, xid, frame)
         elif kind is FrameKind.REFUSED:
             self._reply(client, xid, ErrorCode.BAD_ARGUMENTS)
+        elif kind is FrameKind.NO_SPACE:
+            self._reply(client, xid, ErrorCode.QUOTA_EXCEEDED)
         elif kind is FrameKind.DENIED:
             client.notify(encode_reply(xid, _NO_ZXID, ErrorCode.SESSION_CLOSED_REQUIRE_SASL_AUTH))
             self._close(client, "authentication is required")

@@ -167,7 +167,8 @@ class _UndoSetData(NamedTuple):
         assert znode is not None
         if state.quotas is not None:
             state.quotas.replace(state, self.path, znode, self.data, is_undo=True)
-        znode.data, znode.mzxid, znode.mtime = self.data, self.mzxid, self.mtime
+        state.give_data(znode, self.data)
+        znode.mzxid, znode.mtime = self.mzxid, self.mtime
         znode.since_ms, znode.version = self.since_ms, self.version
         for instance in self.instances:
             state.objects[self.path].instance = instance

@@ -77,7 +77,7 @@ def recount(state: State, path: bytes, znode: Znode, data: bytes) -> None:
     """Give a znode the data that quotas count; ``touch`` must have come first."""
     if state.quotas is not None:
         state.quotas.replace(state, path, znode, data, is_undo=True)
-    znode.data = data
+    state.give_data(znode, data)
 
 
 def changed(

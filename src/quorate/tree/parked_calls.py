@@ -177,7 +177,7 @@ def wake(
             elif answer != WITHDRAWN and is_over_quota(znode):
                 answer = failed("a quota would be exceeded; nothing changed")
             if instance.is_audited and answer != WITHDRAWN:
-                child.acl = znode.acl
+                state.give_acl(child, znode.acl)
             changed(state, watches, child_path, child, answer, zxid, date_ms)
             _unlist(waiting, asked, child_path)
             answered += 1

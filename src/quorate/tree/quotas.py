@@ -92,6 +92,7 @@ class ZnodeStore(Protocol):
 
     def find(self, path: bytes) -> Znode | None: ...
     def children_of(self, path: bytes) -> Iterable[bytes]: ...
+    def give_data(self, znode: Znode, data: bytes | None) -> None: ...
     def touch(self, path: bytes, znode: Znode) -> None: ...
 
 
@@ -321,7 +322,7 @@ class Quotas:
             znode = state.find(quota.stats_path)
             assert znode is not None
             state.touch(quota.stats_path, znode)
-            znode.data = text
+            state.give_data(znode, text)
 
     def _note(self, quota: Quota, what: str, used: int, limit: int, is_refused: bool) -> None:
         if len(self.excesses) < _EXCESSES_MAX:

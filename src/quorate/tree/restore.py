@@ -24,6 +24,7 @@ from quorate.objects.active import load_instance
 from quorate.protocol.jute import Reader
 from quorate.tree.acl import OPEN_ACL, Acl, InternedAcls, read_acl
 from quorate.tree.digest import decode_session, hash_session
+from quorate.tree.footprint import ZNODE_BYTES, footprint_bytes
 from quorate.tree.object_tables import read_level_1, read_level_2
 from quorate.tree.paths import is_valid_name
 from quorate.tree.quotas import Quotas
@@ -211,7 +212,7 @@ def _read_znodes(state: State, payload: bytes, records: list[bytes]) -> int:
     sizes_at, fixed_size, keep = _SIZES_AT, RECORD.size, records.append
     parent_path: bytes | None = None
     siblings: dict[bytes, None] = {}
-    total = 0
+    total = footprint = 0
     count, before = 0, len(znodes)
     at, size = 1, len(payload)
     while at < size:
@@ -227,7 +228,9 @@ def _read_znodes(state: State, payload: bytes, records: list[bytes]) -> int:
             _link(state, path, znode)
             assert isinstance(znode.folded, int)
             total += znode.folded
+            footprint += footprint_bytes(path, znode)
         else:
+            footprint += ZNODE_BYTES + 2 * path_size + data_size  # ``plain_bytes``
             znode = payload[at:end]
             keep(znode)
         if path_size < 1 or end > size:
@@ -243,6 +246,7 @@ def _read_znodes(state: State, payload: bytes, records: list[bytes]) -> int:
     if len(znodes) - before != count:
         raise _Damaged("a znode appears twice")
     _check_names(znodes, count)
+    state.size_bytes += footprint
     return total
 
 

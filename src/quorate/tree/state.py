@@ -13,7 +13,8 @@ Invariants (``check_state`` verifies them in tests):
     4. no zxid in a znode exceeds ``zxid``;
     5. a packed znode is plain: no children, open ACL, no owner, data that is not null;
     6. there are quotas while something is below ``QUOTA``, and their counts are correct;
-    7. ``needs_accounting`` while there are quotas, containers or objects.
+    7. ``needs_accounting`` while there are quotas, containers or objects;
+    8. ``size_bytes`` is the sum of the znodes' footprints.
 """
 
 from __future__ import annotations
@@ -27,8 +28,9 @@ from quorate.objects.host import Host
 from quorate.objects.rests import Rests
 from quorate.objects.wire import pack_call
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.tree.acl import OPEN_ACL, READ_ONLY_ACL, InternedAcls
+from quorate.tree.acl import OPEN_ACL, READ_ONLY_ACL, Acl, InternedAcls
 from quorate.tree.digest import Digest
+from quorate.tree.footprint import acl_bytes, data_factor, footprint_bytes
 from quorate.tree.paths import parent_of
 from quorate.tree.quotas import BELOW_QUOTA, QUOTA, Excess, Quotas
 from quorate.tree.refused import Refused
@@ -67,6 +69,7 @@ class State:
     Attributes:
         zxid: number of the last applied transaction.
         znodes: by path, packed or not.
+        size_bytes: the memory that they are counted with (``footprint.py``); not state.
         sessions: by id.
         containers: paths of containers, of unwritten paths of recipes, and of znodes with a TTL.
         objects: the replicated objects among the znodes.
@@ -107,6 +110,7 @@ class State:
         "replies",
         "rests",
         "sessions",
+        "size_bytes",
         "time_ms",
         "znodes",
         "zxid",
@@ -130,11 +134,12 @@ class State:
         root.cversion, system.cversion = -1, -2
         config.aversion = -1
         self.digest_notes.znodes.update(dict.fromkeys(self.znodes, 0))
+        self.size_bytes = sum(footprint_bytes(path, znode) for path, znode in self.znodes.items())
 
     def reset(self) -> None:
         """Remove everything, including the system znodes, before a restore."""
         assert self.capture is None
-        self.zxid = 0
+        self.zxid = self.size_bytes = 0
         self.znodes: dict[bytes, Stored] = {}
         self.sessions: dict[int, Session] = {}
         self.containers: dict[bytes, None] = {}
@@ -145,7 +150,7 @@ class State:
         self.rests = Rests()
         self.host.forget_objects()
         self.replaced: dict[bytes, None] = {}
-        self.digest_notes = Digest(self.objects)
+        self.digest_notes: Digest = Digest(self.objects)
         self.replies = ReplyCache()
         self.quotas: Quotas | None = None
         self.needs_accounting = False
@@ -190,6 +195,7 @@ class State:
         """Insert ``znode`` at ``path``; the caller updates the parent's counters."""
         assert path not in self.znodes
         self.znodes[path] = znode
+        self.size_bytes += footprint_bytes(path, znode)
         if parent.children is None:
             parent.children = {path: None}
             if self.quotas is None and path.startswith(BELOW_QUOTA):
@@ -222,6 +228,7 @@ class State:
             self.capture.keep_znode(path, znode)
         self.digest_notes.forget(path, znode)
         del self.znodes[path]
+        self.size_bytes -= footprint_bytes(path, znode)
         del parent.children[path]
         if not parent.children:
             parent.children = None
@@ -241,6 +248,16 @@ class State:
             if self.quotas.is_idle and not self.children_of(QUOTA):
                 self.quotas = None
                 self.update_accounting()
+
+    def give_data(self, znode: Znode, data: bytes | None) -> None:
+        """Replace the data of a znode in the tree; ``touch`` must have come first."""
+        self.size_bytes += data_factor(znode) * (len(data or b"") - len(znode.data or b""))
+        znode.data = data
+
+    def give_acl(self, znode: Znode, acl: Acl) -> None:
+        """Replace the ACL of a znode in the tree; ``touch`` must have come first."""
+        self.size_bytes += acl_bytes(acl) - acl_bytes(znode.acl)
+        znode.acl = acl
 
     def keep(self, path: bytes) -> None:
         """Make the znode at ``path`` persistent if it is the path of a recipe."""
@@ -293,6 +310,7 @@ class State:
             self.quotas.replace(self, path, znode, base)
         self.touch(path, znode)
         self.give_instance(path, znode, new)
+        self.give_data(znode, base)
         return base
 
     def give_instance(self, path: bytes, znode: ObjectZnode, instance: object) -> None:
@@ -369,3 +387,5 @@ def check_state(state: State) -> None:
     expect(state.quotas is None or state.quotas.check(state), 6, QUOTA)
     has_some = state.quotas is not None or bool(state.containers) or bool(state.objects)
     expect(state.needs_accounting == has_some, 7, "in total")
+    size_bytes = sum(footprint_bytes(path, znode) for path, znode in state.znodes.items())
+    expect(state.size_bytes == size_bytes, 8, "in total")

@@ -89,10 +89,11 @@ def set_data(
         raise Refused(ErrorCode.BAD_VERSION)
     if state.needs_accounting:
         data = state.account(path, znode, data, txn.time_ms)
-    # State.touch and next_version, inlined on the hot path.
+    # State.touch, State.give_data and next_version, inlined on the hot path.
     if state.capture is not None:
         state.capture.keep_znode(path, znode)
     state.digest_notes.znodes.setdefault(path, znode.folded)
+    state.size_bytes += len(data or b"") - len(znode.data or b"")
     znode.data = data
     znode.mzxid = txn.zxid
     znode.mtime = txn.time_ms
@@ -254,7 +255,7 @@ def set_acl(
         raise Refused(ErrorCode.BAD_VERSION)
     state.keep(path)
     state.touch(path, znode)
-    znode.acl = acl
+    state.give_acl(znode, acl)
     znode.aversion = next_version(znode.aversion)
     return znode
 

@@ -70,7 +70,7 @@ class Nodes:
                     self.work(node, keeper)
 
     def work(self, node, keeper):
-        for peer, message in keeper.messages(self.configuration.members):
+        for peer, message in keeper.messages(self.configuration):
             if self.levels[peer] is not None:
                 self.keepers[peer].receive(node, message, self.leader, self.state)
         note = keeper.note(self.state, self.configuration)
@@ -304,9 +304,9 @@ def test_releases_without_levels_take_the_messages_for_sessions_that_do_not_exis
     """They are rows of negative ids; what they send is never taken for one of ours."""
     nodes = begun(2)
     nodes.tick(1)
-    ((_, question),) = nodes.keepers[1].messages((1, 2))
+    ((_, question),) = nodes.keepers[1].messages(nodes.configuration)
     nodes.keepers[2].receive(1, question, 1, nodes.state)
-    ((_, answer),) = nodes.keepers[2].messages((1, 2))
+    ((_, answer),) = nodes.keepers[2].messages(nodes.configuration)
     for message in (question, answer):
         assert is_for_timekeeper(message)
         assert len(message) % 8 == 0
@@ -320,9 +320,9 @@ def test_late_answers_and_unknown_messages_are_passed_over():
     nodes = begun(3)
     nodes.tick(1)
     keeper, state = nodes.keepers[1], nodes.state
-    question = dict(keeper.messages((1, 2, 3)))[2]
+    question = dict(keeper.messages(nodes.configuration))[2]
     nodes.keepers[2].receive(1, question, 1, state)
-    ((_, answer),) = nodes.keepers[2].messages(())
+    ((_, answer),) = nodes.keepers[2].messages(nodes.configuration)
     nodes.now_ms += 600
     nodes.tick(1)
     keeper.receive(2, answer, 1, state)
@@ -337,9 +337,9 @@ def test_only_the_leader_says_what_time_it_is():
     """A deposed one may not know it yet."""
     nodes = begun(3)
     nodes.tick(1)
-    question = dict(nodes.keepers[1].messages((1, 2, 3)))[2]
+    question = dict(nodes.keepers[1].messages(nodes.configuration))[2]
     before_ms = nodes.keepers[2].clock.time_ms
     nodes.keepers[2].receive(1, question, 3, nodes.state)
     assert nodes.keepers[2].clock.time_ms == before_ms
-    assert nodes.keepers[2].messages((1, 2, 3)) == []
+    assert nodes.keepers[2].messages(nodes.configuration) == []
     assert nodes.keepers[2].errors_ms(nodes.state) == {}

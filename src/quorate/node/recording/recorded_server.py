@@ -142,6 +142,10 @@ class RecordedServer(CoordinationServer):
         self._call("disk_space", is_full=is_full)
         super().disk_space(is_full=is_full)
 
+    def set_limits(self, level_offered: int, data_bytes_max: int) -> None:
+        self._call("set_limits", level_offered, data_bytes_max)
+        super().set_limits(level_offered, data_bytes_max)
+
     def snapshot_failed(self) -> None:
         self._call("snapshot_failed")
         super().snapshot_failed()

@@ -12,11 +12,14 @@ from dataclasses import dataclass, fields
 from typing import Any
 
 from quorate.errors import SettingsError
+from quorate.node.memory_limit import default_data_bytes_max, memory_limit_bytes
 from quorate.node.settings.setting import Setting
 from quorate.node.settings.units import parse_count, parse_duration_ms, parse_size_bytes
 from quorate.protocol.four_letter import ALLOWED_WORDS, WORDS
 from quorate.service.settings import OWN_TIMEOUT_MIN_MS
 
+DATA_BYTES_MIN = 1 << 20
+DATA_BYTES_MAX = 1 << 46
 REQUEST_BYTES_MIN = 1 << 10
 REQUEST_BYTES_MAX = 16 << 20
 """A quarter of the maximum peer message and snapshot block: the reply to a multi may be 3.5 times
@@ -59,6 +62,9 @@ def _count(key: str, default: str, words: str) -> Setting:
 
 
 LIMIT_SETTINGS: tuple[Setting, ...] = (
+    Setting("data_max", "data_bytes_max", parse_size_bytes, None, "SIZE",
+            "Refuse writes that grow the data beyond this; the smallest cap of all members holds "
+            "(default: up to a third of the memory that the node may use; 0B: no cap)."),
     _size("request_max", "1048575B", "Largest request that a client may send, and so the largest "
           "znode (ZooKeeper: jute.maxbuffer)."),
     _size("path_max", "64KiB", "Maximum path length of a new znode."),
@@ -95,6 +101,7 @@ LIMIT_SETTINGS: tuple[Setting, ...] = (
 class ClientLimits:
     """The checked limits; meanings are in ``LIMIT_SETTINGS``."""
 
+    data_bytes_max: int  # 0: no cap
     request_bytes_max: int
     path_bytes_max: int
     reply_bytes_max: int
@@ -127,8 +134,10 @@ def take_client_limits(known: dict[str, Any], *, is_tick_given: bool) -> ClientL
     """
     values = {setting.field: known.pop(setting.field, None) for setting in LIMIT_SETTINGS}
     for setting in LIMIT_SETTINGS:
-        if values[setting.field] == 0 and setting.default != "0":
+        if values[setting.field] == 0 and setting.default != "0" and setting.key != "data_max":
             raise SettingsError(f"{setting.flag} must be at least 1: nothing would work with 0")
+    if values["data_bytes_max"] is None:
+        values["data_bytes_max"] = default_data_bytes_max(memory_limit_bytes())
     # A silent leader is replaced within two election timeouts, and a client pings every third.
     own_ms = max(OWN_TIMEOUT_MIN_MS, 3 * known["election_timeout_ms"])
     values["own_timeout_min_ms"] = values["session_timeout_min_ms"] or own_ms
@@ -138,6 +147,11 @@ def take_client_limits(known: dict[str, Any], *, is_tick_given: bool) -> ClientL
         tick_ms = known["tick_ms"] if is_tick_given else _ZOOKEEPER_TICK_MS
         values["session_timeout_max_ms"] = 20 * tick_ms
     limits = ClientLimits(**values)
+    if limits.data_bytes_max and not DATA_BYTES_MIN <= limits.data_bytes_max <= DATA_BYTES_MAX:
+        raise SettingsError(
+            f"--data-max is {limits.data_bytes_max}B; give {DATA_BYTES_MIN >> 20}MiB to "
+            f"{DATA_BYTES_MAX >> 30}GiB, or 0B for no cap"
+        )
     if limits.request_bytes_max < REQUEST_BYTES_MIN:
         raise SettingsError(
             f"--request-max is {limits.request_bytes_max}B; with less than {REQUEST_BYTES_MIN}B "

@@ -49,6 +49,7 @@ from quorate.node.settings.units import (
 )
 from quorate.node.tls.sasl_users import UsersFile
 from quorate.node.tls.settings import TLS_SETTINGS, TlsSettings, parse_listen, take_tls_settings
+from quorate.replication.log_state import LEVEL_MAX
 
 LOG_LEVELS = ("debug", "info", "warning", "error")
 LOG_FORMATS = ("text", "json")
@@ -192,6 +193,15 @@ SETTINGS: tuple[Setting, ...] = (
         DEFAULT_ENGINE,
         "NAME",
         "Consensus engine, the same on all nodes: raft; or, for study, paxos or zab.",
+    ),
+    Setting(
+        "feature_level_max",
+        "feature_level_max",
+        parse_count,
+        str(LEVEL_MAX),
+        "N",
+        "Keep the cluster's feature level from rising above this, so that nodes can go back to an "
+        "earlier release. It never lowers the level.",
     ),
     Setting(
         "reads",
@@ -369,6 +379,7 @@ class NodeSettings:
     election_timeout_ms: int
     heartbeat_ms: int
     engine: str
+    feature_level_max: int
     reads: str
     clock_drift_percent: int
     drain_timeout_ms: int

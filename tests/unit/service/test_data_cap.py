@@ -1,0 +1,236 @@
+"""The cap on data, and the limits that members tell each other, on three whole servers."""
+
+import random
+import tracemalloc
+
+import pytest
+
+from quorate.client.core import calls
+from quorate.consensus.membership import Configuration
+from quorate.node.data_watch import DataWatch
+from quorate.objects.shipped import Queue
+from quorate.objects.wire import WITHDRAW
+from quorate.protocol import zookeeper_client as wire
+from quorate.protocol.zookeeper import ErrorCode, OpCode
+from quorate.replication.log_state import LEVEL_MAX
+from quorate.replication.member_caps import MemberCaps
+from quorate.service.data_cap import DataCap
+from quorate.tree.state import check_state
+from quorate.tree.tree import Tree
+from support.object_replicas import OWNER, Replicas
+from support.server_trio import WALL_MS, Trio
+
+CAP = 1 << 20
+FULL = ErrorCode.QUOTA_EXCEEDED
+EPHEMERAL_SEQUENTIAL = 3
+
+
+class Capped(Trio):
+    """Three servers with these caps, and a client at each."""
+
+    def __init__(self, caps=(CAP, CAP, CAP), levels=(LEVEL_MAX,) * 3):
+        self.output = b""
+        super().__init__(self._collect)
+        for server, level, cap in zip(self.servers.values(), levels, caps, strict=True):
+            server.set_limits(level, cap)
+        self.now_ms = 1_000
+        self.pass_ms(200)
+        self.clients = dict(zip(self.servers, self.connect(3), strict=True))
+        self.pass_ms(40)
+
+    def _collect(self, turn):
+        self.output += b"".join(data for _, data in turn.writes)
+
+    def pass_ms(self, duration_ms):
+        for _ in range(duration_ms // 20):
+            self.now_ms += 20
+            for server in self.servers.values():
+                server.tick(self.now_ms, WALL_MS + self.now_ms)
+            self.settle()
+
+    def send(self, *parts, node=2, is_one_chunk=True):
+        """Pipeline requests; return the error code of each, after checking their order."""
+        server, connection = self.clients[node]
+        frames = [part.frame(xid) for xid, part in enumerate(parts, 1)]
+        self.output, replies = b"", []
+        for chunk in [b"".join(frames)] if is_one_chunk else frames:
+            server.client_received(connection, chunk)
+        while len(replies) < len(parts):
+            self.pass_ms(20)
+            while self.output:
+                size = 4 + int.from_bytes(self.output[:4])
+                replies.append(wire.decode_reply(self.output[:size]))
+                self.output = self.output[size:]
+        assert [reply.xid for reply in replies] == list(range(1, len(parts) + 1))
+        return [reply.error for reply in replies]
+
+    def fill(self):
+        assert self.send(wire.create(b"/big", bytes(CAP // 2)), wire.create(b"/locks")) == [0, 0]
+        assert self.send(*[wire.create(b"/%d" % n) for n in range(1_100)])[-1] == FULL
+        return self
+
+    def health(self, key):
+        return [server.health()[key] for server in self.servers.values()]
+
+    @property
+    def size(self):
+        return max(self.health("data_used_bytes"))
+
+
+@pytest.mark.parametrize("is_one_chunk", [True, False])
+def test_writes_on_their_way_count(is_one_chunk):
+    """A pipeline of several times the cap fills it, and no more."""
+    trio = Capped()
+    creates = [wire.create(b"/%d" % n, bytes(1_000)) for n in range(2_000)]
+    errors = trio.send(*creates, is_one_chunk=is_one_chunk)
+    assert 0.99 * CAP < trio.size <= 1.03 * CAP
+    assert trio.health("writes_over_data_max") == [0, errors.count(FULL), 0]
+
+
+def test_at_the_cap_only_growth_is_refused():
+    """In one pipeline, each request gets its own answer in its place."""
+    trio = Capped().fill()
+    expected = [
+        (wire.create(b"/new"), FULL),
+        (wire.set_data(b"/big", b"x" * (CAP // 2)), 0),
+        (wire.set_data(b"/big", bytes(CAP // 2 + 1_000)), FULL),
+        (wire.get(OpCode.GET_DATA, b"/1"), 0),
+        (wire.create(b"/1"), ErrorCode.NODE_EXISTS),
+        (wire.multi([wire.check(b"/1", 0), wire.create(b"/new")]), FULL),
+        (wire.multi([wire.delete(b"/1"), wire.create(b"/a")]), 0),
+        (wire.once(wire.create(b"/new"), 1, 1), FULL),
+        (wire.set_acl(b"/2", wire.encode_acl((1, "world", "anyone"))), 0),
+        (wire.Part(OpCode.CREATE, b"\0"), ErrorCode.MARSHALLING_ERROR),
+        (wire.set_data(b"/big", b""), 0),
+        (wire.delete(b"/3"), 0),
+    ]
+    assert trio.send(*[part for part, _ in expected]) == [error for _, error in expected]
+    assert trio.send(wire.create(b"/new", bytes(CAP // 3))) == [0]
+    assert trio.connect(1)[0][0].status()["sessions"] == 4
+
+
+def test_locks_have_a_reserve():
+    """Small ephemerals go on above the cap, up to a sixteenth of it; large ones do not."""
+    trio = Capped().fill()
+    assert trio.send(wire.create(b"/locks/", bytes(2_000), EPHEMERAL_SEQUENTIAL)) == [FULL]
+    errors = trio.send(*[wire.create(b"/locks/", b"me", EPHEMERAL_SEQUENTIAL)] * 200)
+    assert errors[:90] == [0] * 90
+    assert errors[-1] == FULL
+    assert trio.size <= CAP + CAP // 16
+
+
+def test_what_a_multi_frees_is_not_spent_twice():
+    """Many multis on their way that each shrink the same znode cannot each use its space."""
+    trio = Capped().fill()
+    shrink = wire.set_data(b"/big", b"")
+    trio.send(*[wire.multi([shrink, wire.create(b"/n%d" % n, bytes(50_000))]) for n in range(50)])
+    assert trio.size <= CAP
+
+
+def test_a_retry_of_a_write_that_happened_is_not_refused():
+    """A refusal means that nothing happened, so the stored reply must be given instead."""
+    trio = Capped()
+    write = wire.once(wire.create(b"/once-", bytes(1_000), 2), 1, 1)
+    assert trio.send(write) == [0]
+    assert trio.fill().send(write) == [0]
+
+
+def test_the_smallest_cap_holds_for_all():
+    """Also for a client of a node without a cap, across a change of leader, until it is raised."""
+    trio = Capped(caps=(0, 0, CAP))
+    assert trio.health("data_max_bytes") == [CAP] * 3
+    assert trio.health("data_max_member") == [3] * 3
+    trio.fill().servers[1].transfer_leadership(2)
+    trio.pass_ms(100)
+    assert trio.leader() == 2
+    assert trio.send(wire.create(b"/new"), node=1) == [FULL]
+    trio.servers[3].set_limits(LEVEL_MAX, 2 * CAP)
+    trio.pass_ms(2_200)
+    assert trio.send(wire.create(b"/new"), node=1) == [0]
+
+
+def test_a_cap_counts_while_its_member_holds_data():
+    """That of a witness or of a removed node does not."""
+    caps = MemberCaps(1)
+    caps.own_bytes = 9
+    caps.reported(3, 5)
+    assert caps.smallest(Configuration.of((1, 2, 3))) == (5, 3)
+    assert caps.smallest(Configuration.of((1, 2))) == (9, 1)
+    assert caps.smallest(Configuration.of((1, 2, 3), witnesses=(3,))) == (9, 1)
+
+
+def test_one_member_holds_the_feature_level_back():
+    """The leader names it; the level rises when it lets go, and never falls."""
+    trio = Capped(levels=(LEVEL_MAX, LEVEL_MAX, 1))
+    trio.pass_ms(2_200)
+    assert trio.health("feature_level") == [1] * 3
+    assert trio.health("feature_level_held_back_by")[0] == [3]
+    assert trio.health("feature_level_held_by_setting")[0] == [3]
+    for offered in (LEVEL_MAX + 1, 0):
+        trio.servers[3].set_limits(offered, 0)
+        trio.pass_ms(2_400)
+        assert trio.health("feature_level") == [LEVEL_MAX] * 3
+        assert trio.health("feature_level_held_by_setting")[0] == []
+    assert trio.send(wire.create(b"/new"), node=3) == [0]
+
+
+def test_commands_of_objects_stop_by_the_size_of_their_arguments():
+    """First long ones and new objects, then short ones, then those without; never a withdrawal."""
+    replicas = Replicas(Queue)
+    empty_bytes = replicas.tree.state.size_bytes
+    replicas.call("put", b"")
+    replicas.call("put", bytes(30_000))
+    replicas.mark()
+    state, methods = replicas.tree.state, replicas.kind.interface.methods
+    assert state.size_bytes > empty_bytes + 300_000
+    asked = [
+        (b"/o", methods["put"].encode([bytes(200)], {})),
+        (b"/new", methods["put"].encode([b""], {})),
+        (b"/o", methods["ack"].encode([(1, 1)], {})),
+        (b"/o", methods["take"].encode([], {})),
+        (b"/o", WITHDRAW),
+    ]
+    requests = [calls.command(path, "", b"Queue", call, 1) for path, call in asked]
+    run = b"".join(wire.Part(request.opcode, request.body).frame(1) for request in requests)
+    refused = []
+    for percent in (110, 100, 96, 90):
+        cap = DataCap(state)
+        cap.bytes_max = state.size_bytes * percent // 100
+        cap.check(run, None, 0)
+        refused.append(cap.refused)
+    assert refused == [0, 2, 3, 4]
+
+
+@pytest.mark.parametrize("flags", [0, 1])
+def test_the_count_covers_the_memory_that_znodes_take(flags):
+    """Written znodes take less than they count, but more than half; a restore counts the same."""
+    tree, draw = Tree(), random.Random(1)
+    session = tree.open_session(bytes(16), 9_000, OWNER, ()).session_id
+    paths = [b"/service-%d" % number for number in range(3_000)]
+    frames = [wire.create(path, b"", flags).frame(1) for path in paths]
+    frames += [wire.set_data(path, draw.randbytes(20)).frame(1) for path in paths]
+    tracemalloc.start()
+    for number, frame in enumerate(frames):
+        tree.apply_frames(session, OWNER, frame, WALL_MS + number, None)
+    tree.digest()
+    taken_bytes = tracemalloc.get_traced_memory()[0]
+    tracemalloc.stop()
+    assert tree.state.size_bytes / 2 < taken_bytes < tree.state.size_bytes
+    copy = Tree()
+    copy.restore(tree.snapshot())
+    check_state(copy.state)
+    assert copy.state.size_bytes == tree.state.size_bytes
+
+
+def test_the_events_alternate():
+    """One when writes are refused, and one when a tenth of the cap is free again."""
+    trio, watch = Capped(), DataWatch()
+
+    def events():
+        return [event.name for event, _ in watch.check(trio.servers[2].health())]
+
+    assert events() == []
+    trio.fill()
+    assert (events(), events()) == (["data_full"], [])
+    trio.send(wire.delete(b"/big"))
+    assert (events(), events()) == (["data_has_space"], [])
