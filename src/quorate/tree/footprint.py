@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.tree.acl import OPEN_ACL, Acl
-from quorate.tree.znode import ObjectZnode, Stored, Znode, data_size_of
+from quorate.tree.znode import RECORD, ObjectZnode, Stored
 
 ZNODE_BYTES: Final = 640
 """An unpacked znode, its numbers, and its entries in the tree, its parent and its session."""
@@ -20,6 +20,8 @@ ACL_FACTOR: Final = 4
 
 OBJECT_FACTOR: Final = 12
 """Small Python values take this many times their saved size."""
+
+_BESIDE_RECORD_BYTES: Final = ZNODE_BYTES - RECORD.size
 
 
 def plain_bytes(path_bytes: int, data_bytes: int) -> int:
@@ -39,5 +41,7 @@ def data_factor(znode: Stored) -> int:
 
 def footprint_bytes(path: bytes, znode: Stored) -> int:
     """The whole znode."""
-    size = plain_bytes(len(path), data_factor(znode) * data_size_of(znode))
-    return size + acl_bytes(znode.acl) if isinstance(znode, Znode) else size
+    if isinstance(znode, bytes):  # ``plain_bytes``, without decoding the record
+        return _BESIDE_RECORD_BYTES + len(path) + len(znode)
+    data_bytes = data_factor(znode) * len(znode.data or b"")
+    return plain_bytes(len(path), data_bytes) + acl_bytes(znode.acl)

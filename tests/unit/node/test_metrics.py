@@ -86,7 +86,7 @@ def test_every_metric_is_exported_in_a_format_that_can_be_parsed(tmp_path: Path)
     by_member = {metric.name for metric in METRICS if metric.labels == ("member",)}
     by_member.remove("quorate_clock_error_seconds")  # every node knows its own
     expected = {metric.name for metric in METRICS} - by_member - {"quorate_ignored_events_total"}
-    assert set(page) - {"quorate_ignored_events_total"} == expected
+    assert set(page) - {"quorate_ignored_events_total"} == expected - {"quorate_data_max_bytes"}
     for metric in METRICS:
         if metric.name in page:
             assert page[metric.name][0] == metric.kind

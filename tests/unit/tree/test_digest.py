@@ -123,7 +123,7 @@ def test_every_field_of_a_znode_counts(client):
         seen.add(client.tree.digest())
         client.tree._state.touch(b"/p", znode)
         setattr(znode, name, before)
-    znode.data = None
+    client.tree._state.give_data(znode, None)
     client.tree._state.touch(b"/p", znode)
     seen.add(client.tree.digest())
     client.write(wire.set_acl(b"/p", wire.encode_acl((31, "digest", "u:h"))))
