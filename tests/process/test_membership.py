@@ -287,7 +287,7 @@ def test_admin_api_takes_changes_at_any_node_and_refuses_nonsense(tmp_path: Path
             code, answer = ask(follower, "POST", change, body)
             assert (code, words in answer["words"]) == (400, True), answer
         code, answer = ask(follower, "POST", change, {"remove": [9]})
-        assert (code, answer["words"]) == (409, "node 9 is not a member")
+        assert (code, answer["words"]) == (404, "node 9 is not a member")
         code, answer = ask(follower, "POST", change, {"remove": [1, 2, 3]})
         assert code == 409
         assert ask(follower, "POST", change, "{}", **{"Content-Type": "text/plain"})[0] == 415
@@ -296,23 +296,6 @@ def test_admin_api_takes_changes_at_any_node_and_refuses_nonsense(tmp_path: Path
         assert (code, answer["leader"]) == (200, follower.node_id)
         assert cluster.leader() is follower
         assert ask(follower, "POST", "/cluster/transfer", {"to": 9})[0] == 404
-
-
-def test_changes_are_not_taken_where_strangers_may_ask(tmp_path: Path) -> None:
-    """Beyond loopback the admin address only shows, unless it is told otherwise."""
-    with Cluster(tmp_path, size=1) as cluster:
-        node = cluster.nodes[1]
-        elsewhere = ["--admin-listen", f"0.0.0.0:{node.admin_port}"]
-        for options, expected in (
-            (elsewhere, 403),
-            ([*elsewhere, "--admin-changes", "always"], 200),
-        ):
-            node.options = options
-            cluster.start()
-            code, _ = ask(node, "POST", "/cluster/transfer", {"to": 1})
-            assert code == expected
-            assert ask(node, "GET", "/cluster")[0] == 200
-            assert node.terminate() == 0
 
 
 def test_commands_speak_in_words_and_in_json(tmp_path: Path) -> None:

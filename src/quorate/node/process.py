@@ -21,6 +21,7 @@ from quorate.errors import (
     CorruptData,
     QuorateError,
 )
+from quorate.node.admin.tokens import read_tokens
 from quorate.node.bootstrap import (
     begin_again,
     check_certificate_for_auto_id,
@@ -134,6 +135,8 @@ def run_once(settings: NodeSettings, owner: Owner) -> int:
     # Before anything is touched.
     if warning := check_access(settings.data):
         DIRECTORY_FOREIGN.say(warning=warning)
+    if settings.admin_token_file:
+        read_tokens(settings.admin_token_file, is_secret=True)
     security = Security(settings.tls, settings.node_id, settings.dialled_address)
     with contextlib.closing(RealDisk(settings.data, refuse_foreign)) as disk:
         return _run(settings, owner, disk, security)

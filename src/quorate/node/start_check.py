@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from quorate.errors import QuorateError, SettingsError
 from quorate.identity.incarnations import start_of
+from quorate.node.admin.tokens import TokenFile
 from quorate.node.bootstrap import (
     Bootstrap,
     begin_again,
@@ -55,6 +56,7 @@ def check_start(settings: NodeSettings) -> list[Finding]:
     steps = _Steps(settings)
     for subject, check in (
         ("SASL users", steps.users),
+        ("admin tokens", steps.tokens),
         ("certificates", steps.certificates),
         ("data directory", steps.directory),
         ("recording", steps.recording),
@@ -79,6 +81,10 @@ class _Steps:
         users = self._settings.sasl_users
         if users is not None:
             yield f"{len(users)} SASL users in {users}"
+
+    def tokens(self) -> Iterator[str]:
+        if path := self._settings.admin_token_file:
+            yield f"{len(TokenFile(path))} admin tokens in {path}"
 
     def certificates(self) -> Iterator[str]:
         settings = self._settings

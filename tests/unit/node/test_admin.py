@@ -2,17 +2,28 @@
 
 import asyncio
 import json
+from pathlib import Path
+from typing import Any
 
 import pytest
 
+from quorate.node.admin import places
 from quorate.node.admin.cluster import ClusterPages
+from quorate.node.admin.gate import Gate
+from quorate.node.admin.request import AdminRequest, Answer
 from quorate.node.admin.server import AdminPages
+from quorate.node.admin.tokens import TokenFile
 
-from .fakes import listening, run
+from .fakes import eventually, listening, run
+
+STRANGER = "127.0.0.2"
+"""A source address that does not count as the node's own machine."""
 
 
-async def ask(port: int, request: bytes) -> tuple[int, dict[str, str], bytes]:
-    reader, writer = await asyncio.open_connection("127.0.0.1", port)
+async def ask(
+    port: int, request: bytes, source: str = "127.0.0.1"
+) -> tuple[int, dict[str, str], bytes]:
+    reader, writer = await asyncio.open_connection("127.0.0.1", port, local_addr=(source, 0))
     writer.write(request)
     answer = await reader.read()
     writer.close()
@@ -89,5 +100,87 @@ def test_a_bad_body_where_the_answer_may_have_none(head: str, body: bytes, code:
             request = f"HEAD /cluster HTTP/1.1\r\nHost: node\r\n{head}\r\n\r\n".encode()
             found, _, content = await ask(port, request + body)
             assert (found, content) == (code, b"")
+
+    run(story)
+
+
+def post(path: str, body: str, *headers: str) -> bytes:
+    lines = (f"POST {path} HTTP/1.1", "Host: localhost", "Content-Type: application/json", *headers)
+    return "\r\n".join((*lines, f"Content-Length: {len(body)}", "", body)).encode()
+
+
+def test_only_admitted_requests_reach_a_page_and_they_name_their_caller(tmp_path: Path) -> None:
+    """The body cannot say who asks, and a page without a class is closed."""
+    path = tmp_path / "tokens"
+    path.touch(0o600)
+    path.write_text("ops:" + "t" * 16)
+
+    async def story() -> None:
+        asked: list[dict[str, Any]] = []
+
+        async def answer(request: dict[str, Any]) -> dict[str, Any]:
+            asked.append(request)
+            return {"code": 200, "words": "done"}
+
+        pages = AdminPages(dict, str, str, ClusterPages(answer), Gate(tokens=TokenFile(path)))
+        pages.more["/new"] = lambda _: pytest.fail("it was called")
+        transfer = ("/cluster/transfer", '{"to": 2, "by": "somebody"}')
+        async with listening(pages.connect) as port:
+            assert (await ask(port, get("/new"), STRANGER))[0] == 403
+            assert (await ask(port, post(*transfer), STRANGER))[0] == 403
+            assert (await ask(port, post(*transfer, "X-Forwarded-For: 10.0.0.7")))[0] == 403
+            wrong = post(*transfer, "Authorization: Bearer \xe4")
+            code, headers, body = await ask(port, wrong, STRANGER)
+            assert (code, headers["www-authenticate"][:6]) == (401, "bearer")
+            assert "--admin-token-file" in json.loads(body)["words"]
+            assert not asked
+            right = post(*transfer, "Authorization: bearer " + "t" * 16)
+            assert (await ask(port, right, STRANGER))[0] == 200
+            assert (await ask(port, post(*transfer)))[0] == 200
+        callers = ("token ops from 127.0.0.2", "loopback 127.0.0.1")
+        assert asked == [{"ask": "transfer", "to": 2, "by": caller} for caller in callers]
+
+    run(story)
+
+
+@pytest.mark.parametrize("sent", [b"", b"GET /live HT", get("/"), get("/cluster")])
+def test_idle_connections_make_room(sent: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Silent, slow, non-reading or waiting: they displace no probe, other host or operator."""
+    monkeypatch.setattr(places, "CONNECTIONS_MAX", 4)
+    monkeypatch.setattr(places, "_MOMENT_SECONDS", 0.05)
+
+    async def story() -> None:
+        done, waiting = asyncio.Event(), []
+
+        async def slow(request: AdminRequest) -> Answer:
+            waiting.append(request)
+            try:
+                await done.wait()
+            finally:
+                waiting.remove(request)
+            return 200, "text/plain", b""
+
+        pages = AdminPages(dict, str, str, gate=Gate(burst_max=8))
+        pages.more |= {"/cluster": slow, "/snapshot": slow}
+        pages.more["/"] = lambda _: (200, "text/plain", bytes(8 << 20))
+        async with listening(pages.connect) as port:
+            operator = asyncio.ensure_future(ask(port, post("/snapshot", "")))
+            await eventually(lambda: waiting)
+            reader, other = await asyncio.open_connection(
+                "127.0.0.1", port, local_addr=(STRANGER, 0)
+            )
+            idle = []
+            for _ in range(12):
+                idle.append((await asyncio.open_connection("127.0.0.1", port))[1])
+                idle[-1].write(sent)
+                assert len(pages.places) <= 8 + 1
+            await eventually(lambda: len(pages.places) == 4 + 1 and len(waiting) <= 4)
+            assert (await ask(port, get("/live")))[0] == 200
+            other.write(get("/ready"))
+            assert (await reader.read()).startswith(b"HTTP/1.1 200")
+            done.set()
+            assert (await operator)[0] == 200
+            for writer in (*idle, other):
+                writer.close()
 
     run(story)

@@ -144,7 +144,7 @@ def test_what_cannot_be_asked_now_is_not_asked() -> None:
     assert answers(desk_of(leader), {"ask": "riddle"})["code"] == 400
     leader.page |= {"leader": 1, "serving": True}
     nonsense = answers(desk_of(leader), {"ask": "change", "change": {"remove": [9]}})
-    assert (nonsense["code"], nonsense["words"]) == (409, "node 9 is not a member")
+    assert (nonsense["code"], nonsense["words"]) == (404, "node 9 is not a member")
     assert not nonsense.get("retry")
     assert leader.changes == []
 

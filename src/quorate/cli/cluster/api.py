@@ -21,6 +21,7 @@ DEFAULT_ADMIN = "127.0.0.1:2381,127.0.0.1:2382,127.0.0.1:2383"
 _ASK_SECONDS = 5.0
 _CHANGE_SECONDS = 30.0
 _PAGE_SECONDS = 2.0
+_CLOSED = frozenset({401, 403})
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 _FILES = "quorate.cli.cluster.files"
@@ -114,8 +115,9 @@ class Cluster:
 
         Raises:
             NoQuorum: no node answers, or none knows a leader.
+            Refused: those that answer ask for a credential.
         """
-        failures = []
+        failures, codes = [], set()
         for address in self.addresses:
             try:
                 code, body = self.request(address, "GET", "/cluster", _ASK_SECONDS)
@@ -126,7 +128,8 @@ class Cluster:
             if code == 200 and "leader" in content:
                 return content
             failures.append(f"{address}: {_refusal(code, content)}")
-        raise NoQuorum("; ".join(failures))
+            codes.add(code)
+        raise _failure(failures, codes)
 
     def pages(self) -> dict[str, dict[str, Any]]:
         """Each node's ``/status`` page by address, omitting nodes that do not answer."""
@@ -148,7 +151,7 @@ class Cluster:
             NoQuorum: no node is reachable, or there is no leader; it did not happen.
             OutcomeUnknown: it may or may not have happened.
         """
-        failures = []
+        failures, codes = [], set()
         for address in self.addresses:
             try:
                 code, body = self.request(address, "POST", path, _CHANGE_SECONDS, content)
@@ -166,10 +169,16 @@ class Cluster:
                 return code, answer
             if code == 504:
                 raise OutcomeUnknown(words)
-            if code not in (401, 403, 404, 503) or (code == 404 and "words" in answer):
+            if code not in (*_CLOSED, 404, 503) or (code == 404 and "words" in answer):
                 raise Refused(words)
             failures.append(f"{address}: {words}")
-        raise NoQuorum("; ".join(failures))
+            codes.add(code)
+        raise _failure(failures, codes)
+
+
+def _failure(failures: list[str], codes: set[int]) -> DidNotHappen:
+    """A closed address says nothing about the quorum, and waiting would not open it."""
+    return (Refused if codes and codes <= _CLOSED else NoQuorum)("; ".join(failures))
 
 
 def _refusal(code: int, answer: dict[str, Any]) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -11,16 +12,18 @@ from quorate.errors import RemoteProtocolError
 from quorate.node import events
 from quorate.node.admin.access import Caller, Policy
 from quorate.node.admin.tokens import TokenFile
+from quorate.node.listening import BACKLOG
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.protocol.x509 import subject_of
 
 
 @dataclass(frozen=True, slots=True)
 class Gate:
-    """The policy and the tokens of an admin address."""
+    """The policy and the tokens of an admin address, and how many connections it can hold."""
 
     policy: Policy = field(default_factory=Policy)
     tokens: TokenFile | None = None
+    burst_max: int = BACKLOG
 
     def identify(
         self, transport: asyncio.BaseTransport, fields: Iterable[tuple[bytes, bytes]]
@@ -50,7 +53,10 @@ def gate_of(settings: NodeSettings) -> Gate:
         SettingsError: the token file cannot be used.
     """
     path = settings.admin_token_file
-    return Gate(policy_of(settings, socket.gethostname()), TokenFile(path) if path else None)
+    tokens = TokenFile(path) if path else None
+    # A burst may take half of the descriptors that clients leave: the log must find some.
+    spare = os.sysconf("SC_OPEN_MAX") - settings.limits.connections_max
+    return Gate(policy_of(settings, socket.gethostname()), tokens, min(BACKLOG, spare // 2))
 
 
 def policy_of(settings: NodeSettings, machine: str) -> Policy:

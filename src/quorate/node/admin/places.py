@@ -8,19 +8,20 @@ from __future__ import annotations
 
 import asyncio
 
-from quorate.node.listening import BACKLOG
-
 CONNECTIONS_MAX = 64
-BURST_MAX = BACKLOG
-"""Up to this many, a connection has its moment. The node reserves descriptors for such a burst."""
 _KEPT_MAX = 32
 _MOMENT_SECONDS = 0.5
 
 
 class Places:
-    """The open connections of one listener, TLS handshakes included."""
+    """The open connections of one listener, TLS handshakes included.
 
-    def __init__(self) -> None:
+    Args:
+        burst_max: beyond this many, connections are closed without their moment.
+    """
+
+    def __init__(self, burst_max: int) -> None:
+        self._burst_max = burst_max
         self._since_by_host: dict[str, dict[asyncio.Transport, float]] = {}
         self._hosts: dict[asyncio.Transport, str] = {}
         self._kept: set[asyncio.Transport] = set()
@@ -54,7 +55,7 @@ class Places:
         while len(self._hosts) > CONNECTIONS_MAX:
             oldest, since = next(iter(max(self._since_by_host.values(), key=len).items()))
             left_seconds = since + _MOMENT_SECONDS - loop.time()
-            if left_seconds > 0 and len(self._hosts) <= BURST_MAX:
+            if left_seconds > 0 and len(self._hosts) <= self._burst_max:
                 if not self._is_armed:
                     self._is_armed = True
                     loop.call_later(left_seconds, self._trim_again)

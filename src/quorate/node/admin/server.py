@@ -73,7 +73,7 @@ class AdminPages:
         self.below: dict[str, Page] = {}
         if cluster is not None:
             self.more |= dict.fromkeys(("/cluster", *OPERATIONS), cluster.answer)
-        self.places = Places()
+        self.places = Places(self.gate.burst_max)
         self.refusals = RefusalLog("--admin-listen")
 
     def connect(self) -> AdminConnection:

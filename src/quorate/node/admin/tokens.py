@@ -62,6 +62,9 @@ class TokenFile:
         self._digests: list[tuple[str, bytes]] = []
         self._load()
 
+    def __len__(self) -> int:
+        return len(self._digests)
+
     def name_of(self, token: str) -> str:
         """The name of a token; empty if it is unknown. A changed file is loaded first."""
         # After an error the file is always tried: chmod does not change its signature.
@@ -84,7 +87,7 @@ class TokenFile:
                 events.TOKENS_UNUSABLE.say(error=error)
             self._error = str(error)
         else:
-            events.TOKENS_LOADED.say(count=len(self._digests), file=self._path)
+            events.TOKENS_LOADED.say(count=len(self), file=self._path)
             self._error = ""
 
 

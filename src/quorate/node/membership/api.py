@@ -251,7 +251,12 @@ class MembershipApi:
         return {**_response(200, "the leader's status"), "status": self._status()}
 
     async def _change(self, request: Request) -> Request:
-        change = parse_change(request.get("change"))
+        change, configuration = parse_change(request.get("change")), self._server.configuration()
+        named = {*change.remove, *change.promote, *change.demote}
+        named |= {node for node, _ in (*change.priorities, *change.addresses)}
+        unknown = named - {*configuration.members, *(new.node_id for new in change.add)}
+        if unknown and not configuration.is_changing and self._server.status()["serving"]:
+            return _response(404, f"node {min(unknown)} is not a member")
         if words := self._used(change):
             return _response(409, words)
         return await self._carry_out(change)
