@@ -115,7 +115,7 @@ def test_certificates_of_probes_applications_and_operators(tmp_path: Path) -> No
     with Cluster(tmp_path, size=1) as cluster, contextlib.ExitStack() as stack:
         node = cluster.nodes[1]
         node.options = [*tls_options(authority, 1), "--admin-tls", "mutual"]
-        node.options += ["--admin-public", "health", "--admin-subjects", "CN=node-9"]
+        node.options += ["--admin-public", "health", "--admin-subjects", "CN=quorate node-9"]
         node.start()
         wait_until(lambda: code_of(node, "GET /ready", tls=probe) == 200, PATIENCE, "it is ready")
         for number in range(300):
