@@ -187,7 +187,7 @@ function showJobs(found, now) {
     job.error ? [text(job.error.text), small(when(job.error.date_ms))] : "",
   ]));
   let note = "";
-  if (!found) note = "The node did not answer /jobs.";
+  if (!found) note = "The node did not answer /jobs. Other machines see it only if admin_public has data.";
   else if (found.truncated) note = "There are too many znodes to be sure of every job. Try: quorate jobs PATH";
   else if (!found.jobs.length) note = "There is no job. Try: quorate lock --once-per 1h /demo -- date";
   fill("jobs-note", note);
@@ -208,7 +208,7 @@ function showLocks(found) {
     contenders(lock.waiters, lock.waiter_count),
   ]));
   let note = "";
-  if (!found) note = "The node did not answer /locks.";
+  if (!found) note = "The node did not answer /locks. Other machines see it only if admin_public has data.";
   else if (found.truncated) note = "There are too many znodes to list every lock.";
   else if (!found.locks.length) note = "No lock is held. Try: quorate lock /demo -- sleep 60";
   fill("locks-note", note);
