@@ -7,7 +7,6 @@ from typing import Any
 
 import click
 
-from quorate.cli.ask import status_page
 from quorate.cli.cluster.api import Cluster, admin_option, json_option
 from quorate.cli.cluster.nodes import complete
 from quorate.cli.cluster.view import ClusterView, describe
@@ -81,9 +80,7 @@ def _show_table(view: ClusterView, *, addresses: bool) -> None:
 
 def _show_without_leader(cluster: Cluster, reason: str, *, as_json: bool) -> None:
     """Print each node's own status when there is no leader."""
-    pages = [
-        status_page(address, _TIMEOUT_SECONDS, cluster.context) for address in cluster.addresses
-    ]
+    pages = [cluster.status_page(address, _TIMEOUT_SECONDS) for address in cluster.addresses]
     nodes = [
         {"admin": str(address), **_summary(page)}
         for address, page in zip(cluster.addresses, pages, strict=True)
