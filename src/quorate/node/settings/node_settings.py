@@ -44,6 +44,7 @@ from quorate.node.settings.units import (
     parse_address,
     parse_addresses,
     parse_cluster,
+    parse_count,
     parse_duration_ms,
     parse_size_bytes,
 )
