@@ -79,4 +79,5 @@ def _compiled_files(place: Path) -> list[Path]:
     """Put compiled modules into ``place``/lib: those of the checkout if they are up to date."""
     made = Path(sources.COMPILED) if sources.fits() else build(place)
     shutil.copytree(made, place / "lib", dirs_exist_ok=True)
-    return [place / "lib" / path.relative_to(made) for path in made.rglob("*") if path.is_file()]
+    files = (path for path in made.rglob("*") if path.is_file() and path.name != sources.CHECKSUMS)
+    return [place / "lib" / path.relative_to(made) for path in files]

@@ -11,7 +11,7 @@ import re
 from functools import cache
 from pathlib import Path
 
-from quorate.sources import VARIABLE, is_compiled
+from quorate.sources import OUTDATED, VARIABLE, is_compiled, why_unfit
 
 COMMIT_FILE = "commit.txt"
 """In the package's directory."""
@@ -87,9 +87,10 @@ def speed_advice(loop: str) -> list[str]:
     if os.environ.get(VARIABLE):
         advice.append(f"it runs the sources, because {VARIABLE} is set")
     elif not is_compiled():
-        advice.append(
-            "it runs the sources (`quorate compile` and a restart save a third of the CPU)"
-        )
+        reason = why_unfit()
+        because = "" if reason in ("", OUTDATED) else f", because {reason}"
+        remedy = "`quorate compile` and a restart save a third of the CPU"
+        advice.append(f"it runs the sources{because} ({remedy})")
     if loop != "uvloop":
         advice.append("it runs without uvloop (pip install uvloop)")
     return advice

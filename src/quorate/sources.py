@@ -4,7 +4,8 @@
 
 * a compiled wheel, where Python prefers a compiled module to the source beside it;
 * ``COMPILED``, where ``quorate compile`` puts it. It is used only while it matches the sources and
-  the interpreter, so edits and upgrades take effect. A process decides once, at start-up.
+  the interpreter, so edits and upgrades take effect, and while it is undamaged and can be loaded.
+  A process decides once, at start-up.
 
 ``QUORATE_PURE=1`` forces the sources: for profiling, debugging, or monkeypatching, which compiled
 classes do not allow. Every import of quorate loads this module, so it imports very little.
@@ -31,6 +32,8 @@ LIBRARY = "quorate__mypyc"
 """The shared library with all compiled code; the individual modules are shims."""
 MANIFEST = "made-of.txt"
 """Manifest beside the compiled modules: checksum and name of each source that shaped them."""
+CHECKSUMS = "checksums.txt"
+"""In ``COMPILED``: the same for each of its files, with the shared library last."""
 
 COMPILED_PARTS = (
     *("consensus", "protocol", "replication", "service", "storage", "tree"),
@@ -52,6 +55,9 @@ IS_CHECKOUT = os.path.isfile(os.path.join(_ROOT, "hatch_build.py"))
 BUILD = os.path.join(_ROOT, "build") if IS_CHECKOUT else f"{PACKAGE}.build"
 """Beside an installed package, not in a home directory: a service runs as another user."""
 COMPILED = os.path.join(BUILD, "compiled")
+
+OUTDATED = "not compiled for these sources and this Python"
+_READ_BYTES = 1 << 16
 
 
 def choose() -> None:
@@ -83,20 +89,53 @@ def reexec_with_sources() -> None:
 
 def describe_source(name: str, package: str = PACKAGE) -> str:
     """A line of ``MANIFEST`` for this file. File times would not survive a container image."""
+    size = checksum = 0
     with open(f"{package}/{name}", "rb", buffering=0) as file:
-        data = file.read()
-    return f"{len(data)} {crc32(data)} {name}\n"
+        while data := file.read(_READ_BYTES):
+            size, checksum = size + len(data), crc32(data, checksum)
+    return f"{size} {checksum} {name}\n"
 
 
 def fits() -> bool:
-    """Whether ``COMPILED`` holds modules for this interpreter that match the current sources."""
-    if not os.path.exists(os.path.join(COMPILED, LIBRARY + EXTENSION_SUFFIXES[0])):
-        return False
+    """Whether the modules in ``COMPILED`` can be used."""
+    return not why_unfit()
+
+
+def why_unfit() -> str:
+    """Why the modules in ``COMPILED`` cannot be used; empty if they can.
+
+    The checksums come before the trial, because loading a truncated library kills the process.
+    """
+    name = LIBRARY + EXTENSION_SUFFIXES[0]
+    library, manifest = os.path.join(COMPILED, name), os.path.join(COMPILED, "quorate", MANIFEST)
+    if not os.path.exists(library):
+        return OUTDATED
     try:
-        with open(os.path.join(COMPILED, "quorate", MANIFEST), encoding="utf-8") as lines:
-            return all(line == describe_source(line.split(" ", 2)[2].rstrip()) for line in lines)
-    except (OSError, IndexError):
-        return False
+        if _first_changed(_lines(manifest), PACKAGE):
+            return OUTDATED
+        lines = _lines(os.path.join(COMPILED, CHECKSUMS))
+        is_whole = bool(lines) and lines[-1].endswith(f" {name}\n")
+        if changed := _first_changed(lines, COMPILED) if is_whole else CHECKSUMS:
+            return f"the compiled modules are damaged: {os.path.join(COMPILED, changed)}"
+        loader = ExtensionFileLoader(LIBRARY, library)
+        loader.create_module(ModuleSpec(LIBRARY, loader, origin=library))
+    except (OSError, ValueError, ImportError) as error:  # also for another C library
+        return f"the compiled modules cannot be loaded: {error}"
+    return ""
+
+
+def _lines(path: str) -> list[str]:
+    with open(path, encoding="utf-8") as file:
+        return file.readlines()
+
+
+def _first_changed(lines: list[str], directory: str) -> str:
+    """The first of the listed files that is missing or not as described; empty if there is none."""
+    for line in lines:
+        name = line.rstrip().rpartition(" ")[2] or "?"
+        if not os.path.isfile(f"{directory}/{name}") or line != describe_source(name, directory):
+            return name
+    return ""
 
 
 class _SourceFinder:

@@ -37,16 +37,17 @@ def command(check: bool, remove: bool) -> int:
         else:
             click.echo("nothing to remove")
         return 0
-    elif sources.fits():
+    elif not (reason := sources.why_unfit()):
         click.echo(f"compiled and up to date: {cache.RESULT}")
     elif check:
-        click.echo("not compiled for these sources and this Python; run `quorate compile`")
+        click.echo(f"{reason}; run `quorate compile`")
         return 1
     else:
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # ends the compilers too
         cache.update()
-        if not sources.fits():
-            raise cache.CannotCompile("the sources changed meanwhile; run `quorate compile` again")
+        if reason := sources.why_unfit():
+            reason = "the sources changed meanwhile" if reason == sources.OUTDATED else reason
+            raise cache.CannotCompile(f"{reason}; run `quorate compile` again")
         click.echo(f"compiled into {cache.RESULT}; restart running nodes to use it")
     if os.environ.get(sources.VARIABLE):
         click.echo(f"{sources.VARIABLE} is set: nodes that inherit it run the sources", err=True)

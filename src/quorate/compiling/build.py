@@ -21,7 +21,15 @@ from importlib.machinery import EXTENSION_SUFFIXES
 from pathlib import Path
 from typing import Any
 
-from quorate.sources import COMPILED_PARTS, INTERPRETED_PARTS, MANIFEST, PACKAGE, describe_source
+from quorate.sources import (
+    CHECKSUMS,
+    COMPILED_PARTS,
+    INTERPRETED_PARTS,
+    LIBRARY,
+    MANIFEST,
+    PACKAGE,
+    describe_source,
+)
 
 TOOLS = ("mypy>=2", "setuptools>=70")
 RESULT_NAME = "result"
@@ -88,7 +96,17 @@ def build(place: Path) -> Path:
     extensions[0].sources = _joined(extensions[0].sources)
     _compile_c(extensions, place / "o", result)
     (result / "quorate" / MANIFEST).write_text(manifest(package), encoding="utf-8")
+    write_checksums(result)
     return result
+
+
+def write_checksums(result: Path) -> None:
+    """Describe the files of a result, so that damage to them is noticed."""
+    files = (path for path in result.rglob("*") if path.is_file() and path.name != CHECKSUMS)
+    names = [path.relative_to(result).as_posix() for path in files]
+    names.sort(key=lambda name: (name.startswith(LIBRARY), name))
+    lines = [describe_source(name, str(result)) for name in names]
+    (result / CHECKSUMS).write_text("".join(lines), encoding="utf-8")
 
 
 @contextmanager

@@ -1,7 +1,8 @@
 """Keeps the compiled modules of this installation up to date, by running ``build.py``.
 
 Invariants:
-    * the result appears whole or not at all, and running nodes keep the code that they loaded
+    * the result appears whole or not at all, also after a loss of power
+    * running nodes keep the code that they loaded
     * one compilation runs at a time
     * everything temporary, missing tools included, is in one directory that is removed afterwards
 """
@@ -108,11 +109,22 @@ def _compile(is_wanted: Callable[[], bool]) -> None:
                 return
             if code:
                 raise CannotCompile(f"{words} failed; see the messages above")
+        for made in (*(place / RESULT_NAME).rglob("*"), place / RESULT_NAME):
+            _sync(made)
         if RESULT.exists():
             RESULT.rename(place / "old")
         (place / RESULT_NAME).rename(RESULT)
+        _sync(RESULT.parent)
     finally:
         shutil.rmtree(place, ignore_errors=True)
+
+
+def _sync(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
 
 
 def _run(
