@@ -26,12 +26,14 @@ class Trio:
     ``watch`` is shown every turn that had something in it.
     """
 
-    def __init__(self, watch: Callable[[Turn], None] = lambda _: None) -> None:
+    def __init__(
+        self, watch: Callable[[Turn], None] = lambda _: None, incarnation: int = 1
+    ) -> None:
         configuration = Configuration.of((1, 2, 3))
         self.servers = {
             node: CoordinationServer(
                 node_id=node,
-                incarnation=1,
+                incarnation=incarnation,
                 configuration=configuration,
                 recovered=Recovered(),
                 restore=lambda _: (),

@@ -155,7 +155,7 @@ def confirmed_index(pages: Sequence[dict[str, Any]]) -> int:
             return int(leader["commit_index"])
     raise NoQuorum(
         "its release cannot prove that a snapshot is fresh; list the leader and a majority of the "
-        "voters in --admin, or a node of this release"
+        "voters in --admin, or an upgraded node; --stale needs no proof"
     )
 
 

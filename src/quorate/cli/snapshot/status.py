@@ -47,7 +47,7 @@ def command(file: Path, as_json: bool) -> None:
         return
     for name, value in found.items():
         shown = ", ".join(map(str, value)) if isinstance(value, list) else str(value)
-        click.echo(f"{name.replace('_', ' '):<15} {readable(shown)}")
+        click.echo(f"{name.replace('_', ' '):<15} {readable(shown or 'none')}")
 
 
 def inspect_backup(file: Path) -> dict[str, Any]:

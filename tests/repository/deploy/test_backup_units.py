@@ -1,0 +1,48 @@
+"""deploy/systemd: the backup service and its timer fit the command that they run."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+import subprocess
+from configparser import RawConfigParser
+from pathlib import Path
+from string import Template
+
+import pytest
+
+from quorate.cli.snapshot.save import command
+from support import ROOT
+
+UNITS = sorted((ROOT / "deploy" / "systemd").glob("quorate-backup.*"))
+
+
+def test_the_service_saves_with_retention_where_it_may_write() -> None:
+    """Its command line parses, with the variables that the unit sets."""
+    unit = RawConfigParser()
+    unit.read(UNITS[0], encoding="utf-8")
+    service = unit["Service"]
+    variables = dict(pair.split("=") for pair in shlex.split(service["Environment"]))
+    _, *words = shlex.split(Template(service["ExecStart"]).substitute(variables))
+    assert words[:2] == ["snapshot", "save"]
+    given = command.make_context("save", words[2:]).params
+    assert given["file"] == Path("/var/lib", service["StateDirectory"])
+    assert (given["keep"] > 1, given["stale"]) == (True, False)
+
+
+@pytest.mark.skipif(
+    shutil.which("systemd-analyze") is None, reason="no systemd-analyze here: apt install systemd"
+)
+def test_systemd_understands_the_service_and_the_timer(tmp_path: Path) -> None:
+    """No unknown key, no bad value."""
+    for unit in UNITS:
+        text = unit.read_text(encoding="utf-8").replace("/opt/quorate/bin/quorate", "/bin/true")
+        (tmp_path / unit.name).write_text(text)
+    done = subprocess.run(
+        ["systemd-analyze", "verify", "--man=no", *(tmp_path / unit.name for unit in UNITS)],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
+    assert [line for line in done.stderr.splitlines() if "quorate-backup" in line] == []

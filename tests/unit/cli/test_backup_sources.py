@@ -1,0 +1,131 @@
+"""``quorate snapshot save`` against scripted nodes: which one it asks, and what it believes."""
+
+from __future__ import annotations
+
+import json
+import time
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import pytest
+from click.testing import CliRunner, Result
+
+from quorate.cli.cluster.api import Cluster
+from quorate.cli.snapshot.save import command
+from quorate.cli.snapshot.sources import confirmed_index
+from quorate.cli.snapshot.status import inspect_backup
+from quorate.consensus.membership import Configuration
+from quorate.errors import NoQuorum
+from quorate.replication.log_state import LogState
+from quorate.replication.origins import AppliedBatches
+from quorate.replication.snapshots import encode_header
+from quorate.tree.tree import Tree
+
+PAYLOAD = b"".join([encode_header(LogState(1), AppliedBatches()), *Tree().snapshot()])
+
+
+def page(node: int, **changes: Any) -> dict[str, Any]:
+    leadership = {"leader": 1, "epoch": 4, "serving": True, "voters": [1, 2, 3]}
+    indexes = {"commit_index": 9, "applied_index": 9}
+    return {"node_id": node, "cluster_id": "cc" * 16, **leadership, **indexes, **changes}
+
+
+@dataclass
+class Scripted:
+    """A node. ``refusals``: codes with which it answers the next requests that begin so."""
+
+    status: dict[str, Any]
+    has_barrier: bool = True
+    refusals: dict[str, list[int]] = field(default_factory=dict)
+    asked: list[str] = field(default_factory=list)
+
+    def answer(self, line: str) -> tuple[int, bytes]:
+        self.asked.append(line)
+        for begin, codes in self.refusals.items():
+            if line.startswith(begin) and codes:
+                return codes.pop(), b"refused"
+        if "offset" in line:
+            return 200, PAYLOAD
+        content = self.status
+        if line != "GET /status":
+            members = Configuration.of([1, 2, 3]).encode().hex()
+            content = {**content, "index": content["applied_index"], "configuration": members}
+            content |= {"bytes": len(PAYLOAD), "compressed": False}
+            content["fresh"] = self.has_barrier and "fresh" in line
+        return 200, json.dumps(content).encode()
+
+
+@pytest.fixture
+def save(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
+    def run(nodes: list[Scripted], *options: str) -> Result:
+        def request(_: Cluster, address: Any, method: str, target: str, *__: Any) -> Any:
+            return nodes[address.port - 1].answer(f"{method} {target}")
+
+        monkeypatch.setattr(Cluster, "request", request)
+        monkeypatch.setattr(time, "sleep", lambda _: None)
+        admin = ",".join(f"127.0.0.1:{port + 1}" for port in range(len(nodes)))
+        return CliRunner().invoke(command, [str(tmp_path / "backup"), "--admin", admin, *options])
+
+    return run
+
+
+@pytest.mark.parametrize(
+    "refusals",
+    [{"GET /status": [401]}, {"POST": [503]}, {"POST": [507]}, {"GET /snapshot?": [500] * 3}],
+)
+def test_the_next_node_is_tried(save: Any, tmp_path: Path, refusals: dict[str, list[int]]) -> None:
+    """Whichever step fails. Only the node that gave the backup is told of it."""
+    first, second = Scripted(page(1), refusals=refusals), Scripted(page(2))
+    assert save([first, second]).exit_code == 0
+    found = inspect_backup(tmp_path / "backup")
+    assert (found["node_id"], found["freshness"]) == (2, "fresh")
+    assert ["POST /snapshot?saved=1" in node.asked for node in (first, second)] == [False, True]
+
+
+def test_a_download_begins_again_when_its_snapshot_is_replaced(save: Any) -> None:
+    """A busy node takes snapshots of its own."""
+    assert save([Scripted(page(1), refusals={"GET /snapshot?": [410, 410]})]).exit_code == 0
+
+
+def test_a_failure_gives_the_reason_of_every_node(save: Any, tmp_path: Path) -> None:
+    """And leaves no file."""
+    nodes = [Scripted(page(1), refusals={"POST": [503]}), Scripted(page(2, witnesses=[2]))]
+    message = str(save(nodes).exception)
+    assert "127.0.0.1:1: refused; 127.0.0.1:2: it is a witness" in message
+    assert not list(tmp_path.iterdir())
+
+
+def test_addresses_of_two_clusters_are_refused(save: Any) -> None:
+    """Which of them is saved must not depend on which node fails."""
+    nodes = [Scripted(page(1)), Scripted(page(1, cluster_id="dd" * 16))]
+    assert "different clusters" in str(save(nodes).exception)
+
+
+def test_a_node_without_a_barrier_needs_a_majority_and_its_commit_index(save: Any) -> None:
+    """An earlier release is not believed on its own, nor while it lags, and gets no report."""
+    leader, follower = (Scripted(page(node), has_barrier=False) for node in (1, 2))
+    assert "cannot prove" in str(save([leader]).exception)
+    leader.refusals, follower.status["applied_index"] = {"POST": [507]}, 8
+    assert "has not applied entry 9" in str(save([leader, follower], "--wait", "0").exception)
+    assert save([leader, follower]).exit_code == 0
+    assert "POST /snapshot?saved=1" not in leader.asked
+
+
+@pytest.mark.parametrize(
+    "pages",
+    [
+        [page(1), page(1)],
+        [page(2), page(3)],
+        [page(1, serving=False), page(2)],
+        [page(1), page(2, epoch=5)],
+        [page(1), page(2, leader=0)],
+        [page(1), page(4)],
+        [page(1, outgoing=[1, 4, 5]), page(2)],
+    ],
+    ids=["twice", "no leader", "elected", "deposed", "cut off", "learner", "joint"],
+)
+def test_pages_that_do_not_prove_a_leader(pages: list[dict[str, Any]]) -> None:
+    """A majority of each half must follow an established leader in its epoch."""
+    with pytest.raises(NoQuorum):
+        confirmed_index(pages)
