@@ -91,8 +91,9 @@ def test_a_restart_with_settings_that_differ_and_a_full_disk(tmp_path: Path) -> 
         assert follower.terminate() == 0
         follower.options = ["--disk-reserve", "1000000GiB"]  # more than there is
         follower.start()
-        full, none = f"the disk of {follower.server} is full", "tolerates no more failure"
+        full, none = f"node {follower.node_id} has a full disk", "tolerates no more failure"
         eventually_says(full, 4, "status", "--strict", "--servers", cluster.servers)
         eventually_says(none, 4, "cluster", "status", "--strict", *admin)
         eventually_says(none, 0, "cluster", "status", *admin)
-        eventually_says("leads", 0, "status", "--servers", cluster.leader().server)
+        for node in cluster.nodes.values():
+            eventually_says(full, 4, "status", "--strict", "--servers", node.server)

@@ -24,6 +24,11 @@ _CONNECT_SECONDS_MAX = 5.0
 _STATE = {
     "quorate.cluster.id": "zk_quorate_cluster_id",
     "quorate.role": "zk_quorate_role",
+    "quorate.leader": "zk_quorate_leader",
+    "quorate.voters": "zk_quorate_voters",
+    "quorate.tolerates": "zk_quorate_tolerates",
+    "quorate.tolerates.whole": "zk_quorate_tolerates_whole",
+    "quorate.notes": "zk_quorate_notes",
     "quorate.disk.full": "zk_quorate_disk_full",
     "quorate.classes.waiting": "zk_quorate_classes_waiting",
     "quorate.objects.frozen": "zk_quorate_objects_frozen",

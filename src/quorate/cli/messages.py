@@ -20,6 +20,9 @@ def verdict(leader: str, voters: int, left: int) -> str:
 
 
 NO_QUORUM = "no quorum: writes and new sessions wait"
+OLDER_LEADER = (
+    "the leader runs an older release: it counts who answers, not links between followers or lag"
+)
 
 
 def several_clusters(found: Mapping[str, str]) -> list[str]:

@@ -85,8 +85,8 @@ def command(
 ) -> None:
     """Show the leader, replication lag and how many more failures are tolerated.
 
-    Sends the four-letter word mntr to the client ports. Exits with 0 when a quorum serves, else
-    with 1; with --strict, exits with 4 if one more failure would lose the quorum.
+    Sends the four-letter words mntr and envi to the client ports; one is enough. Exits with 0 when
+    a quorum serves, else with 1; with --strict, exits with 4 if one more failure could stop writes.
     """
     context = client_context(tls_ca, tls_cert, tls_key) or read_hosts(servers).tls()
     if context is not None:

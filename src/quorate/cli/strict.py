@@ -11,5 +11,5 @@ EXIT_AT_RISK: Final = 4
 strict_option = click.option(
     "--strict",
     is_flag=True,
-    help=f"Exit with {EXIT_AT_RISK} if one more failure would lose the quorum.",
+    help=f"Exit with {EXIT_AT_RISK} if one more failure could stop writes.",
 )

@@ -1,9 +1,8 @@
 """Cluster status, aggregated from the ``mntr`` output of several servers. Pure.
 
-The leader reports the voter count and fault tolerance (``zk_quorate_voters``,
-``zk_quorate_failures_tolerated``), which cover servers that were not queried. A node with a full
-disk answers the leader but stores nothing, so it counts as a failure here. ZooKeeper servers are
-supported too (``zk_learners``, ``zk_synced_followers``).
+Every node repeats its leader's verdict and the reasons for it, so one answer is enough. Failures
+are counted here only under a leader without a verdict: an older release, which does not know of its
+followers' full disks, or ZooKeeper (``zk_learners``, ``zk_synced_followers``).
 """
 
 from __future__ import annotations
@@ -14,6 +13,8 @@ from dataclasses import dataclass, field
 from quorate.cli import messages
 
 _LEADING = ("leader", "standalone")
+_FOLLOWING = ("follower", "observer")
+_TOLERATES = "zk_quorate_tolerates"
 SILENT = ("not serving", "no answer")
 
 Metrics = Mapping[str, str]
@@ -46,8 +47,9 @@ class ServerStatus:
 class ClusterStatus:
     """All answers together.
 
-    ``failures_tolerated``: how many more voters may fail before writes stop; None without a
-    leader among the servers asked. ``voters`` likewise. ``notes``: warnings.
+    ``leader``: its address, or "node 2" if it was not asked. ``failures_tolerated``: after any so
+    many failures, writes go on; None without a leader. ``voters`` likewise. ``notes``: warnings.
+    ``tolerated_when_whole``: how many are tolerated when all is well.
     """
 
     servers: list[ServerStatus]
@@ -55,6 +57,7 @@ class ClusterStatus:
     voters: int | None
     failures_tolerated: int | None
     notes: list[str] = field(default_factory=list)
+    tolerated_when_whole: int = 0
 
     @property
     def has_quorum(self) -> bool:
@@ -67,7 +70,7 @@ class ClusterStatus:
 
         One or two voters never tolerate a failure, so they do not count as at risk.
         """
-        return self.failures_tolerated == 0 and (self.voters or 0) > 2
+        return self.failures_tolerated == 0 and self.tolerated_when_whole > 0
 
     @property
     def verdict(self) -> str:
@@ -75,6 +78,8 @@ class ClusterStatus:
         if self.leader is None:
             if all(server.state == "no answer" for server in self.servers):
                 return "none of these servers answers, so nothing is known of the cluster"
+            if any(server.state in _FOLLOWING for server in self.servers):
+                return "these servers only follow, and do not tell of their leader: ask it too"
             return f"{messages.NO_QUORUM}; none of these servers leads"
         assert self.voters is not None
         assert self.failures_tolerated is not None
@@ -103,27 +108,41 @@ def summarise(
         if server.state in _LEADING and found
     ]
     notes = _clusters(servers, [server for server, _ in leading])
-    if not leading:
-        return ClusterStatus(servers, None, None, None, notes)
-    leader, found = leading[0]
+    told = [(server, found or {}) for server, (_, found) in zip(servers, answers, strict=True)]
+    # A follower repeats what its leader said last, so the leader's own answer comes first.
+    informed = [(server, found) for server, found in told if _TOLERATES in found]
+    if not leading and not informed:
+        return ClusterStatus(servers, None, None, None, notes + _notes(told))
+    server, found = (leading or informed)[0]
+    told = [each for each in told if each[0].cluster_id == server.cluster_id]
     voters = _number(found, "zk_quorate_voters") or _number(found, "zk_learners") + 1
-    if "zk_quorate_failures_tolerated" in found:
-        tolerated = _number(found, "zk_quorate_failures_tolerated")
+    if _TOLERATES in found:
+        tolerated, whole = _number(found, _TOLERATES), _number(found, "zk_quorate_tolerates_whole")
     else:
-        synced = _number(found, "zk_synced_followers") + 1
-        tolerated = max(0, synced - (voters // 2 + 1))
-    full = [
-        server.server
-        for server, (_, told) in zip(servers, answers, strict=True)
-        if server.disk_full
-        and server.cluster_id == leader.cluster_id
-        and _votes(server, told or {})
-    ]
-    if full:
-        notes.append(messages.full_disks(full, is_too_many=len(full) > tolerated))
-    tolerated = max(0, tolerated - len(full))
-    notes += _objects(leader.server, found)
-    return ClusterStatus(servers, leader.server, voters, tolerated, notes)
+        tolerated, more = _count(found, voters, told)
+        notes, whole = notes + more, (voters - 1) // 2
+    leader = server.server if leading else f"node {_number(found, 'zk_quorate_leader')}"
+    notes += _notes([(server, found), *told])
+    notes += _objects(leader, found)
+    return ClusterStatus(servers, leader, voters, tolerated, notes, whole)
+
+
+def _notes(told: list[tuple[ServerStatus, Metrics]]) -> list[str]:
+    """The servers' own notes, each once."""
+    notes = [note for _, found in told for note in found.get("zk_quorate_notes", "").split("\t")]
+    return list(dict.fromkeys(filter(None, notes)))
+
+
+def _count(
+    found: Metrics, voters: int, told: list[tuple[ServerStatus, Metrics]]
+) -> tuple[int, list[str]]:
+    """Failures tolerated, and notes, under a leader that counts only who answers."""
+    if "zk_quorate_failures_tolerated" not in found:  # ZooKeeper
+        return max(0, _number(found, "zk_synced_followers") - voters // 2), []
+    tolerated = _number(found, "zk_quorate_failures_tolerated")
+    full = [server.server for server, each in told if server.disk_full and _votes(server, each)]
+    notes = [messages.full_disks(full, is_too_many=len(full) > tolerated)] if full else []
+    return max(0, tolerated - len(full)), [*notes, messages.OLDER_LEADER]
 
 
 def _objects(leader: str, found: Metrics) -> list[str]:

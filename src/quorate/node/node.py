@@ -25,6 +25,7 @@ from quorate.identity.incarnations import start_of
 from quorate.identity.peer_checks import OLD_COPY, PeerChecks
 from quorate.node import events, exit_codes
 from quorate.node.admin.cluster import ClusterPages
+from quorate.node.admin.explanations import warnings
 from quorate.node.admin.gate import gate_of
 from quorate.node.admin.live_page import add_live_pages, write_stages
 from quorate.node.admin.measures import Measures
@@ -330,6 +331,7 @@ class Node:
         server = self._server.status()
         return {
             **server,
+            "warnings": warnings(server),
             "version": __version__,
             "commit": build_info.commit(),
             "settings": compared_settings(self._reloader.in_force),

@@ -13,7 +13,7 @@ import socket
 from collections.abc import Coroutine, Mapping
 from typing import Any, TypeVar
 
-_STATUS_CHARACTERS_MAX = 200
+_STATUS_CHARACTERS_MAX = 500
 _PATIENCE_SECONDS = 5.0
 _T = TypeVar("_T")
 

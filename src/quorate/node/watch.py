@@ -15,6 +15,7 @@ from collections.abc import Callable
 from time import monotonic
 from typing import Any
 
+from quorate.node.admin.explanations import missing_links, warnings
 from quorate.node.admin.measures import Measures
 from quorate.node.client_listener import ClientListener
 from quorate.node.clock import Clock
@@ -135,12 +136,15 @@ class Watch:
 def describe(health: dict[str, Any]) -> str:
     """Summarise the node's role and the cluster's fault tolerance in one line."""
     if not health["serving"]:
-        return f"does not serve: {health['why_not_serving']}"
+        return "; ".join([f"does not serve: {health['why_not_serving']}", *missing_links(health)])
     if health["disk_full"]:
         return "serves reads and refuses writes: the disk is full"
-    if health["failures_tolerated"] is None:
-        return f"follows node {health['leader']} in epoch {health['epoch']}"
-    return (
-        f"leads epoch {health['epoch']}; the cluster tolerates {health['failures_tolerated']} more "
-        f"of {health['failures_tolerated_when_whole']} failures"
+    role = (
+        "leads" if health["leader"] == health["node_id"] else f"follows node {health['leader']} in"
     )
+    parts = [f"{role} epoch {health['epoch']}"]
+    if health["tolerates"] is not None:
+        whole = health["failures_tolerated_when_whole"]
+        parts.append(f"the cluster tolerates {health['tolerates']} more of {whole} failures")
+    parts += [weakness["message"] for weakness in health["weaknesses"]]
+    return "; ".join([*parts, *warnings(health)])

@@ -33,9 +33,11 @@ class Report:
     Attributes:
         condition: what is wrong with its disk (``tolerance.CONDITIONS``); empty: nothing.
         linked: the voters that it has a connection to, and hears from.
-        reasons: why it has no link to others, where it knows.
+        reasons: why it has no link to others, where it knows; for a node in ``linked``, why a new
+            link would fail.
         epoch: in which it leads; 0 if it does not.
         verdict: a leader's.
+        release: which it runs.
     """
 
     condition: str
@@ -43,6 +45,7 @@ class Report:
     reasons: tuple[tuple[int, str], ...] = ()
     epoch: int = 0
     verdict: Verdict | None = None
+    release: str = ""
 
 
 def printable(text: str, length_max: int) -> str:
@@ -55,6 +58,8 @@ def encode_report(report: Report) -> bytes:
     fields: dict[str, object] = {"condition": report.condition, "linked": report.linked}
     if report.reasons:
         fields["reasons"] = report.reasons
+    if report.release:
+        fields["release"] = report.release
     if report.verdict is not None:
         weaknesses = report.verdict.weaknesses[:WEAKNESSES_MAX]
         fields["epoch"] = report.epoch
@@ -93,6 +98,7 @@ def _read(fields: Any) -> Report:
         tuple(reasons),
         _number(fields.get("epoch", 0)),
         verdict,
+        _text(fields.get("release", "")),
     )
 
 

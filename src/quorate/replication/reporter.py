@@ -15,6 +15,7 @@ Invariant: a report counts for ``FRESH_INTERVALS``, and not after the link to it
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import replace
 from typing import Any, Final
 
 from quorate.consensus.engine import NO_LEADER, EngineStatistics, PeerStatistics
@@ -48,15 +49,19 @@ class Reporter:
         configuration: the one in force; ``configured`` gives the later ones.
         interval_ms: between reports; also how long a disk may stall or a voter trail the leader.
             0: this node acts like a release without reports.
+        release: this node's, for status.
     """
 
-    def __init__(self, node_id: int, configuration: Configuration, interval_ms: int) -> None:
+    def __init__(
+        self, node_id: int, configuration: Configuration, interval_ms: int, release: str = ""
+    ) -> None:
         self.due_ms = 0 if interval_ms else _NEVER_MS
         """When to call ``check``."""
         self.is_disk_full = False
         self._node_id = node_id
         self._configuration = self._committed = configuration
         self._interval_ms = interval_ms
+        self._release = release
         self._open: dict[int, bool] = {}  # connected peers, and whether they send reports
         self._reasons: dict[int, str] = {}
         self._heard: dict[int, tuple[int, bytes, Report]] = {}  # by sender: when, and what
@@ -96,7 +101,7 @@ class Reporter:
         self.changed()
 
     def failed(self, peer: int, reason: str) -> None:
-        """Note why the link to a peer does not come up."""
+        """Note why the link to a peer does not come up, or would not again; empty: it would."""
         if peer in self._configuration.members:
             self._reasons[peer] = printable(reason, REASON_LENGTH_MAX)
 
@@ -133,7 +138,7 @@ class Reporter:
             facts = self._facts(engine, report, now_ms)
             verdict = self._decide(facts)
             self._decided = (facts, verdict)
-            report = Report(report.condition, report.linked, report.reasons, engine.epoch, verdict)
+            report = replace(report, epoch=engine.epoch, verdict=verdict)
             if any(voter.condition == tolerance.LAGGING for voter in facts.voters):
                 self.due_ms = now_ms + SOON_MS
         elif self._node_id not in _voting(configuration):
@@ -165,8 +170,27 @@ class Reporter:
             ],
             "assumed_sound": [node for node in voters if self._is_older(node)],
             "missing": [node for node in voters if node not in (self._node_id, *own.linked)],
-            "missing_reasons": {str(node): reason for node, reason in own.reasons},
+            "missing_reasons": {
+                str(node): reason for node, reason in own.reasons if node not in own.linked
+            },
+            **self._for_operators(own, now_ms),
         }
+
+    def _for_operators(self, own: Report, now_ms: int) -> dict[str, Any]:
+        """What the reports say that does not bear on the verdict; an older release is ""."""
+        releases, outliving = {}, []
+        for node in self._configuration.members:
+            report = own if node == self._node_id else self._fresh(node, now_ms)
+            if report is not None:
+                releases[str(node)] = report.release
+                outliving += [
+                    {"nodes": [node, other], "reason": reason}
+                    for other, reason in report.reasons
+                    if other in report.linked
+                ]
+            elif self._is_older(node):
+                releases[str(node)] = ""
+        return {"releases": releases, "links_outliving_certificates": outliving}
 
     def _verdict(self, engine: EngineStatistics, own: Report, now_ms: int) -> Verdict | None:
         leader = engine.leader
@@ -204,6 +228,8 @@ class Reporter:
                     reasons.append((node, self._reasons[node]))
             elif self._is_older(node) or self._fresh(node, now_ms) is not None:
                 linked.append(node)
+                if self._reasons.get(node):
+                    reasons.append((node, self._reasons[node]))
             elif node in self._heard:
                 reasons.append((node, _SILENT))
         condition = ""
@@ -213,7 +239,7 @@ class Reporter:
             condition = tolerance.DISK_FULL
         elif self._is_disk_stalled:
             condition = tolerance.DISK_STALLED
-        return Report(condition, tuple(linked), tuple(reasons))
+        return Report(condition, tuple(linked), tuple(reasons), release=self._release)
 
     # ---- on the leader -------------------------------------------------------------------------
 

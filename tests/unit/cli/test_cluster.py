@@ -38,7 +38,8 @@ def page(**more: Any) -> dict[str, Any]:
         "catching_up": [],
         "change_under_way": "",
         "change_failed": "",
-        "failures_tolerated": 1,
+        "tolerates": 1,
+        "weaknesses": [],
         "failures_tolerated_when_whole": 1,
         "members": [member(2), member(3)],
         "cluster": {"1": "a:1", "2": "b:2", "3": "c:3", "4": "d:4"},
@@ -74,11 +75,11 @@ def test_a_healthy_cluster_needs_one_sentence() -> None:
 
 def test_what_is_not_as_it_should_be_is_said() -> None:
     """Silence, lag, a learner in step, an even number, a change that was given up."""
-    silent = describe(page(members=[member(2), member(3, active=False)], failures_tolerated=0))
+    silent = describe(page(members=[member(2), member(3, active=False)], tolerates=0))
     assert silent.verdict.endswith("tolerates no more failure")
     assert silent.notes == [
         "node 3 does not answer (voter)",
-        "with all 3 voters up it would tolerate 1",
+        "with all 3 voters healthy it would tolerate 1",
     ]
     behind = page(last_index=9000, members=[member(2, 9000), member(3, 1500)])
     assert states(behind)[3] == "7,500 entries behind"

@@ -29,7 +29,8 @@ def leaders_page(*silent: int, voters: int = 3, **changes: Any) -> dict[str, Any
         "commit_index": 9,
         "last_index": 9,
         "voters": list(range(1, voters + 1)),
-        "failures_tolerated": max(0, whole - len(silent)),
+        "tolerates": max(0, whole - len(silent)),
+        "weaknesses": [],
         "failures_tolerated_when_whole": whole,
         "change_under_way": "",
         "change_failed": "",
@@ -132,16 +133,48 @@ def test_settings_that_differ_are_named() -> None:
 
 
 def test_a_full_disk_and_a_foreign_node() -> None:
-    """The leader does not know of the one, and the other is not its business."""
+    """A leader of an older release does not know of the one; the other is not its business."""
+    older = leaders_page(failures_tolerated=1)
+    del older["tolerates"], older["weaknesses"]
     pages = {
         "b:1": node_page(2, disk_full=True),
         "x:1": node_page(3, cluster_id="c2", disk_full=True),
     }
-    found = complete(describe(leaders_page()), pages)
+    found = complete(describe(older), pages)
     assert found.failures_tolerated == 0
+    assert any("older release" in note for note in found.notes)
     assert {member.node_id: member.state for member in found.members}[2] == "disk full"
     assert "these addresses belong to 2 clusters (b:1 in c1; x:1 in c2)" in found.notes
     assert wait.why_wait(found, None) == ["node 2: disk full"]
+
+
+def test_a_full_disk_that_the_leader_knows_counts_once() -> None:
+    """Whether or not the node's own address is asked too."""
+    full = {"kind": "disk_full", "nodes": [2], "message": "node 2 has a full disk"}
+    view = describe(leaders_page(voters=5, tolerates=1, weaknesses=[full]))
+    for pages in ({}, {"b:1": node_page(2, disk_full=True)}):
+        found = complete(view, pages)
+        assert (found.failures_tolerated, found.notes[0]) == (1, full["message"])
+        assert wait.why_wait(found, None) == ["node 2: disk full"]
+
+
+@pytest.mark.usefixtures("seconds")
+def test_a_missing_link_holds_up_a_rolling_restart(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Although every member answers the leader and is in step."""
+    link = {"kind": "link", "nodes": [2, 3], "message": "nodes 2 and 3 have no link"}
+    cluster = Told(leaders_page(tolerates=0, weaknesses=[link]))
+    for options in ([], ["--tolerates", "1"]):
+        result = run(cluster, monkeypatch, "--timeout", "5s", *options)
+        assert result.exit_code == 1
+        assert "tolerates no more failure; nodes 2 and 3 have no link" in result.output
+
+
+@pytest.mark.usefixtures("seconds")
+def test_without_a_quorum_it_says_for_whom_it_waits(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With the address, so that the operator knows which machine to start."""
+    alone = node_page(1, missing=[2], cluster={"2": "b:2"})
+    result = run(Told(None, nodes={"a:1": alone}), monkeypatch, "--timeout", "1s")
+    assert "node 1 has no link to node 2 at b:2" in result.output
 
 
 def test_status_with_strict(monkeypatch: pytest.MonkeyPatch) -> None:

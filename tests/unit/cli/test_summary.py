@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from quorate.cli import ask, status
+from quorate.cli import ask, messages, status
 from quorate.cli.main import cli
 from quorate.cli.summary import ClusterStatus, summarise
 from quorate.node.admin import server_info
@@ -21,27 +21,73 @@ def server(state: str = "follower", cluster: str = ONE, **figures: Any) -> dict[
     return known | {f"zk_quorate_{name}": str(value) for name, value in figures.items()}
 
 
-def leader(tolerated: int = 1, voters: int = 3, **more: Any) -> dict[str, str]:
-    return server("leader", failures_tolerated=tolerated, voters=voters, **more)
+def leader(tolerated: int = 1, voters: int = 3, state: str = "leader") -> dict[str, str]:
+    whole = (voters - 1) // 2
+    return server(state, leader=1, tolerates=tolerated, tolerates_whole=whole, voters=voters)
 
 
-def test_a_full_disk_counts_as_a_failure() -> None:
+def envi(**changes: Any) -> dict[str, str]:
+    """What ``quorate status`` reads of a node with this status."""
+    page = {
+        "node_id": 2,
+        "role": "follower",
+        "leader": 1,
+        "voters": [1, 2, 3],
+        "disk_full": False,
+        "tolerates": 1,
+        "failures_tolerated_when_whole": 1,
+        "weaknesses": [],
+        "objects": [],
+        "objects_frozen": [],
+    }
+    state = server_info._state(page | changes, ONE)
+    return {ask._STATE[key]: value for key, value in state.items()}
+
+
+def test_any_one_server_gives_the_verdict_and_its_reasons() -> None:
+    """Also a witness, which does not serve; a reason stays on its line, and is shown once."""
+    weaknesses = [{"message": "nodes 2 and 3\nhave no link"}, {"message": "node 3 is behind"}]
+    witness = envi(tolerates=0, weaknesses=weaknesses)
+    for answers in ([server() | witness], [witness], [witness, witness]):
+        found = summarise([("b:1", answer) for answer in answers])
+        assert found.verdict == "node 1 leads 3 voters; tolerates no more failure"
+        assert found.notes == ["nodes 2 and 3 have no link", "node 3 is behind"]
+        assert found.is_at_risk
+
+
+def test_the_leaders_own_verdict_counts_as_it_is() -> None:
+    """A follower's copy may be older, and a full disk is in it already."""
+    answers = [("b:1", leader(2, 5, "follower") | server(disk_full=1)), ("a:1", leader(1, 5))]
+    assert summarise(list(answers)).verdict == "a:1 leads 5 voters; tolerates 1 more failure"
+
+
+def test_without_a_quorum_the_missing_voters_are_named() -> None:
+    """With address and reason."""
+    alone = envi(tolerates=None, missing=[3], addresses={"3": "c:3"}, missing_reasons={"3": "no"})
+    found = summarise([("b:1", alone)])
+    assert found.verdict.startswith("no quorum")
+    assert found.notes == ["node 2 has no link to node 3 at c:3: no"]
+
+
+def test_under_an_older_leader_a_full_disk_counts_as_a_failure() -> None:
     """Its node answers the leader, which does not know, and stores nothing."""
+    older = server("leader", failures_tolerated=1, voters=3)
     silent = {
         "zk_quorate_cluster_id": ONE,
         "zk_quorate_disk_full": "1",
         "zk_quorate_role": "follower",
     }
     for full in (server(disk_full=1), silent):
-        found = summarise([("a:1", leader()), ("b:1", server()), ("c:1", full)])
+        found = summarise([("a:1", older), ("b:1", server()), ("c:1", full)])
         assert found.failures_tolerated == 0
         assert found.notes == [
-            "the disk of c:1 is full: it stores no writes and counts as a failure"
+            "the disk of c:1 is full: it stores no writes and counts as a failure",
+            messages.OLDER_LEADER,
         ]
-    both = summarise([("a:1", leader()), ("b:1", server(disk_full=1)), ("c:1", silent)])
+    both = summarise([("a:1", older), ("b:1", server(disk_full=1)), ("c:1", silent)])
     assert "the disk of b:1, c:1 is full: no majority can store anything" in both.notes[0]
     learner = silent | {"zk_quorate_role": "learner"}
-    assert summarise([("a:1", leader()), ("d:1", learner)]).failures_tolerated == 1
+    assert summarise([("a:1", older), ("d:1", learner)]).failures_tolerated == 1
 
 
 def test_servers_of_two_clusters() -> None:
@@ -65,6 +111,8 @@ def test_servers_of_two_clusters() -> None:
         (leader(0, voters=1), 0, 0),
         (leader(0, voters=2), 0, 0),
         (leader(1, voters=5), 0, 0),
+        (leader(1, state="follower"), 0, 0),
+        (leader(0, state="follower"), 0, 4),
         (server(), 1, 1),
         (None, 1, 1),
     ],
@@ -98,8 +146,7 @@ def test_silence_has_a_reason_and_names_are_whole(monkeypatch: pytest.MonkeyPatc
 def test_held_back_classes_and_frozen_objects_are_shown() -> None:
     """From what the leader tells anyone, which has no path in it."""
     objects = [{"name": "Stock", "waiting": "/secret cannot be"}, {"name": "Till", "waiting": ""}]
-    page = {"role": "leader", "disk_full": False, "objects": objects, "objects_frozen": ["/secret"]}
-    told = {ask._STATE[key]: value for key, value in server_info._state(page, ONE).items()}
+    told = envi(objects=objects, objects_frozen=["/secret"])
     assert "secret" not in str(told)
     held, frozen = summarise([("a:1", leader() | told)]).notes
     assert held.startswith("the new code of Stock is held back; `objects` in /status")

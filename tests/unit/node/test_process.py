@@ -96,7 +96,9 @@ def picture(**changes: object) -> dict[str, object]:
         "voters": [1, 2, 3, 4],
         "commit_index": 9,
         "applied_index": 9,
-        "failures_tolerated": 1,
+        "tolerates": 1,
+        "failures_tolerated_when_whole": 1,
+        "weaknesses": [],
         "leader_changes": 1,
         "role": "leader",
         "disk_full": False,
@@ -124,6 +126,8 @@ def test_words_show_what_the_node_is_now() -> None:
     assert 0 < len(monitor) < 4096 - 500  # collectd reads no more; numbers grow
     now = picture(serving=False)
     assert b"not currently serving" in answer_word(b"srvr", view)
-    now = picture(mode="follower", failures_tolerated=None)
+    now = picture(mode="follower")
+    assert b"quorate_failures_tolerated\t1" in answer_word(b"mntr", view)
+    now = picture(mode="follower", tolerates=None)
     follower = answer_word(b"mntr", view)
     assert b"quorate_failures_tolerated" not in follower

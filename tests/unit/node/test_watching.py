@@ -271,7 +271,8 @@ def test_without_a_manager_nothing_is_sent_and_a_foreign_watchdog_is_not_ours(
 def health() -> dict[str, Any]:
     clocks = {"clock_errors_ms": {}, "date_offset_ms": 0, "feature_level": 0}
     clocks |= {"data_used_bytes": 0, "data_max_bytes": 0, "writes_over_data_max": 0}
-    return picture(failures=None) | clocks | {"serving": True, "leader": 3, "disk_full": False}
+    own = {"node_id": 1, "serving": True, "leader": 3, "disk_full": False}
+    return picture(failures=None) | clocks | own | {"tolerates": None, "weaknesses": []}
 
 
 def never(_: object) -> None:
@@ -373,8 +374,11 @@ def test_the_status_is_a_sentence() -> None:
     """What systemctl shows says what the node is and how safe the cluster is."""
     base = health()
     assert describe(base) == "follows node 3 in epoch 1"
-    leads = base | {"failures_tolerated": 0, "failures_tolerated_when_whole": 1}
-    assert describe(leads) == "leads epoch 1; the cluster tolerates 0 more of 1 failures"
-    waits = base | {"serving": False, "why_not_serving": "no leader is known"}
-    assert describe(waits) == "does not serve: no leader is known"
+    weak = base | {"tolerates": 0, "failures_tolerated_when_whole": 1}
+    weak["weaknesses"] = [{"message": "node 2 has a full disk"}]
+    verdict = "epoch 1; the cluster tolerates 0 more of 1 failures; node 2 has a full disk"
+    assert describe(weak) == f"follows node 3 in {verdict}"
+    assert describe(weak | {"leader": 1}) == f"leads {verdict}"
+    waits = base | {"serving": False, "why_not_serving": "no leader is known", "missing": [2]}
+    assert describe(waits) == "does not serve: no leader is known; node 1 has no link to node 2"
     assert events.EVENTS["elected"] is events.ELECTED

@@ -1,7 +1,7 @@
-"""Per-node status that the leader lacks: full disks and differing settings. Pure.
+"""What the ``/status`` pages of the nodes in ``--admin`` add to the leader's view. Pure.
 
-Extends the leader's view (``view.py``) with the ``/status`` pages of the nodes in ``--admin`` that
-answer.
+Differing settings and other clusters. A leader of an older release does not know of full disks or
+of its followers' warnings, so these are taken from the pages too.
 """
 
 from __future__ import annotations
@@ -10,9 +10,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from quorate.cli import messages
-from quorate.cli.cluster.view import ClusterView, Page
-
-FULL = "disk full"
+from quorate.cli.cluster.view import CONDITIONS, ClusterView, Page
+from quorate.node.admin.explanations import name_nodes, warnings
 
 
 def complete(view: ClusterView, pages: Mapping[str, Page]) -> ClusterView:
@@ -27,19 +26,23 @@ def complete(view: ClusterView, pages: Mapping[str, Page]) -> ClusterView:
     notes = messages.several_clusters(
         {address: str(page.get("cluster_id", "")) for address, page in pages.items()}
     )
-    if full:
+    left = view.failures_tolerated
+    if full and view.weaknesses is None:
         names = [f"node {node}" for node in full]
-        notes.append(messages.full_disks(names, is_too_many=len(full) > view.failures_tolerated))
+        notes.append(messages.full_disks(names, is_too_many=len(full) > left))
+        left = max(0, left - len(full))
+    if view.weaknesses is None:
+        notes += [note for page in ours.values() for note in warnings(page)]
     differing = differences({node: page.get("settings", {}) for node, page in ours.items()})
     notes += [describe_difference(key, values) for key, values in differing.items()]
     return replace(
         view,
-        failures_tolerated=max(0, view.failures_tolerated - len(full)),
+        failures_tolerated=left,
         members=[
-            replace(member, state=FULL) if member.node_id in full else member
+            replace(member, state=CONDITIONS["disk_full"]) if member.node_id in full else member
             for member in view.members
         ],
-        notes=[*notes, *view.notes],
+        notes=list(dict.fromkeys([*notes, *view.notes])),
         settings_differ=differing,
     )
 
@@ -58,8 +61,5 @@ def differences(settings: Mapping[int, Mapping[str, str]]) -> dict[str, dict[str
 
 def describe_difference(key: str, values: Mapping[str, list[int]]) -> str:
     """``heartbeat differs: 100ms on nodes 1, 2; 50ms on node 3``."""
-    parts = [
-        f"{value} on node{'s' if len(nodes) > 1 else ''} {', '.join(map(str, nodes))}"
-        for value, nodes in values.items()
-    ]
+    parts = [f"{value} on {name_nodes(nodes)}" for value, nodes in values.items()]
     return f"{key} differs: {'; '.join(parts)}"

@@ -9,14 +9,18 @@ import click
 
 from quorate.cli.cluster.api import Cluster, admin_option, json_option
 from quorate.cli.cluster.nodes import complete
-from quorate.cli.cluster.view import ClusterView, describe
+from quorate.cli.cluster.view import CONDITIONS, ClusterView, describe
 from quorate.cli.columns import Painted, print_table
 from quorate.cli.messages import NO_QUORUM
 from quorate.cli.strict import EXIT_AT_RISK, strict_option
 from quorate.errors import NoQuorum
+from quorate.node.admin.explanations import missing_links, missing_voters
 
 _TIMEOUT_SECONDS = 2.0
-_COLOURS = {"leads": "green", "in step": "green", "no answer": "red", "disk full": "red"}
+_COLOURS = {
+    **dict.fromkeys(("leads", "in step"), "green"),
+    **dict.fromkeys(("no answer", *CONDITIONS.values()), "red"),
+}
 
 
 @click.command("status", short_help="Show leader, fault tolerance and pending change.")
@@ -26,8 +30,8 @@ _COLOURS = {"leads": "green", "in step": "green", "no answer": "red", "disk full
 def status(strict: bool, admin: str, as_json: bool) -> None:
     """Show the leader, how many more failures are tolerated, and any change in progress.
 
-    For the nodes in --admin, also report full disks and settings that differ. Exits with 0 when a
-    quorum serves, else with 1.
+    Says why fewer are tolerated than could be, and without a quorum, who is missing. For the nodes
+    in --admin, also reports settings that differ. Exits with 0 when a quorum serves, else with 1.
     """
     cluster = Cluster(admin)
     try:
@@ -88,9 +92,14 @@ def _show_without_leader(cluster: Cluster, reason: str, *, as_json: bool) -> Non
     if as_json:
         click.echo(json.dumps({"quorum": False, "reason": reason, "nodes": nodes}, indent=2))
         return
+    if not any(pages):
+        click.echo(f"no address gives a status, so no quorum is known: {reason}")
+        return
     click.echo(NO_QUORUM)
-    for node in nodes:
+    for node, page in zip(nodes, pages, strict=True):
         click.echo(f"  {node['admin']}: {node['words']}")
+        for link in missing_links(page) if page else []:
+            click.echo(f"    {link}")
 
 
 def _summary(page: dict[str, Any] | None) -> dict[str, Any]:
@@ -99,6 +108,7 @@ def _summary(page: dict[str, Any] | None) -> dict[str, Any]:
     known = f"epoch {page['epoch']}, {page['applied_index']:,} entries applied"
     return {
         "node_id": page["node_id"],
+        "missing": missing_voters(page),
         "words": f"node {page['node_id']} is {page['role']} and knows no leader ({known})"
         if not page["leader"]
         else f"node {page['node_id']} follows node {page['leader']} ({known})",

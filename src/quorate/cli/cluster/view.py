@@ -5,9 +5,13 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
-from quorate.cli.messages import verdict
+from quorate.cli.messages import OLDER_LEADER, verdict
+from quorate.node.admin.explanations import warnings
 
 _NEAR_ENTRIES = 1000  # this much lag is normal under load
+
+CONDITIONS = {"disk_full": "disk full", "disk_stalled": "disk stalled", "repairing": "repairing"}
+"""Kinds of weakness that are shown as a member's state."""
 
 Page = dict[str, Any]
 
@@ -20,7 +24,7 @@ class Member:
         node_id: its id.
         role: voter, witness, learner; during a change also joining or leaving.
         address: its peer address.
-        state: leads, in step, behind, catching up, no answer.
+        state: leads, in step, behind, catching up, no answer, or one of ``CONDITIONS``.
         match_index: how far its log agrees with the leader's, durably.
         lag_entries: how many entries it lacks.
         percent: how far a member that is catching up has come; None for others.
@@ -53,11 +57,12 @@ class ClusterView:
     Attributes:
         leader: node id of the leader.
         voters: how many vote.
-        failures_tolerated: how many more of them may fail.
+        failures_tolerated: the leader's verdict: after any so many failures, writes go on.
         change: description of the change in progress; empty: none.
         notes: warnings, most important first.
         settings_differ: settings that are not equal on all nodes: nodes by value.
-        tolerated_when_whole: how many voters may fail when all are up.
+        tolerated_when_whole: how many voters may fail when all is well.
+        weaknesses: why fewer may; None if the leader's release counts only who answers.
     """
 
     cluster_id: str
@@ -72,6 +77,12 @@ class ClusterView:
     notes: list[str] = field(default_factory=list)
     settings_differ: dict[str, dict[str, list[int]]] = field(default_factory=dict)
     tolerated_when_whole: int = 0
+    weaknesses: list[Page] | None = None
+
+    @property
+    def reasons(self) -> list[str]:
+        """The messages of the weaknesses."""
+        return [str(weakness["message"]) for weakness in self.weaknesses or []]
 
     @property
     def is_at_risk(self) -> bool:
@@ -91,7 +102,7 @@ class ClusterView:
 def describe(page: Page) -> ClusterView:
     """Build the view from the leader's ``/cluster`` page."""
     members = [_member(page, node) for node in _ids(page)]
-    left = int(page["failures_tolerated"] or 0)
+    left = int(page["tolerates" if "tolerates" in page else "failures_tolerated"] or 0)
     view = ClusterView(
         cluster_id=str(page.get("cluster_id", "")),
         leader=int(page["leader"]),
@@ -103,6 +114,7 @@ def describe(page: Page) -> ClusterView:
         change_failed=str(page["change_failed"]),
         members=members,
         tolerated_when_whole=int(page["failures_tolerated_when_whole"]),
+        weaknesses=page.get("weaknesses"),
     )
     view.notes.extend(_notes(page, view))
     return view
@@ -144,6 +156,9 @@ def _role(page: Page, node: int) -> str:
 
 
 def _state(page: Page, node: int, seen: Page | None) -> tuple[str, int | None]:
+    for weakness in page.get("weaknesses", []):
+        if weakness["kind"] in CONDITIONS and weakness["nodes"] == [node]:
+            return CONDITIONS[weakness["kind"]], None
     if node == page["leader"]:
         return "leads", None
     if seen is None or not seen["active"]:
@@ -158,7 +173,8 @@ def _state(page: Page, node: int, seen: Page | None) -> tuple[str, int | None]:
 
 
 def _notes(page: Page, view: ClusterView) -> list[str]:
-    notes = []
+    notes = view.reasons
+    explained = [weakness["nodes"] for weakness in view.weaknesses or []]
     if page.get("disk_full"):
         notes.append(
             f"the disk of node {view.leader} is full and no other node can lead: writes are "
@@ -166,7 +182,8 @@ def _notes(page: Page, view: ClusterView) -> list[str]:
         )
     for member in view.members:
         if member.state == "no answer":
-            notes.append(f"node {member.node_id} does not answer ({member.role})")
+            if [member.node_id] not in explained:
+                notes.append(f"node {member.node_id} does not answer ({member.role})")
         elif member.state in ("catching up", "behind"):
             notes.append(f"node {member.node_id} is {member.words}")
         elif member.role == "learner" and not view.change:
@@ -177,9 +194,12 @@ def _notes(page: Page, view: ClusterView) -> list[str]:
         notes.append(f"a change is in progress: {view.change}")
     elif view.change_failed:
         notes.append(f"an earlier change was aborted: {view.change_failed}")
-    whole = int(page["failures_tolerated_when_whole"])
+    whole = view.tolerated_when_whole
     if view.voters > 1 and view.failures_tolerated < whole:
-        notes.append(f"with all {view.voters} voters up it would tolerate {whole}")
+        notes.append(f"with all {view.voters} voters healthy it would tolerate {whole}")
+    notes += warnings(page)
+    if view.weaknesses is None:
+        notes.append(OLDER_LEADER)
     if view.voters % 2 == 0:
         notes.append(
             f"{view.voters} voters tolerate no more failures than {view.voters - 1}: "

@@ -13,6 +13,7 @@ from quorate.cli.cluster.api import Cluster, admin_option, json_option
 from quorate.cli.cluster.nodes import complete
 from quorate.cli.cluster.view import ClusterView, Page, describe
 from quorate.errors import NoQuorum, SettingsError, UsageError
+from quorate.node.admin.explanations import missing_links
 from quorate.node.settings.units import parse_duration_ms
 
 _POLL_SECONDS = 0.2
@@ -85,7 +86,7 @@ def why_wait(view: ClusterView, tolerates: int | None) -> list[str]:
                 f"--tolerates is {tolerates}, but {view.voters} voters tolerate "
                 f"{view.tolerated_when_whole} at most"
             )
-        return [view.verdict] if view.failures_tolerated < tolerates else []
+        return [view.verdict, *view.reasons] if view.failures_tolerated < tolerates else []
     missing = [
         f"node {member.node_id}: {member.words}"
         for member in view.members
@@ -94,7 +95,7 @@ def why_wait(view: ClusterView, tolerates: int | None) -> list[str]:
     if view.change:
         missing.append(f"a change is in progress: {view.change}")
     if not missing and view.failures_tolerated < view.tolerated_when_whole:
-        missing.append(view.verdict)
+        missing += [view.verdict, *view.reasons]
     return missing
 
 
@@ -104,7 +105,8 @@ def _poll(cluster: Cluster) -> tuple[ClusterView | str, float]:
     try:
         return complete(describe(cluster.page()), pages), _hold_seconds(pages)
     except NoQuorum as error:
-        return f"no quorum ({error})", 0.0
+        absent = [link for page in pages.values() for link in missing_links(page)]
+        return "; ".join([f"no quorum ({error})", *absent]), 0.0
 
 
 def _hold_seconds(pages: Mapping[str, Page]) -> float:

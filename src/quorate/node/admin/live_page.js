@@ -14,10 +14,19 @@ const STAGES = {
   apply: "its batch to be applied",
   reply: "replies to be sent",
 };
+const FAULTS = { // by kind of weakness
+  disk_full: "disk full",
+  disk_stalled: "disk stalled",
+  repairing: "repairing",
+  lagging: "behind",
+  unreported: "no report",
+  link: "link missing",
+};
 
 const options = new URLSearchParams(location.hash.slice(1));
 const samples = new Map(); // by node: its latest statuses
 const absences = []; // { node, from, to }; `to` is null while the node is unreachable
+const refused = new Set(); // paths that need a credential
 let newest = null; // the last status of the node that serves this page
 
 const byId = (id) => document.getElementById(id);
@@ -36,6 +45,10 @@ function make(tag, properties, ...children) {
   return element;
 }
 
+const whyNot = (path) => (refused.has(path)
+  ? `/${path} is shown only on the node's own machine, or with a credential.`
+  : `The node did not answer /${path}.`);
+
 const trouble = (words) => make("span", { className: "trouble" }, `✕ ${words}`);
 
 // Unchanged content stays, and with it the reader's selection.
@@ -51,10 +64,11 @@ function fillTable(id, headings, rows) {
   fill(id, ...(rows.length ? [row("th", headings)] : []), ...rows.map((cells) => row("td", cells)));
 }
 
-function showVerdict(level, verdict, details) {
+function showVerdict(level, verdict, details, notes = []) {
   byId("summary").className = `wide ${level}`;
   fill("verdict", verdict);
   fill("details", details);
+  fill("notes", ...notes.map((note) => make("li", {}, note)));
   document.title = `${verdict} · quorate`;
 }
 
@@ -78,15 +92,20 @@ function showSummary(own, leader) {
     seconds > 0 && `${count(Math.round((own.zxid - first.zxid) / seconds), "write")} per second`,
   ].filter(Boolean).join(" · ");
   if (leader) {
-    const left = leader.failures_tolerated;
+    const left = leader.tolerates ?? leader.failures_tolerated;
+    const whole = leader.failures_tolerated_when_whole;
+    const reasons = leader.weaknesses?.map(({ message }) => message)
+      ?? ["the leader runs an older release: it counts who answers, not links between followers, disks or lag"];
+    const notes = [...reasons, ...(leader.warnings ?? own.warnings)];
     const tolerance = left ? `can lose ${count(left, "more node")}` : "cannot lose another node";
-    const level = !left && leader.failures_tolerated_when_whole ? "risk" : "";
-    showVerdict(level, `Node ${leader.node_id} leads. The cluster ${tolerance}.`, details);
-  } else if (own.leader) {
-    showVerdict("failed", `Waiting for the leader, node ${own.leader}.`, details);
-  } else {
-    showVerdict("failed", `Node ${own.node_id} knows no leader. Its writes wait.`, details);
+    const level = !left && whole ? "risk" : notes.length ? "weak" : "";
+    showVerdict(level, `Node ${leader.node_id} leads. The cluster ${tolerance}.`, details, notes);
+    return;
   }
+  const missing = own.missing.map((id) => (
+    [`no link to node ${id} at ${own.cluster[id] ?? "an unknown address"}`, own.missing_reasons[id]].filter(Boolean).join(": ")));
+  const verdict = own.leader ? `Waiting for the leader, node ${own.leader}.` : `Node ${own.node_id} knows no leader. Its writes wait.`;
+  showVerdict("failed", verdict, details, [...missing, ...own.warnings]);
 }
 
 // The members as the leader sees them, or as this node does if there is no leader.
@@ -100,16 +119,18 @@ function membersOf(own, leader) {
     let role = status?.role.replace("_", "-") ?? (leader && isUp ? "follower" : "voter");
     if (view.learners.includes(id)) role = "learner";
     if (view.witnesses.includes(id)) role = "witness";
-    return { id, peer, status, isUp, role, address: view.cluster[id] ?? "" };
+    const kinds = (view.weaknesses ?? []).filter(({ nodes }) => nodes.includes(id)).map(({ kind }) => kind);
+    const fault = status?.disk_full ? FAULTS.disk_full : kinds.map((kind) => FAULTS[kind]).find(Boolean);
+    return { id, peer, status, isUp, fault, role, address: view.cluster[id] ?? "" };
   });
 }
 
 function showNodes(members) {
   fillTable("nodes", ["node", "role", "state", "last entry", "lag", "peer address"],
-    members.map(({ id, peer, status, isUp, role, address }) => [
+    members.map(({ id, peer, status, isUp, fault, role, address }) => [
       id,
       make(role === "leader" ? "b" : "span", {}, role),
-      !isUp ? trouble("unreachable") : status?.disk_full ? trouble("disk full") : "✓ up",
+      !isUp ? trouble("unreachable") : fault ? trouble(fault) : "✓ up",
       (peer?.match_index || status?.last_index)?.toLocaleString("en") ?? "unknown",
       peer?.match_index ? count(peer.lag_entries, "entry", "entries") : "",
       address,
@@ -187,7 +208,7 @@ function showJobs(found, now) {
     job.error ? [text(job.error.text), small(when(job.error.date_ms))] : "",
   ]));
   let note = "";
-  if (!found) note = "The node did not answer /jobs. Other machines see it only if admin_public has data.";
+  if (!found) note = whyNot("jobs");
   else if (found.truncated) note = "There are too many znodes to be sure of every job. Try: quorate jobs PATH";
   else if (!found.jobs.length) note = "There is no job. Try: quorate lock --once-per 1h /demo -- date";
   fill("jobs-note", note);
@@ -208,7 +229,7 @@ function showLocks(found) {
     contenders(lock.waiters, lock.waiter_count),
   ]));
   let note = "";
-  if (!found) note = "The node did not answer /locks. Other machines see it only if admin_public has data.";
+  if (!found) note = whyNot("locks");
   else if (found.truncated) note = "There are too many znodes to list every lock.";
   else if (!found.locks.length) note = "No lock is held. Try: quorate lock /demo -- sleep 60";
   fill("locks-note", note);
@@ -221,6 +242,7 @@ function request(url, mode) {
 
 async function get(path) {
   const response = await request(path, "same-origin");
+  refused[[401, 403].includes(response?.status) ? "add" : "delete"](path);
   return response?.ok ? response.json().catch(() => null) : null;
 }
 
@@ -247,7 +269,7 @@ async function refresh() {
   newest = own;
   const follows = own.leader && own.leader !== own.node_id;
   const [answer, locks, jobs] = await Promise.all([follows ? get("cluster") : own, get("locks"), get("jobs")]);
-  const leader = Number.isInteger(answer?.failures_tolerated) ? answer : null;
+  const leader = Number.isInteger(answer?.tolerates ?? answer?.failures_tolerated) ? answer : null;
   // A leader of an earlier release reports no stages.
   const statuses = leader?.write_stages && leader.node_id !== own.node_id ? [own, leader] : [own];
   const members = membersOf(own, leader);

@@ -10,6 +10,7 @@ consider a panel or an alert in ``deploy/``.
 from __future__ import annotations
 
 import platform
+from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -20,6 +21,7 @@ from quorate.node.admin.measures import Histogram, Measures
 from quorate.node.admin.metrics import Metric, Samples
 from quorate.node.admin.process_usage import ProcessUsage
 from quorate.node.disk.latency_watch import DiskWatch
+from quorate.replication.tolerance import CHANGE, CONDITIONS, LINK, QUORUM
 from quorate.sources import is_compiled
 from quorate.storage.store import StoreStatistics
 
@@ -73,6 +75,12 @@ def _by_reason(key: str) -> Callable[[MetricSources], Samples]:
             yield (reason,), count
 
     return read
+
+
+def _weaknesses(sources: MetricSources) -> Iterator[tuple[tuple[str, ...], int]]:
+    counts = Counter(weakness["kind"] for weakness in sources.status["weaknesses"])
+    for kind in dict.fromkeys((*CONDITIONS, LINK, CHANGE, QUORUM, *counts)):
+        yield (kind,), counts[kind]
 
 
 def _certificates(sources: MetricSources) -> Iterator[tuple[tuple[str, ...], float]]:
@@ -130,8 +138,11 @@ _LEADERSHIP = (
            _role_changes, ("role", "cause")),
     Metric("quorate_voters", "gauge", "Voting members.", lambda p: len(p.status["voters"])),
     Metric("quorate_failures_tolerated", "gauge",
-           "Further failures that the cluster can survive now; leader only.",
-           _status("failures_tolerated")),
+           "Further failures after which writes go on, as the leader says; absent without one.",
+           _status("tolerates")),
+    Metric("quorate_weaknesses", "gauge",
+           "Reasons why fewer failures are tolerated, by kind; see docs/monitoring.md.",
+           _weaknesses, ("kind",)),
     Metric("quorate_failures_tolerated_when_whole", "gauge",
            "Failures that the cluster can survive with all members healthy.",
            _status("failures_tolerated_when_whole")),
@@ -154,6 +165,9 @@ _LEADERSHIP = (
            lambda sources: len(sources.status["objects_frozen"])),
     Metric("quorate_peer_linked", "gauge", "1 if the link to the peer is established.", _links,
            ("peer",)),
+    Metric("quorate_links_outliving_certificates", "gauge",
+           "Ends of links in the cluster that are up, but whose certificates would now be refused.",
+           lambda sources: len(sources.status["links_outliving_certificates"])),
 )  # fmt: skip
 
 _THE_LOG = (

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate import __version__
+from quorate.node.admin.explanations import missing_links, warnings
 from quorate.node.admin.measures import Histogram, Measures
 from quorate.node.admin.process_usage import count_descriptors
 from quorate.node.clock import Clock
@@ -85,11 +86,27 @@ def _state(status: dict[str, Any], cluster_id: str) -> dict[str, str]:
         "quorate.role": str(status["role"]),
         "quorate.disk.full": str(int(status["disk_full"])),
     }
+    if status["tolerates"] is not None:
+        state["quorate.leader"] = str(status["leader"])
+        state["quorate.voters"] = str(len(status["voters"]))
+        state["quorate.tolerates"] = str(status["tolerates"])
+        state["quorate.tolerates.whole"] = str(status["failures_tolerated_when_whole"])
+    if notes := _notes(status):
+        state["quorate.notes"] = "\t".join(" ".join(note.split()) for note in notes)
     if waiting := [each["name"] for each in status["objects"] if each["waiting"]]:
         state["quorate.classes.waiting"] = ",".join(waiting)
     if status["objects_frozen"]:
         state["quorate.objects.frozen"] = str(len(status["objects_frozen"]))
     return state
+
+
+def _notes(status: dict[str, Any]) -> list[str]:
+    """Why fewer failures are tolerated than could be, or without a verdict who is missing."""
+    if status["tolerates"] is None:
+        notes = missing_links(status)
+    else:
+        notes = [weakness["message"] for weakness in status["weaknesses"]]
+    return [*notes, *warnings(status)]
 
 
 def _figures(status: dict[str, Any], measures: Measures) -> dict[str, Figure]:
@@ -110,8 +127,8 @@ def _figures(status: dict[str, Any], measures: Measures) -> dict[str, Figure]:
         "quorate_commit_index": status["commit_index"],
         "quorate_applied_index": status["applied_index"],
     }
-    if status["failures_tolerated"] is not None:  # only on the leader
-        figures["quorate_failures_tolerated"] = status["failures_tolerated"]
+    if status["tolerates"] is not None:
+        figures["quorate_failures_tolerated"] = status["tolerates"]
     return figures
 
 

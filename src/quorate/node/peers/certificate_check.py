@@ -30,7 +30,7 @@ _ASK_SECONDS = 2.0
 
 
 class CertificateCheck:
-    """Tests whether the established links could be made again; idle without TLS.
+    """Tests whether the established links could be made again, and tells the server if not.
 
     Args:
         own: this node's hello.
@@ -48,7 +48,7 @@ class CertificateCheck:
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        """Start the background task on the running loop."""
+        """Start the background task on the running loop, if the links use TLS."""
         if self._security.material is not None:
             self._task = asyncio.get_running_loop().create_task(self._run())
 
@@ -57,16 +57,11 @@ class CertificateCheck:
         if self._task is not None:
             self._task.cancel()
 
-    def refusals(self) -> dict[int, str]:
-        """Why a new link would be refused, by the id of a linked node."""
-        linked = {link.node_id for link in self._links()}
-        return {node: reason for node, reason in sorted(self._refusals.items()) if node in linked}
-
     async def _run(self) -> None:
         checked, due = self._own_state(), time.monotonic() + _EVERY_SECONDS
         while True:
             await asyncio.sleep(_PAUSE_SECONDS)
-            self._refusals, state = self.refusals(), self._own_state()
+            state = self._own_state()
             is_due = state != checked or time.monotonic() >= due
             if is_due:
                 checked, due = state, time.monotonic() + _EVERY_SECONDS
@@ -94,5 +89,7 @@ class CertificateCheck:
                 if reason != self._refusals.get(node):
                     LINK_OUTLIVES_CERTIFICATE.say(peer=node, reason=reason)
                 self._refusals[node] = reason
+                link.context.server.peer_failed(node, reason)
         else:
-            self._refusals.pop(node, None)
+            if self._refusals.pop(node, "") and link.is_established:
+                link.context.server.peer_failed(node, "")

@@ -125,19 +125,6 @@ class PeerLink:
             self.log(f"leaves {unread} bytes unread; link dropped")
             transport.abort()
 
-    @property
-    def trouble(self) -> str:
-        """Why the link is down; empty if it is up or nothing has failed yet."""
-        reasons = list(self._said.values())
-        if self.is_established or not reasons:
-            return ""
-        # Of several addresses, the one where a certificate fails is where the node runs.
-        reason = next(filter(is_about_certificate, reasons), reasons[0])
-        own, peer = self.context.checks.own.node_id, self.node_id
-        if reason.startswith(REFUSES):  # the rest is the peer's view
-            own, peer = peer, own
-        return with_names(reason, own, peer)
-
     # ---- called by the connection --------------------------------------------------------------
 
     def connected(self, connection: OutgoingConnection) -> None:
@@ -184,7 +171,18 @@ class PeerLink:
                 self._said.clear()
             self._said[self.address] = words
             LINK_TROUBLE.say(peer=self.node_id, address=self.address, words=words)
-            self.context.server.peer_failed(self.node_id, words)
+            self.context.server.peer_failed(self.node_id, self._trouble())
+
+    def _trouble(self) -> str:
+        """Why the link is down, for readers on any node; empty while it is up."""
+        if self.is_established:
+            return ""
+        # Of several addresses, the one where a certificate fails is where the node runs.
+        reason = next(filter(is_about_certificate, self._said.values()), self._said[self.address])
+        own, peer = self.context.checks.own.node_id, self.node_id
+        if reason.startswith(REFUSES):  # the rest is the peer's view
+            own, peer = peer, own
+        return with_names(reason, own, peer)
 
     # ---- dialling ------------------------------------------------------------------------------
 

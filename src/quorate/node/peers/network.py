@@ -179,11 +179,6 @@ class PeerNetwork:
         """Members without an established link."""
         return self._table.members_missing()
 
-    def troubles(self) -> dict[int, str]:
-        """Why links to members are down, by node id; without those that have not failed yet."""
-        links = [self._links[node] for node in self.members_missing()]
-        return {link.node_id: link.trouble for link in links if link.trouble}
-
     def learn_addresses(self, addresses: Mapping[int, str], sender: int) -> None:
         """Try addresses reported by a peer, unless certificates identify nodes only by host."""
         incoming = self._incoming.get(sender)

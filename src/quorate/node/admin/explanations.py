@@ -1,0 +1,87 @@
+"""Sentences for operators, made from one node's status: who is missing, and who is behind. Pure.
+
+The commands, ``envi``, the live page and systemd's status line share them. The status may be that
+of an older release, which lacks keys.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+Status = dict[str, Any]
+
+
+def name_nodes(nodes: Iterable[int]) -> str:
+    """``node 1``, or ``nodes 1, 2``."""
+    names = [str(node) for node in nodes]
+    return f"node{'s' if len(names) > 1 else ''} {', '.join(names)}"
+
+
+def missing_voters(status: Status) -> list[dict[str, Any]]:
+    """Id, peer address and reason for each voter that the node has no link to."""
+    voters = {*status.get("voters", []), *status.get("outgoing", [])}
+    unlinked = voters - {status["node_id"], *status.get("linked", [])}
+    addresses = status.get("cluster") or status.get("addresses", {})
+    return [
+        {
+            "node_id": node,
+            "address": addresses.get(str(node), ""),
+            "reason": status.get("missing_reasons", {}).get(str(node), ""),
+        }
+        for node in status.get("missing", sorted(unlinked))
+    ]
+
+
+def missing_links(status: Status) -> list[str]:
+    """``node 1 has no link to node 2 at 10.0.0.2:2281: cannot be reached``, for each such voter."""
+    return [
+        f"node {status['node_id']} has no link to node {voter['node_id']}"
+        + (f" at {voter['address']}" if voter["address"] else "")
+        + (f": {voter['reason']}" if voter["reason"] else "")
+        for voter in missing_voters(status)
+    ]
+
+
+def warnings(status: Status) -> list[str]:
+    """What needs attention although it costs no tolerance now."""
+    return [*_certificates(status), *_releases(status), *_feature_level(status)]
+
+
+def _certificates(status: Status) -> list[str]:
+    # Both ends may find the same fault, and say it differently.
+    reasons: dict[tuple[int, ...], str] = {}
+    for link in status.get("links_outliving_certificates", []):
+        reasons.setdefault(tuple(sorted(link["nodes"])), link["reason"])
+    return [
+        f"the link between nodes {one} and {other} will not come back after a restart: {reason}"
+        for (one, other), reason in sorted(reasons.items())
+    ]
+
+
+def _releases(status: Status) -> list[str]:
+    nodes: dict[str, list[int]] = {}
+    for node, release in status.get("releases", {}).items():
+        nodes.setdefault(release or "an older release", []).append(int(node))
+    if len(nodes) < 2:
+        return []
+    parts = [f"{release} on {name_nodes(each)}" for release, each in nodes.items()]
+    found = [f"releases differ: {'; '.join(parts)}"]
+    if assumed := status.get("assumed_sound"):
+        found.append(f"no report comes from {name_nodes(assumed)}: the disk is assumed to work")
+    return found
+
+
+def _feature_level(status: Status) -> list[str]:
+    answering = {member["node_id"] for member in status.get("members", []) if member["active"]}
+    nodes: dict[str, list[int]] = {}
+    for node in status.get("feature_level_held_back_by", []):
+        if node in status.get("feature_level_held_by_setting", []):
+            reason = "feature_level_max"
+        else:
+            reason = "no higher level offered" if node in answering else "no answer"
+        nodes.setdefault(reason, []).append(node)
+    if not nodes:
+        return []
+    parts = [f"{name_nodes(each)} ({reason})" for reason, each in nodes.items()]
+    return [f"the feature level is held at {status['feature_level']} by {' and '.join(parts)}"]
