@@ -14,6 +14,7 @@ from typing import Any
 
 NODE = 'cluster=~"$cluster",instance=~"$instance"'
 CLUSTER = 'cluster=~"$cluster"'
+LAST_BACKUP = f"max_over_time(quorate_backup_timestamp_seconds{{{CLUSTER}}}[7d])"
 Panel = dict[str, Any]
 
 
@@ -96,7 +97,7 @@ SECTIONS: list[tuple[str, list[Panel]]] = [
             ),
             stat(
                 "More failures tolerated",
-                f"max(quorate_failures_tolerated{{{CLUSTER}}})",
+                f"min(quorate_failures_tolerated{{{CLUSTER}}})",
                 [("red", None), ("green", 1)],
             ),
             stat("Leader", f"max(quorate_leader_id{{{CLUSTER}}})", [("red", None), ("blue", 1)]),
@@ -161,6 +162,12 @@ SECTIONS: list[tuple[str, list[Panel]]] = [
                 description="0 means no leader. Lasting disagreement means a network partition.",
             ),
             graph(
+                "Weaknesses, by kind",
+                "short",
+                ("{{kind}}", f"max by (kind) (quorate_weaknesses{{{CLUSTER}}})"),
+                description="Why fewer failures are tolerated. quorate cluster status has details.",
+            ),
+            graph(
                 "Role changes, by cause",
                 "short",
                 (
@@ -205,6 +212,12 @@ SECTIONS: list[tuple[str, list[Panel]]] = [
                 ("{{reason}}", rate("quorate_connections_closed_total", "reason")),
             ),
             graph("Znodes", "short", ("znodes", f"max(quorate_znodes{{{CLUSTER}}})")),
+            graph(
+                "Data and its cap",
+                "bytes",
+                ("{{cluster}}", f"max by (cluster) (quorate_data_bytes{{{CLUSTER}}})"),
+                ("{{cluster}} cap", f"min by (cluster) (quorate_data_max_bytes{{{CLUSTER}}})"),
+            ),
             gauge("Watches", "short", "quorate_watches"),
             graph(
                 "Refused connections, protocol errors, expired sessions",
@@ -232,6 +245,11 @@ SECTIONS: list[tuple[str, list[Panel]]] = [
                 "bytes",
                 ("{{instance}}", f"quorate_log_since_snapshot_bytes{{{NODE}}}"),
                 ("{{instance}} due at", f"quorate_snapshot_threshold_bytes{{{NODE}}}"),
+            ),
+            graph(
+                "Age of the last backup",
+                "s",
+                ("{{cluster}}", f"time() - (max by (cluster) ({LAST_BACKUP}) > 0)"),
             ),
             gauge("Size of a snapshot", "bytes", "quorate_snapshot_bytes"),
             latency("Snapshot duration", "quorate_snapshot_write_duration_seconds"),

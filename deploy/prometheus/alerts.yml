@@ -1,4 +1,4 @@
-# Alert rules for quorate. Check: promtool check rules alerts.yml; promtool test rules alerts_test.yml
+# Alert rules for quorate. Check: promtool check rules alerts.yml; promtool test rules *_test.yml
 # Job "quorate" is the name in docs/monitoring.md; with another one, change it here.
 # Every target needs the label "cluster". severity: page = act now; ticket = within a day.
 
@@ -186,6 +186,53 @@ groups:
           action: >-
             Replace the certificate file now. After expiry, existing connections stay open but new
             ones fail, so a node that loses a link cannot reconnect.
+
+      - alert: QuorateLinkOutlivesCertificate
+        expr: max by (cluster) (quorate_links_outliving_certificates) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: A link in {{ $labels.cluster }} is up, but its certificates are no longer accepted
+          action: >-
+            quorate cluster status names the certificate. Replace it, or restore the trust in its
+            authority, before any node restarts.
+
+      # Only the node that gave a backup knows of it, and it may restart or be replaced. So these
+      # two rules remember backups for a week.
+      - alert: QuorateBackupOld
+        expr: >-
+          time() - (max by (cluster) (max_over_time(quorate_backup_timestamp_seconds[7d])) > 0)
+          > 26 * 3600 and group by (cluster) (quorate_serving)
+        labels: {severity: ticket}
+        annotations:
+          summary: The last backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old
+          action: Read the log of the backup timer or CronJob, or run quorate snapshot save.
+
+      - alert: QuorateBackupMissing
+        expr: >-
+          group by (cluster) (quorate_serving)
+          and group by (cluster) (last_over_time(quorate_serving[1d] offset 26h))
+          unless max by (cluster) (max_over_time(quorate_backup_timestamp_seconds[7d])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.cluster }} has run for over a day, and has no backup of the last week"
+          action: Schedule quorate snapshot save. If this cluster needs no backup, silence the alert.
+
+      - alert: QuorateDataNearCap
+        expr: max by (cluster) (quorate_data_bytes / (quorate_data_max_bytes > 0)) > 0.8
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: The data of {{ $labels.cluster }} is at {{ $value | humanizePercentage }} of data_max
+          action: Delete data, or give every node more memory and raise data_max.
+
+      - alert: QuorateDataAtCap
+        expr: max by (cluster) (quorate_data_bytes / (quorate_data_max_bytes > 0)) > 0.95
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.cluster }} refuses writes that add data, or is about to"
+          action: Delete data, which still works, or give every node more memory and raise data_max.
 
       - alert: QuorateRestarts
         expr: changes(process_start_time_seconds{job="quorate"}[30m]) > 2

@@ -190,3 +190,25 @@ tests:
       - {series: 'process_start_time_seconds{job="quorate",instance="new"}', values: '_x40 50x10'}
     promql_expr_test:
       - {expr: 'max_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 50m}
+
+  - name: data near its cap is a ticket and at its cap a page; so is a link on a dead certificate
+    interval: 1m
+    input_series:
+      - {series: 'quorate_serving{cluster="roomy",instance="a"}', values: '1x30'}
+      - {series: 'quorate_data_bytes{cluster="roomy",instance="a"}', values: '70x30'}
+      - {series: 'quorate_data_max_bytes{cluster="roomy",instance="a"}', values: '100x30'}
+      - {series: 'quorate_links_outliving_certificates{cluster="roomy",instance="a"}', values: '0x30'}
+      - {series: 'quorate_data_bytes{cluster="near",instance="b"}', values: '85x30'}
+      - {series: 'quorate_data_max_bytes{cluster="near",instance="b"}', values: '100x30'}
+      - {series: 'quorate_data_bytes{cluster="full",instance="c"}', values: '99x30'}
+      - {series: 'quorate_data_max_bytes{cluster="full",instance="c"}', values: '100x30'}
+      - {series: 'quorate_data_bytes{cluster="uncapped",instance="d"}', values: '99x30'}
+      - {series: 'quorate_links_outliving_certificates{cluster="expired",instance="e"}', values: '2x30'}
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="QuorateDataNearCap",cluster="near"}', value: 1}
+          - {labels: '{alertname="QuorateDataNearCap",cluster="full"}', value: 1}
+          - {labels: '{alertname="QuorateDataAtCap",cluster="full"}', value: 1}
+          - {labels: '{alertname="QuorateLinkOutlivesCertificate",cluster="expired"}', value: 1}

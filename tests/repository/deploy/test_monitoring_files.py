@@ -20,6 +20,7 @@ from support import ROOT
 
 DEPLOY = ROOT / "deploy"
 RULES = DEPLOY / "prometheus" / "alerts.yml"
+STORIES = sorted(RULES.parent.glob("*_test.yml"))
 DASHBOARD = DEPLOY / "grafana" / "quorate.json"
 
 EXPORTED = {
@@ -95,7 +96,7 @@ def test_every_alert_says_how_bad_it_is_and_what_to_do() -> None:
     for rule in rules():
         assert rule["labels"]["severity"] in ("page", "ticket"), rule["alert"]
         assert set(rule["annotations"]) == {"summary", "action"}, rule["alert"]
-    played = (DEPLOY / "prometheus" / "alerts_test.yml").read_text(encoding="utf-8")
+    played = "".join(path.read_text(encoding="utf-8") for path in STORIES)
     assert [name for name in names if name not in played] == []
 
 
@@ -152,5 +153,5 @@ def test_prometheus_understands_rules_and_panels(tmp_path: Path) -> None:
 @pytest.mark.long
 @needs_promtool
 def test_alerts_fire_when_they_should_and_only_then() -> None:
-    """The stories of alerts_test.yml, played by promtool."""
-    promtool("test", "rules", "alerts_test.yml")
+    """The stories beside the rules, played by promtool."""
+    promtool("test", "rules", *(path.name for path in STORIES))
