@@ -7,6 +7,11 @@ Applications start with ``connect`` (asyncio) or ``connect_sync``; see docs/clie
 imported lazily, so nodes do not load it.
 """
 
+# ruff: noqa: E402 - a node must notice SIGTERM before anything slow is imported
+from quorate.stop_signals import guard_start
+
+guard_start()
+
 from typing import TYPE_CHECKING, Any
 
 from quorate.sources import choose

@@ -16,6 +16,7 @@ import click
 from quorate.errors import UsageError
 from quorate.node.settings.node_settings import SETTINGS, NodeSettings
 from quorate.sources import reexec_with_sources
+from quorate.stop_signals import exit_on_stop, hold_stop
 
 _HELP = """Run one node in the foreground until SIGTERM.
 
@@ -52,6 +53,7 @@ def _run(
         raise SystemExit(check_settings(given, os.environ, file, as_json=as_json))
     if as_json:
         raise UsageError("--json requires --check; for JSON logs use --log-format json")
+    exit_on_stop()  # already so, unless this program was started under another name
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until the node serves and can reload
     from quorate.node import memory  # noqa: PLC0415 - only when a node runs
 
@@ -64,7 +66,9 @@ def _run(
 
     settings = load()
     if settings.profile is not None:
+        hold_stop()
         reexec_with_sources()  # compiled functions do not appear in stack samples
+        exit_on_stop()
     raise SystemExit(run_node(settings, stop_with_stdin=stop_with_stdin, load_again=load))
 
 

@@ -50,14 +50,7 @@ def create_engine(
     """
     if name not in ENGINES:
         raise SettingsError(f"unknown engine {name!r}; known engines: {', '.join(ENGINES)}")
-    writer = engine_of(recovered.hard_state)
-    if writer is None and recovered.hard_state is not None:
-        raise CorruptData("hard state", 0, "no known engine wrote it; rebuild this node")
-    if writer not in (None, name):
-        raise WrongDirectory(
-            f"this data directory was written by the {writer} engine, not by {name}: start with "
-            f"--engine {writer}, or use another directory (docs/engines.md)"
-        )
+    check_writer(name, recovered.hard_state)
     # By name, so that only the engine in use is loaded.
     engine_class = getattr(import_module(f"quorate.consensus.{name}.engine"), ENGINES[name])
     engine: Engine = engine_class(
@@ -69,6 +62,23 @@ def create_engine(
         now_ms=now_ms,
     )
     return engine
+
+
+def check_writer(name: str, hard_state: bytes | None) -> None:
+    """Check that the engine called ``name`` wrote this hard state, if there is one.
+
+    Raises:
+        CorruptData: no known engine wrote it.
+        WrongDirectory: another one did.
+    """
+    writer = engine_of(hard_state)
+    if writer is None and hard_state is not None:
+        raise CorruptData("hard state", 0, "no known engine wrote it; rebuild this node")
+    if writer not in (None, name):
+        raise WrongDirectory(
+            f"this data directory was written by the {writer} engine, not by {name}: start with "
+            f"--engine {writer}, or use another directory (docs/engines.md)"
+        )
 
 
 def inspector(name: str) -> Inspector:

@@ -89,16 +89,15 @@ class ProcessOwner:
     def waiting(self, stop: Callable[[], None]) -> Iterator[None]:
         """Stop at SIGTERM, SIGINT or the end of standard input."""
         loop = asyncio.get_running_loop()
-        for number in _STOP_SIGNALS:
-            loop.add_signal_handler(number, stop)
         self._watch_stdin(stop)
         try:
-            yield
+            with _handling_stop(lambda _: stop()) as received:
+                yield
+            if received:  # too late to cancel the step
+                signal.raise_signal(received[0])
         finally:
             if self._stop_with_stdin:
                 loop.remove_reader(sys.stdin.fileno())
-            for number in _STOP_SIGNALS:
-                loop.remove_signal_handler(number)
 
     @contextlib.contextmanager
     def serving(self, node: Node) -> Iterator[None]:
@@ -112,13 +111,11 @@ class ProcessOwner:
             node.stop(name)
 
         memory.begin_serving()
-        for number in _STOP_SIGNALS:
-            loop.add_signal_handler(number, signalled, number.name)
         # Not the loop's handler: closing the loop would restore the default, which kills us.
         signal.signal(signal.SIGHUP, lambda *_: loop.call_soon_threadsafe(node.reload))
         self._watch_stdin(lambda: node.stop("the parent process is gone"))
         try:
-            with _guarding_calls(node):
+            with _handling_stop(signalled), _guarding_calls(node):
                 yield
         finally:
             signal.signal(signal.SIGHUP, signal.SIG_IGN)
@@ -149,6 +146,27 @@ class ProcessOwner:
     def age_seconds(self) -> float:
         """The age of the process."""
         return process_age_seconds()
+
+
+@contextlib.contextmanager
+def _handling_stop(stop: Callable[[str], None]) -> Iterator[list[int]]:
+    """Call ``stop`` on the loop with the name of each stop signal; yield those received.
+
+    The loop's own handlers would leave the default behind, with which PID 1 misses a signal.
+    """
+    loop = asyncio.get_running_loop()
+    received: list[int] = []
+
+    def handle(number: int, _: object) -> None:
+        received.append(number)
+        loop.call_soon_threadsafe(stop, signal.Signals(number).name)
+
+    before = {number: signal.signal(number, handle) for number in _STOP_SIGNALS}
+    try:
+        yield received
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
 
 
 @contextlib.contextmanager

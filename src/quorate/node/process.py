@@ -38,6 +38,7 @@ from quorate.node.removed_directory import REMOVED_WAITS, is_half_moved, is_want
 from quorate.node.service_manager import report_while_waiting
 from quorate.node.settings.node_settings import NodeSettings, cluster_text
 from quorate.node.tls.security import Security
+from quorate.stop_signals import hold_stop
 from quorate.storage.disk import Disk
 from quorate.storage.identity import (
     Identity,
@@ -83,6 +84,7 @@ def run_node(
         code = run_once(settings, owner)
         if code == RESTART or (code == EXIT_REMOVED and settings.rejoin_ticket):
             logging.shutdown()
+            hold_stop()
             os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - ourselves
         return code
     except _Stopped:

@@ -10,28 +10,34 @@ import errno
 import os
 import socket
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
+from quorate.consensus.registry import check_writer
 from quorate.errors import QuorateError, SettingsError
 from quorate.identity.incarnations import start_of
 from quorate.node.admin.tokens import TokenFile
 from quorate.node.bootstrap import (
     Bootstrap,
     begin_again,
+    check_certificate_for_auto_id,
     check_joiner,
     check_may_begin,
     founders_of,
 )
 from quorate.node.data_directory import check_access, nearest_existing
 from quorate.node.exit_codes import exit_code
+from quorate.node.removed_directory import REMOVED_WAITS, is_half_moved, is_wanted_again
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.settings.units import Address
 from quorate.node.tls.security import Security
 from quorate.storage.identity import load_identity, refuse_foreign
-from quorate.storage.notes import check_not_retired
+from quorate.storage.log_reader import first_hard_state
+from quorate.storage.notes import REMOVED_NAME, check_not_retired
 from quorate.storage.read_only import ReadOnlyDisk
 from quorate.storage.real_disk import LOCK_NAME
+from quorate.storage.record import Stamp
 
 _LOCKS = Path("/proc/locks")
 
@@ -89,6 +95,8 @@ class _Steps:
     def certificates(self) -> Iterator[str]:
         settings = self._settings
         self._security = Security(settings.tls, settings.node_id, settings.dialled_address)
+        if settings.is_id_auto:
+            check_certificate_for_auto_id(self._security)
         if settings.tls.is_used:
             yield f"certificates can be used until {self._security.dates()}"
 
@@ -105,9 +113,20 @@ class _Steps:
         settings, path, identity = self._settings, self._settings.data, None
         if path.is_dir():
             disk = ReadOnlyDisk(path, may_be_used=True)
+            if settings.is_id_auto:
+                if is_half_moved(path) or is_wanted_again(disk, settings.rejoin_ticket):
+                    check_may_begin(settings, None)
+                    return f"{path} belongs to a removed node, which would join anew"
+                if settings.rejoin_ticket and REMOVED_NAME in disk.names():
+                    return f"{path}: {REMOVED_WAITS}"
             refuse_foreign([file.name for file in path.iterdir() if file.name != LOCK_NAME])
             check_not_retired(disk)
             identity = load_identity(disk)
+            if identity is not None:
+                stamp = Stamp(identity.files_id, identity.directory_id, identity.node_id)
+                check_writer(settings.engine, first_hard_state(disk, stamp))
+                if settings.is_id_auto:
+                    settings = replace(settings, node_id=identity.node_id)
         if identity is not None and identity.is_founded:
             self._bootstrap = begin_again(settings, identity)
             starts, cluster = start_of(identity.incarnation), identity.cluster_id.hex()
@@ -115,7 +134,12 @@ class _Steps:
                 f"{path} belongs to node {identity.node_id} of cluster {cluster}, starts: {starts}"
             )
         check_may_begin(settings, identity)
-        if settings.join and (identity is None or not identity.is_made):
+        is_empty = identity is None or not identity.is_made
+        if settings.is_id_auto and is_empty:
+            founder = settings.founder_id
+            otherwise = f", or else found one as node {founder}" if founder else ""
+            return f"{path} is new: this node would join a cluster{otherwise}"
+        if settings.join and is_empty:
             check_joiner(settings)
             return f"{path} is new: this node would ask to join a cluster"
         founders = ", ".join(str(node) for node in sorted(founders_of(settings, identity)))

@@ -12,6 +12,7 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import closing, suppress
 
 from quorate.consensus.entry import Entry
 from quorate.errors import DiskFailed, Unreadable
@@ -19,6 +20,8 @@ from quorate.storage.disk import Disk, File
 from quorate.storage.marks import LogMarks, Mark
 from quorate.storage.record import (
     GROUP_HEADER_BYTES,
+    HARD_STATE,
+    SEGMENT_HEADER_BYTES,
     Record,
     RecordKind,
     Stamp,
@@ -26,7 +29,7 @@ from quorate.storage.record import (
     decode_group_header,
     segment_key,
 )
-from quorate.storage.recovery import segment_name
+from quorate.storage.recovery import segment_name, segment_numbers
 
 
 def read_entries(
@@ -52,6 +55,30 @@ def read_entries(
         if first == before:  # gone while it was read, or not there yet
             break
     return entries
+
+
+def first_hard_state(disk: Disk, stamp: Stamp) -> bytes | None:
+    """An early hard state of the newest segment that has one; safe beside a running node."""
+    for number in reversed(segment_numbers(disk)):
+        found = _hard_state_in(disk, stamp, number)
+        if found is not None:
+            return found
+    return None
+
+
+def _hard_state_in(disk: Disk, stamp: Stamp, number: int) -> bytes | None:
+    try:
+        file = disk.open(segment_name(number))
+    except DiskFailed:
+        return None  # the segment was recycled
+    found: bytes | None = None
+    with closing(file), suppress(Unreadable):
+        for records in _groups(file, segment_key(stamp, number), SEGMENT_HEADER_BYTES, None):
+            states = [record[4] for record in records if record[0] == HARD_STATE]
+            if states:
+                found = states[0]
+                break
+    return found
 
 
 def _entries_from(disk: Disk, stamp: Stamp, begin: Mark, end: Mark | None) -> Iterator[Entry]:

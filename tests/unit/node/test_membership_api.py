@@ -225,6 +225,42 @@ def test_who_may_not_join(known: dict[int, bytes], changes: dict[str, Any], word
     assert leader.changes == []
 
 
+def test_a_node_at_the_address_of_a_dead_member_replaces_it() -> None:
+    """In one change; the address of a founder that has left is free."""
+    leader = Leader()
+    assert answers(desk_of(leader), JOIN | {"address": "c:3"})["code"] == 202
+    leader.now = Configuration.of((1, 2), addresses={1: "a:1", 2: "b:2"})
+    desk = desk_of(leader, founders={3: Address("c", 3)})
+    assert answers(desk, JOIN | {"address": "c:3"})["code"] == 202
+    assert [(each.add[0].node_id, each.remove) for each in leader.changes] == [(4, (3,)), (4, ())]
+
+
+def test_the_leader_reserves_a_fresh_id_for_each_directory() -> None:
+    """Not one that the log or the leader knows, and none for a node that may not join."""
+    leader = Leader()
+    leader.rows = {4: closing_incarnation(0)}
+    desk = desk_of(leader, {5: b"5" * 16})
+    request = JOIN | {"node_id": "auto", "incarnation": 0}
+    assert answers(desk, request | {"address": "a:1"})["code"] == 409
+    first, second = (answers(desk, request | {"directory_id": each * 32}) for each in "ab")
+    assert (first["node_id"], second["node_id"], leader.changes) == (6, 7, [])
+    claim = JOIN | {"node_id": 6, "incarnation": first["first_incarnation"]}
+    assert answers(desk, claim | {"incarnation": second["first_incarnation"]})["is_id_used"]
+    assert answers(desk, claim)["code"] == 202
+
+
+@pytest.mark.parametrize("row", [0, 1 << 39], ids=["no quorum", "another directory's"])
+def test_an_id_is_not_given_unless_its_reservation_is_applied(
+    monkeypatch: pytest.MonkeyPatch, row: int
+) -> None:
+    """Else two nodes could leave with the same one."""
+    monkeypatch.setattr(cluster_desk, "_NOTE_SECONDS", 0.01)
+    leader = Leader()
+    leader.note_incarnation = lambda node, _: leader.rows.update({node: row})
+    answer = answers(desk_of(leader), JOIN | {"node_id": "auto", "incarnation": 0})
+    assert (answer["code"], "node_id" in answer) == (503, False)
+
+
 def test_the_log_says_whose_an_id_is_before_the_node_is_added() -> None:
     """Also of one that never sends a batch; a new directory is told where to begin."""
     leader = Leader()

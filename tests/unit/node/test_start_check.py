@@ -4,19 +4,27 @@ from __future__ import annotations
 
 import json
 import os
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
 from click.testing import CliRunner, Result
 
+from quorate.cli.dev_authority import DevAuthority
 from quorate.cli.main import cli
+from quorate.consensus.common.codec import encode_hard_state
+from quorate.consensus.entry import Persist
 from quorate.errors import DiskFailed
 from quorate.node import data_directory
 from quorate.node.data_directory import check_access
+from quorate.node.removed_directory import save_ticket
 from quorate.node.start_check import lock_holder
 from quorate.storage.identity import Identity, save_identity
+from quorate.storage.notes import REMOVED_NAME, retire
 from quorate.storage.real_disk import RealDisk
+from quorate.storage.settings import StorageSettings
+from quorate.storage.store import Store
 
 HERE = ["--id", "1", "--listen", "127.0.0.1:2181"]
 
@@ -162,3 +170,54 @@ def test_the_directory_for_recordings_is_checked(tmp_path: Path) -> None:
     result = check(tmp_path / "d", *options)
     assert result.exit_code == 2
     assert "above is not a writable directory" in words(result)
+
+
+def test_a_wrong_engine_is_noticed(tmp_path: Path) -> None:
+    """From the log, also while a node writes to it."""
+    with closing(RealDisk(tmp_path)) as disk:
+        store, _ = Store.open(
+            disk,
+            node_id=1,
+            cluster_id=b"c" * 16,
+            new_directory_id=b"d" * 16,
+            settings=StorageSettings(segment_bytes=1 << 20),
+            founding="1=a:1",
+        )
+        assert check(tmp_path, "--engine", "zab").exit_code == 0, "no engine has run yet"
+        store.persist([Persist(1, hard_state=encode_hard_state(1, 1))])
+        wrong = check(tmp_path, "--engine", "zab")
+        assert (wrong.exit_code, check(tmp_path).exit_code) == (5, 0)
+        assert "start with --engine raft" in wrong.output
+        store.close()
+
+
+def test_an_automatic_id_is_checked_as_a_start_would_find_it(tmp_path: Path) -> None:
+    """An empty directory, a member's, and a removed node's with each kind of ticket."""
+    auto = ("--id", "auto", "--cluster", "1=127.0.0.1:1,2=127.0.0.1:2")
+    founder = (*auto, "--peer-address", "127.0.0.1:2")
+    assert "or else found one as node 2" in check(tmp_path, *founder).output
+    assert "needs --peer-address" in check(tmp_path, *auto, "--peer-listen", "0.0.0.0:2").output
+    assert "needs --id auto" in check(tmp_path, "--rejoin-ticket", "a").output
+    with closing(RealDisk(tmp_path)) as disk:
+        save_identity(disk, Identity(b"c" * 16, 7, bytes(16), founding="joined"))
+        save_ticket(disk, "a")
+        assert "belongs to node 7" in check(tmp_path, *founder).output
+        retire(disk, REMOVED_NAME, "removed")
+    assert check(tmp_path, *founder).exit_code == 7
+    assert "another --rejoin-ticket" in check(tmp_path, *founder, "--rejoin-ticket", "a").output
+    assert "would join anew" in check(tmp_path, *founder, "--rejoin-ticket", "b").output
+    assert (tmp_path / REMOVED_NAME).exists()
+
+
+def test_an_automatic_id_needs_a_certificate_for_the_host(tmp_path: Path) -> None:
+    """One that names an id would stop working at the first replacement."""
+    authority = DevAuthority(tmp_path / "ca")
+    pair = authority.node(1)
+    result = check(
+        tmp_path / "new",
+        *("--id", "auto", "--cluster", "1=127.0.0.1:1", "--peer-address", "127.0.0.1:1"),
+        *("--tls-cert", str(pair.cert), "--tls-key", str(pair.key)),
+        *("--tls-ca", str(authority.own.cert)),
+    )
+    assert result.exit_code == 2
+    assert "names a node id" in result.output
