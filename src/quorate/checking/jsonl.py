@@ -22,6 +22,7 @@ from collections.abc import Iterator
 from typing import Any, Final, NoReturn
 
 from quorate.checking.history import History
+from quorate.checking.jepsen import translate
 from quorate.checking.pairing import KINDS, Pairing, freeze
 from quorate.errors import BadInput, UsageError
 
@@ -58,7 +59,9 @@ def read_jsonl(text: str, source: str, pairing: Pairing | None = None) -> Histor
         )
     if not reader.pairing.events and not reader.has_header:
         raise BadInput(source, 0, "no event in it; was the history recorded?")
-    return reader.pairing.history(reader.model)
+    history = pairing.history(reader.model)
+    is_jepsens = reader.is_jepsens and not reader.has_header
+    return translate(history, pairing.pace) if is_jepsens else history
 
 
 class _Reader:
@@ -69,6 +72,7 @@ class _Reader:
         self.pairing = pairing
         self.model = ""
         self.has_header = False
+        self.is_jepsens = False  # whether a call names its function "f"
         self.joined_line = 0  # where a second file starts
 
     def read(self, number: int, line: str, *, is_last: bool) -> None:
@@ -135,8 +139,7 @@ class _Reader:
         if kind == "invoke":
             key = self._freeze(number, "key", fields.get("key"))
             value = self._freeze(number, "value", fields.get("value"))
-            if function == "read" and "f" in fields:
-                value = None  # Jepsen: the argument of a read is meaningless
+            self.is_jepsens |= "function" not in fields
             pairing.invoke(number, process, function, key, value, time_ns)
             return
         if "key" in fields:

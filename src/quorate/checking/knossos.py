@@ -6,26 +6,23 @@
 ``:fail`` means that the operation did not take effect; ``:info`` or a missing return means that the
 outcome is unknown. ``:nemesis`` events are skipped. Porcupine's key-value tests add a ``:key``.
 
-The model is inferred from the function names. Jepsen's conventions are normalized:
-    * the value in the ``:invoke`` of a read is dropped
-    * an ``:ok`` of ``cas`` repeats the argument; its result becomes True
-    * for independent objects, Jepsen writes values as [key value]; they are split if every call has
-      such a pair and every read is called with [key nil]
+The model is inferred from the function names. An ``:ok`` of ``cas`` repeats the argument; its
+result becomes True. ``jepsen.py`` has the other conventions.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from contextlib import suppress
 from typing import Any, Final, NoReturn
 
 from quorate.checking.edn import read_edn
 from quorate.checking.history import History
+from quorate.checking.jepsen import NO_ARGUMENT, translate
 from quorate.checking.jsonl import result_of
 from quorate.checking.pairing import Pairing, freeze
 from quorate.errors import BadInput
 
 _KINDS: Final = {"invoke": "invoke", "ok": "ok", "fail": "fail", "info": "unknown"}
-_NO_ARGUMENT: Final = ("read", "acquire", "release")
 _VOCABULARIES: Final = (
     ("register", frozenset(["read", "write"])),
     ("cas-register", frozenset(["read", "write", "cas"])),
@@ -51,20 +48,21 @@ def read_knossos(text: str, source: str, pairing: Pairing | None = None) -> Hist
     pairing = pairing or Pairing(source)
     reader = _Reader(source, pairing)
     events = read_edn(text, source, pairing.pace)
-    reader.is_keyed = _is_keyed(fields for _, fields in pairing.pace.each(events))
     if not events:
         raise BadInput(source, 0, "no event in it; was the history recorded?")
     events.reverse()
     while events:  # frees each map once it is read
         pairing.pace.step()
         reader.read(*events.pop())
-    history = pairing.history()
+    history = translate(pairing.history(), pairing.pace)
     return history._replace(model=_model(pairing, history))
 
 
 def _model(pairing: Pairing, history: History) -> str:
     """Infer the model from the functions called; "" if none or several match."""
-    called = pairing.functions.keys()
+    called = set(pairing.functions)
+    if history.operations and history.operations[0].function == "txn":
+        called = called - {"read", "write"} | {"txn"}
     acquired = [it for it in history.operations if it.function == "acquire"]
     if not called or any(it.result is not None for it in acquired):
         return ""  # the results could be fences or permits
@@ -77,7 +75,6 @@ class _Reader:
     def __init__(self, source: str, pairing: Pairing) -> None:
         self._source = source
         self.pairing = pairing
-        self.is_keyed = False  # whether every value is a pair of key and value
 
     def read(self, line: int, fields: Any) -> None:
         if not isinstance(fields, dict):
@@ -103,14 +100,17 @@ class _Reader:
             self._refuse(line, f":time must be an integer (nanoseconds); found {_shown(time_ns)}")
         pairing = self.pairing
         key, value = fields.get("key"), fields.get("value")
-        if self.is_keyed and isinstance(value, tuple) and len(value) == 2:
-            key, value = value
         if kind == "fail":
             pairing.fail(line, process, function)
         elif kind == "unknown":
             pairing.unknown(line, process, function)
         elif kind == "invoke":
-            argument = None if function in _NO_ARGUMENT else self._freeze(line, ":value", value)
+            argument = None
+            if function not in NO_ARGUMENT:
+                argument = self._freeze(line, ":value", value)
+            elif value is not None:
+                with suppress(ValueError):  # a map or a set names no key
+                    argument = freeze(value)
             key = self._freeze(line, ":key", key)
             pairing.invoke(line, process, function, key, argument, time_ns)
         else:
@@ -127,23 +127,6 @@ class _Reader:
 
     def _refuse(self, line: int, reason: str) -> NoReturn:
         raise BadInput(self._source, line, reason)
-
-
-def _is_keyed(events: Iterable[Any]) -> bool:
-    reads = 0
-    for fields in events:
-        if not isinstance(fields, dict) or fields.get("type") != "invoke":
-            continue
-        if fields.get("process") == _NEMESIS:
-            continue
-        value = fields.get("value")
-        if not isinstance(value, tuple) or len(value) != 2:
-            return False
-        if fields.get("f") == "read":
-            reads += 1
-            if value[1] is not None:
-                return False
-    return reads > 0
 
 
 def _shown(value: Any) -> str:

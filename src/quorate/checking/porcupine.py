@@ -4,9 +4,10 @@
     INFO [2024-03-13 03:19:15,958] jepsen worker 0 - jepsen.util 0	:fail	:cas	[1 2]
     2024-03-13 03:19:16,021{GMT}	INFO	[jepsen worker 3] jepsen.util: 3	:info	:write	4
 
-The object is a register with ``read``, ``write`` and ``cas``. Unlike in Jepsen's EDN, a ``:fail``
-of ``:cas`` with its values and no error is a completed operation with result False. A failed read
-is dropped, since it changes nothing. For other functions ``:timed-out`` means an unknown outcome.
+The object is usually a register with ``read``, ``write`` and ``cas``. Unlike in Jepsen's EDN, a
+``:fail`` of ``:cas`` with its values and no error is a completed operation with result False. A
+failed read is dropped, since it changes nothing. For other functions ``:timed-out`` means an
+unknown outcome. ``jepsen.py`` has the other conventions.
 
 Lines that are not operations are skipped; one that contains part of an operation is rejected.
 """
@@ -19,6 +20,7 @@ from typing import Any, Final, NoReturn
 
 from quorate.checking.edn import read_edn, read_simple
 from quorate.checking.history import History
+from quorate.checking.jepsen import translate
 from quorate.checking.pairing import Pairing, freeze
 from quorate.errors import BadInput
 
@@ -35,7 +37,7 @@ _FRAGMENT = re.compile(
     r"|^INFO\s*(?:j[epsn.uti]*)?$"
 )
 _TIMESTAMP = re.compile(r"(\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d)(?:[.,](\d{1,9}))?")
-_FIRST_READ = re.compile(r":invoke\s+:read\s+(\[[^\n]* nil\])?")
+_FIRST_READ = re.compile(r":invoke\s+:read\s+(\[[^\n]* nil\](?!\]))?")
 _TIMED_OUT = "timed-out"
 
 
@@ -64,7 +66,10 @@ def read_etcd_log(text: str, source: str, pairing: Pairing | None = None) -> His
             f"the call on line {called} has no return, so its outcome counts as unknown; later "
             f"lines were skipped (the last is line {reader.skipped}): is one its damaged return?"
         )
-    return pairing.history(MODEL)
+    is_register = pairing.functions.keys() <= {"read", "write", "cas"}
+    history = translate(pairing.history(), pairing.pace)
+    is_register &= all(each.function != "txn" for each in history.operations[:1])
+    return history._replace(model=MODEL if is_register else "")
 
 
 class _Reader:
@@ -108,8 +113,7 @@ class _Reader:
                 self._refuse(f"expected [key value], as in the first read; found {text[:60]!r}")
             key, value = value
         if kind == "invoke":
-            argument = None if function == "read" else value
-            pairing.invoke(number, process, function, key, argument, time_ns)
+            pairing.invoke(number, process, function, key, value, time_ns)
         elif kind == "ok":
             pairing.check_key(number, process, key)
             pairing.ok(number, process, function, True if function == "cas" else value, time_ns)

@@ -21,6 +21,7 @@ import click
 
 from quorate.checking.explain import explain
 from quorate.checking.history import History
+from quorate.checking.initial_value import initial_value_hint
 from quorate.checking.linearizability import AUTO, SEARCHES, check
 from quorate.checking.model import Model
 from quorate.checking.models import MODEL_NAMES, model_named
@@ -38,7 +39,7 @@ _MEMORY_POLL_S = 0.02
 _FREED_BYTES_PER_S = 512 << 20  # freeing a long history takes time, which counts towards --timeout
 _PARAMETERS = (
     "\nsemaphore:N has N permits, 2 by default; register:V, cas-register:V and multi-register:V\n"
-    "start with the value V, empty by default."
+    "start with the value V, empty by default; counter:N starts with N."
 )
 _TABLE_WIDTH_MAX = 10_000  # rows never wrap, so that grep finds them
 _UNUSABLE = "unusable"
@@ -62,6 +63,7 @@ class Checked:
     model: Model | None = None
     verdict: Verdict | None = None
     limit: str = ""
+    hint: str = ""
     error: BadInput | None = None
 
     @property
@@ -165,6 +167,8 @@ def check_file(
         budget = Budget(limits.configurations or sys.maxsize, monitor.is_over)
         checked.verdict = check(checked.history, checked.model, budget=budget, search=search)
         checked.limit = monitor.limit or f"--configurations {budget.configurations_max}"
+        if (found := checked.verdict.counterexample) is not None:
+            checked.hint = initial_value_hint(checked.history, checked.model, found.key)
     except LimitReached:
         checked.history = History([], notes=("the file was not read to its end",))
         checked.model = model_for(checked.history, model_name)
@@ -215,6 +219,8 @@ def as_object(checked: Checked) -> dict[str, Any]:
         "seconds": round(checked.seconds, 6),
         "notes": list(history.notes),
     }
+    if checked.hint:
+        fields["hint"] = checked.hint
     if verdict.answer is Answer.UNDECIDED:
         fields |= {"limit": checked.limit, "undecided": [_plain(key) for key in verdict.undecided]}
     found = verdict.counterexample
@@ -410,6 +416,9 @@ def command(
         _show_one(all_checked[0])
     else:
         _show_many(all_checked)
+    for checked in all_checked:
+        if checked.hint and not as_json:
+            click.echo(f"quorate: {checked.source}: hint: {checked.hint}", err=True)
     if page is not None:
         _write_page(page, all_checked[0], is_quiet=as_json)
     raise SystemExit(_worst(all_checked))

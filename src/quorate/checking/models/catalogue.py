@@ -6,6 +6,7 @@ Some take a parameter after a colon: ``semaphore:3`` has three permits, ``cas-re
 
 from __future__ import annotations
 
+import re
 from typing import Any, Final
 
 from quorate.checking.model import Model
@@ -50,16 +51,20 @@ def model_named(name: str) -> Model:
     Raises:
         UsageError: unknown name (the message lists the known ones) or invalid parameter.
     """
-    plain, colon, parameter = name.partition(":")
+    plain, colon, parameter = map(str.strip, name.partition(":"))
     if plain not in _MODELS:
         raise UsageError(f"there is no model {name!r}; there are {', '.join(MODEL_NAMES)}")
     if not colon:
         return _MODELS[plain]
-    value: Any = int(parameter) if parameter.removeprefix("-").isdecimal() else parameter
+    value: Any = int(parameter) if re.fullmatch(r"-?\d{1,100}", parameter) else parameter
     if plain == Semaphore.name:
         if not isinstance(value, int) or value < 1:
             raise UsageError(f"semaphore:N expects a whole number of permits, not {parameter!r}")
         return Semaphore(value)
+    if plain == Counter.name:
+        if not isinstance(value, int):
+            raise UsageError(f"counter:N expects a whole number to begin with, not {parameter!r}")
+        return Counter(value)
     if plain == Register.name:
         return Register(value)
     if plain == CasRegister.name:

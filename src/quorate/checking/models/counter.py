@@ -15,7 +15,7 @@ from quorate.checking.models.base import BaseModel
 
 
 class Counter(BaseModel):
-    """One sum per key, initially 0. An add whose result is null did not report the sum."""
+    """One sum per key, by default from 0. An add whose result is null did not report the sum."""
 
     name = "counter"
     functions = {  # noqa: RUF012
@@ -23,8 +23,11 @@ class Counter(BaseModel):
         "read": "no argument; result: the sum",
     }
 
+    def __init__(self, first: int = 0) -> None:
+        self.first = first
+
     def initial(self, key: Hashable) -> Hashable:  # noqa: ARG002
-        return 0
+        return self.first
 
     def check_operation(self, operation: Operation) -> str | None:
         """Only whole numbers are added."""

@@ -21,8 +21,8 @@ FIELDS: Final = 3
 class MultiRegister(BaseModel):
     """Knossos' multi-register: a transaction is a list of [read or write, register, value].
 
-    Transactions span registers, so the whole map is one partition. A null in the result of a read
-    means that the value was not reported.
+    Transactions span registers, so a whole map is one object; a key names an independent map. A
+    null in the result of a read means that the value was not reported.
     """
 
     name = "multi-register"
@@ -38,10 +38,6 @@ class MultiRegister(BaseModel):
         """No register was written."""
         return ()
 
-    def partition(self, operation: Operation) -> Any:  # noqa: ARG002
-        """All registers together are one object."""
-        return None
-
     def only_reads(self, operation: Operation) -> bool:
         """Transactions without a write."""
         return all(step[0] in READ for step in operation.argument)
@@ -51,11 +47,11 @@ class MultiRegister(BaseModel):
         wrong = super().check_operation(operation)
         if wrong is not None:
             return wrong
-        if not _is_transaction(operation.argument):
+        if not is_transaction(operation.argument):
             return f"txn expects a list of [read or write, key, value], not {operation.argument!r}"
         if operation.is_unknown or operation.result is None:
             return None
-        if not _is_transaction(operation.result):
+        if not is_transaction(operation.result):
             return f"txn returns a list of [read or write, key, value], not {operation.result!r}"
         asked = [step[:2] for step in operation.argument]
         if asked != [step[:2] for step in operation.result]:
@@ -99,7 +95,8 @@ def _by_name(item: tuple[Any, Any]) -> str:
     return repr(item[0])
 
 
-def _is_transaction(value: Any) -> bool:
+def is_transaction(value: Any) -> bool:
+    """Whether this is a list of [read or write, register, value]."""
     if not isinstance(value, tuple):
         return False
     return all(
