@@ -64,18 +64,24 @@ def test_properties_are_read_as_java_reads_them() -> None:
         ("minSessionTimeout=-1", {"tick": "3000ms", "session_timeout_min": None}),
         ("tickTime=200", {"election_timeout": "100ms", "heartbeat": "20ms"}),
         ("clientPortAddress=::1 dataLogDir=/log/",
-         {"listen": "[::1]:2181", "data": "/log-quorate"}),
+         {"listen": "[::1]:2181", "data": "/log/quorate"}),
         ("server.1=a:1:2 server.2=b:1:2:observer", {"cluster": "1=a:1", "client_address": None}),
         ("server.1=a:1:2:observer server.2=b:1:2 peerType=observer",
          {"join": "b:1", "join_as": "learner", "peer_listen": "a:1", "cluster": None}),
         ("clientPort=0 server.1=[::1]:1:2:participant;5",
          {"listen": "[::]:5", "client_address": "listen"}),
         ("server.0=a:1:2 server.1=b:1:2 quorumListenOnAllIPs=true",
-         {"cluster": "1=b:1,2=a:1", "peer_listen": "[::]:1"}),
+         {"cluster": "1=b:1,256=a:1", "peer_listen": "[::]:1"}),
         ("-Djute.maxbuffer=0x200000 maxCnxns=0",
          {"request_max": "2097152B", "connections_max": None}),
         ("-Dzookeeper.maxCnxns=1 maxCnxns=2", {"connections_max": "2"}),
-        ("4lw.commands.whitelist=cons,kill", {"four_letter_words": "cons,isro,mntr,srvr"}),
+        ("4lw.commands.whitelist=cons,kill", {"four_letter_words": "cons,srvr"}),
+        ("-Dreadonlymode.enabled=true", {"four_letter_words": "isro,srvr"}),
+        ("dataDir=~/zk", {"data": "./~/zk/quorate", "admin_changes": "never"}),
+        ("server.1=a:1:2;127.0.0.1:2181", {"listen": "127.0.0.1:2181", "cluster": None}),
+        ("clientPortAddress=::1 server.1=a:1:2;2181", {"listen": "[::1]:2181"}),
+        ("server.1=A:1:2 standaloneEnabled=false", {"cluster": "1=a:1"}),
+        ("server.1=a:2381:2 server.2=a:2382:3", {"admin_listen": "127.0.0.1:2581"}),
         ("admin.enableServer=false admin.serverPort=9", {"admin_listen": None}),
         ("admin.serverAddress=a", {"admin_listen": "a:8080"}),
         ("superUser=a -Dzookeeper.superUser.1=b X509AuthenticationProvider.superUser=CN=c",
@@ -105,7 +111,8 @@ def test_properties_become_settings(properties: str, expected: dict[str, str | N
         ("tikTime=hunter2", "not a known setting"),
         ("zookeeper.superUser=hunter2", "ZooKeeper ignores it"),
         ("-Djute.maxbuffer=50000000", "at most 16MiB"),
-        ("server.1=0.0.0.0:1:2", "that other nodes dial"),
+        ("server.1=0.0.0.0:1:2 server.2=b:1:2", "that other nodes dial"),
+        ("DigestAuthenticationProvider.superDigest=super:x", "not a sha1 hash"),
         ("secureClientPort=2282 ssl.keyStore.password=hunter2", "PEM"),
         ("sslQuorum=true", "create tls_cert"),
     ],
@@ -140,12 +147,48 @@ def test_the_id_and_the_dynamic_file_are_found(tmp_path: Path) -> None:
     """The id comes from myid, members from a file beside zoo.cfg; a warning exits with 1."""
     file = tmp_path / "zoo.cfg"
     file.write_text(f"dataDir={tmp_path}\ndynamicConfigFile={tmp_path}/old/dynamic\nskipACL=yes")
-    (tmp_path / "dynamic").write_text("server.7=a:1:2:participant;0.0.0.0:3\nversion=1f")
+    (tmp_path / "dynamic").write_text(
+        "server.7=a:1:2 : participant ; 0.0.0.0:3\nserver.8=b:1:2\nversion=1f"
+    )
     assert "pass --id" in str(CliRunner().invoke(command, [str(file)]).exception)
     (tmp_path / "myid").write_text("7\n")
     done = CliRunner().invoke(command, [str(file)])
     assert done.exit_code == 1
-    assert 'cluster = "7=a:1"\nlisten = "0.0.0.0:3"' in done.output
+    assert 'cluster = "7=a:1,8=b:1"' in done.output
+    assert 'listen = "0.0.0.0:3"' in done.output
+
+
+@pytest.mark.parametrize(
+    ("hosts", "is_inferred"),
+    [
+        ("zoo1 zoo2 zoo3", True),
+        ("zk-0.k8s.svc zk-1.k8s.svc zk-2.k8s.svc", True),
+        ("10.0.0.9 10.0.0.10 10.0.0.11", True),
+        ("zk01 zk02 zk03", True),
+        ("ann bob eve", False),
+    ],
+)
+def test_files_with_a_wildcard_for_their_own_server_get_one_list(
+    hosts: str, is_inferred: bool
+) -> None:
+    """With --host silently; without it the name is inferred if it can be, and always warned of."""
+    names = dict(enumerate(hosts.split(), 1))
+    expected = ",".join(f"{number}={name}:2888" for number, name in names.items())
+    for own, host in names.items():
+        lines = {
+            f"server.{n}": f"{name}:2888:3888" for n, name in (names | {own: "0.0.0.0"}).items()
+        }
+        told = Conversion(parse_properties(BASE) | lines, {}, own, host)
+        assert (told.settings["cluster"], told.warnings) == (expected, [])
+        assert told.settings["peer_listen"] == "[::]:2888"
+        untold = Conversion(parse_properties(BASE) | lines, {}, own)
+        assert (untold.settings["cluster"] == expected) == is_inferred
+        assert "--host" in untold.warnings[0]
+
+
+def test_peers_that_needed_a_password_need_a_certificate() -> None:
+    """The warning alone would leave the port open to anyone."""
+    assert convert("quorum.auth.serverRequireSasl=true").settings["peer_tls"] == "require"
 
 
 KEYS = [key.replace("*", "1") for row in COUNTERPARTS for key in row.keys.split()]

@@ -2,6 +2,7 @@
 
 Invariants:
     * every property is converted, or named in a note or a warning
+    * what was closed stays closed, and data stays on its volume
     * settings that a node would refuse get a warning
     * notes and warnings never show the value of a dropped property, which may be a password
 """
@@ -11,9 +12,10 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from quorate.cli.convert.counterparts import counterpart
+from quorate.cli.convert.servers import ANY, is_placeholder, likely_host, parse_server
 from quorate.errors import SettingsError, UsageError
 from quorate.node.settings.node_settings import BY_KEY, cluster_text
 from quorate.node.settings.sources import gather
@@ -24,13 +26,9 @@ _PREFIX: Final = "zookeeper."
 _ONLY_WITH_D: Final = ("jute.maxbuffer", "readonlymode.enabled", "java.security.auth.login.config")
 """ZooKeeper turns an unknown key of zoo.cfg into ``zookeeper.KEY``, so it never sees these."""
 
-_ANY: Final = "::"
 _TICK_MS: Final = 3000  # ZooKeeper's default
-_SERVER: Final = re.compile(
-    r"(?P<peer>(?:\[[^]]+]|[^:;|]+):\d+):\d+(?:\|[^;]*?)?(?::(?P<role>participant|observer))?"
-    r"(?:;(?P<client>[^;]+))?",
-    re.IGNORECASE,
-)
+_ID_OF_ZERO: Final = 256  # above ZooKeeper's usual ids, and the same whichever servers a file lists
+_ADMIN_PORT_OFFSET: Final = 200
 _NUMBERS: Final = (
     ("jute.maxbuffer", "request_max", "B"),
     ("maxCnxns", "connections_max", ""),
@@ -44,12 +42,6 @@ _TEXTS: Final = (
 )
 
 
-class _Server(NamedTuple):
-    peer: Address
-    is_observer: bool
-    client: Address | None
-
-
 class Conversion:
     """The settings for one server.
 
@@ -57,6 +49,7 @@ class Conversion:
         zoo_cfg: the properties of ``zoo.cfg`` and of its dynamic file.
         defined: Java system properties.
         node_id: the server's ``myid``.
+        host: its name in the other servers' files, if its own file has another.
 
     Attributes:
         settings: values by key, as in a settings file.
@@ -68,11 +61,12 @@ class Conversion:
     """
 
     def __init__(
-        self, zoo_cfg: Mapping[str, str], defined: Mapping[str, str], node_id: int
+        self, zoo_cfg: Mapping[str, str], defined: Mapping[str, str], node_id: int, host: str = ""
     ) -> None:
-        self.settings: dict[str, str] = {"id": str(node_id)}
+        self.settings: dict[str, str] = {"id": str(node_id or 1)}
         self.notes: list[str] = []
         self.warnings: list[str] = []
+        self._ports: set[int] = set()  # of all servers, which may share a machine
         self._left = {key.removeprefix(_PREFIX): value for key, value in defined.items()}
         for key, value in zoo_cfg.items():
             if not key.startswith(_PREFIX) and key not in _ONLY_WITH_D:
@@ -82,8 +76,7 @@ class Conversion:
                     f"{key}: ZooKeeper ignores it in zoo.cfg; to convert it, pass -D{key}=VALUE"
                 )
         self._convert_data()
-        self._convert_listeners(self._convert_members(node_id))
-        self._convert_admin()
+        self._convert_admin(self._convert_listeners(self._convert_members(node_id, host)))
         self._convert_times()
         self._convert_limits()
         self._convert_access()
@@ -115,27 +108,42 @@ class Conversion:
 
     def _address(self, host_key: str, port_key: str) -> Address | None:
         host, port = self._take(host_key), self._number(port_key)
-        return Address(host.strip("[]") or _ANY, port) if port else None
+        return Address(host.strip("[]") or ANY, port) if port else None
 
     def _convert_data(self) -> None:
         snapshots, log = self._take("dataDir"), self._take("dataLogDir")
         if not snapshots:
             raise UsageError("dataDir is missing; name the zoo.cfg of a ZooKeeper server")
-        self.settings["data"] = f"{(log or snapshots).rstrip('/')}-quorate"
+        # Inside, not beside: the directory may be a volume. ZooKeeper only looks at version-2.
+        data = f"{(log or snapshots).rstrip('/')}/quorate"
+        self.settings["data"] = f"./{data}" if data.startswith(("~", "$")) else data  # as in Java
+        if log and log.rstrip("/") != snapshots.rstrip("/"):
+            self.notes.append("dataLogDir: holds the snapshots too; it needs space for both")
 
-    def _convert_members(self, node_id: int) -> Address | None:
+    def _convert_members(self, node_id: int, host: str) -> Address | None:
         """Convert the ``server`` lines; return the client address in this server's line."""
         keys = [key for key in self._left if key.startswith("server.")]
-        servers = dict(_parse_server(key, self._take(key)) for key in keys)
+        servers = dict(parse_server(key, self._take(key)) for key in keys)
         self._take("peerType")  # in ZooKeeper too, the role in the server line wins
         if not servers:
             return None
         if node_id not in servers:
             known = ", ".join(map(str, sorted(servers)))
-            raise UsageError(f"there is no server.{node_id}; pass --id with one of {known}")
+            raise UsageError(f"there is no server.{node_id}; pass --id with one of {known:.200}")
         own = servers[node_id]
+        self._ports = {each.peer.port for each in servers.values()}
+        self._ports |= {each.client.port for each in servers.values() if each.client}
+        if len(servers) == 1 and self._left.get("standaloneEnabled", "").lower() != "false":
+            self.notes.append(f"server.{node_id}: a standalone server has no port for peers")
+            return own.client
+        listen = own.peer
+        if self._is_on("quorumListenOnAllIPs") or listen.is_wildcard:
+            listen = Address(ANY, listen.port)
+        others = {number: each.peer for number, each in servers.items() if number != node_id}
+        dialled = self._dialled(node_id, own.peer, others, host)
+        servers[node_id] = own._replace(peer=dialled)
         if 0 in servers:
-            new_id = max(servers) + 1
+            new_id = max(_ID_OF_ZERO, max(servers) + 1)
             servers[new_id] = servers.pop(0)
             self.settings["id"] = str(node_id or new_id)
             self.notes.append(f"server.0: is node {new_id}, because node ids start at 1")
@@ -143,35 +151,80 @@ class Conversion:
         if own.is_observer:
             self.settings["join"] = ",".join(map(str, voters.values()))
             self.settings["join_as"] = "learner"
-            self.settings["peer_address"] = self.settings["peer_listen"] = str(own.peer)
+            self.settings["peer_address"] = str(dialled)
         else:
             self.settings["cluster"] = cluster_text(voters)
-        if self._is_on("quorumListenOnAllIPs") or own.peer.is_wildcard:
-            self.settings["peer_listen"] = str(Address(_ANY, own.peer.port))
-        if own.peer.is_wildcard:
-            self.warnings.append(
-                f"server.{node_id}: replace {own.peer} with the address that other nodes dial"
-            )
+        if own.is_observer or listen != dialled:
+            self.settings["peer_listen"] = str(listen)
         return own.client
 
-    def _convert_listeners(self, in_server_line: Address | None) -> None:
-        plain = self._address("clientPortAddress", "clientPort") or in_server_line
-        self.settings["listen"] = str(plain or "none")
-        if in_server_line:
-            self.settings["client_address"] = "listen"
-        if secure := self._address("secureClientPortAddress", "secureClientPort"):
-            self.settings["client_tls_listen"] = str(secure)
+    def _dialled(
+        self, node_id: int, own: Address, others: Mapping[int, Address], host: str
+    ) -> Address:
+        """This server's address in the others' files: founders must all have the same list."""
+        if host:
+            try:
+                return parse_address(str(Address(host.strip("[] ").lower(), own.port)))
+            except SettingsError as error:
+                raise UsageError(f"--host: {error}") from None
+        if not is_placeholder(own, others) and not own.is_wildcard:
+            return own
+        likely = Address(likely_host(node_id, others) or own.host, own.port)
+        if likely == own:
+            self.warnings.append(
+                f"server.{node_id}: {own.host} is not a host that other nodes dial; convert again "
+                "with --host and the name in their files"
+            )
+        elif likely.host not in {each.host for each in others.values() if each.is_loopback}:
+            self.warnings.append(
+                f"server.{node_id}: {likely.host} is inferred from the other lines; confirm with "
+                "--host that the other servers' files have this name"
+            )
+        return likely
 
-    def _convert_admin(self) -> None:
+    def _convert_listeners(self, in_server_line: Address | None) -> int:
+        """Return a port for clients, by which servers on one machine differ."""
+        host = self._take("clientPortAddress").strip("[]")
+        port = self._number("clientPort")
+        if in_server_line:  # where either place names an interface, only that one is open
+            host = host if host and in_server_line.is_wildcard else in_server_line.host
+            port = port or in_server_line.port
+            self.settings["client_address"] = "listen"
+        self.settings["listen"] = str(Address(host or ANY, port)) if port else "none"
+        secure = self._address("secureClientPortAddress", "secureClientPort")
+        if secure:
+            self.settings["client_tls_listen"] = str(secure)
+            self._ports.add(secure.port)
+        self._ports.add(port)
+        return port or (secure.port if secure else 0)
+
+    def _convert_admin(self, client_port: int) -> None:
         if "admin.serverAddress" in self._left:
             self._left.setdefault("admin.serverPort", "8080")
         address = self._address("admin.serverAddress", "admin.serverPort")
         if self._take("admin.enableServer").lower() == "false":
             self.notes.append("admin.enableServer: `quorate cluster` needs `admin_listen`")
             return
-        self.settings["admin_listen"] = str(address or "127.0.0.1:2381")
+        if address is None:
+            # Servers on one machine went on without the AdminServer's port; a node would not.
+            port = client_port + _ADMIN_PORT_OFFSET
+            while port in self._ports:
+                port += _ADMIN_PORT_OFFSET
+            address = Address("127.0.0.1", port if port < 1 << 16 else port - (1 << 15))
+        self.settings["admin_listen"] = str(address)
+        # ZooKeeper's AdminServer gives nobody the data or the membership for being on loopback.
+        self.settings["admin_changes"] = "never"
+        self.notes.append(
+            "admin_changes: `quorate snapshot save` needs `admin_token_file`, and changes with "
+            '`quorate cluster` need "loopback"'
+        )
         if self._is_on("admin.forceHttps"):
             self.settings["admin_tls"] = "mutual" if self._is_on("admin.needClientAuth") else "on"
+        if self.settings.get("admin_tls") == "mutual":
+            self.warnings.append(
+                "admin.needClientAuth: name the operators in admin_subjects; without it any "
+                "trusted certificate may be enough to download all data"
+            )
 
     def _convert_times(self) -> None:
         tick_ms = self._number("tickTime") or _TICK_MS
@@ -190,12 +243,14 @@ class Conversion:
         for theirs, ours, unit in _NUMBERS:
             if number := self._number(theirs):
                 self.settings[ours] = f"{number}{unit}"
-        if "4lw.commands.whitelist" in self._left:
-            listed = {word.strip() for word in self._take("4lw.commands.whitelist").split(",")}
-            known = {word.decode() for word in WORDS} - {"kill"}
-            # ZooKeeper always answers srvr, and isro if read-only mode is enabled.
-            words = listed & known | {"srvr", "isro", "mntr"}
-            self.settings["four_letter_words"] = "*" if "*" in listed else ",".join(sorted(words))
+        listed = {word.strip() for word in self._take("4lw.commands.whitelist").split(",")}
+        known = {word.decode() for word in WORDS} - {"kill"}
+        # ZooKeeper always answers srvr, and isro if read-only mode is enabled.
+        is_read_only = self._left.get("readonlymode.enabled", "").lower() == "true"
+        words = listed & known | ({"srvr", "isro"} if is_read_only else {"srvr"})
+        self.settings["four_letter_words"] = "*" if "*" in listed else ",".join(sorted(words))
+        if not listed & {"*", "mntr"}:
+            self.notes.append("four_letter_words: add mntr for `quorate status`")
 
     def _convert_access(self) -> None:
         self.settings["reconfig"] = "on" if self._is_on("reconfigEnabled") else "off"
@@ -223,6 +278,8 @@ class Conversion:
 
     def _convert_tls(self) -> None:
         dials, accepts_both = self._is_on("sslQuorum"), self._is_on("portUnification")
+        if self._left.get("quorum.auth.serverRequireSasl", "").lower() == "true":
+            dials, accepts_both = True, False  # strangers stay out, by certificates instead
         if dials or accepts_both:
             both = "dial" if dials else "accept"
             self.settings["peer_tls"] = both if accepts_both else "require"
@@ -271,23 +328,6 @@ class Conversion:
             self.warnings += [
                 f"a node refuses this: {each}" for each in gathered.problems or [error]
             ]
-
-
-def _parse_server(key: str, text: str) -> tuple[int, _Server]:
-    number, found = re.fullmatch(r"server\.([0-9]{1,18})", key), _SERVER.fullmatch(text)
-    if number is None or found is None:
-        raise UsageError(
-            f"{key + '=' + text!r:.200} is not server.ID=HOST:PORT:PORT[:ROLE][;[HOST:]PORT]"
-        )
-    client = found["client"]
-    try:
-        return int(number[1]), _Server(
-            parse_address(found["peer"]),
-            (found["role"] or "").lower() == "observer",
-            parse_address(client if ":" in client else f"[{_ANY}]:{client}") if client else None,
-        )
-    except SettingsError as error:
-        raise UsageError(f"{key}: {error}") from None
 
 
 def printable(text: str) -> str:

@@ -33,13 +33,19 @@ Exit codes: 0 converted, 1 converted with warnings that you must act on, 2 inval
     help="The server to convert (default: the file myid in dataDir).",
 )
 @click.option(
+    "--host",
+    default="",
+    metavar="HOST",
+    help="This server's host in the other servers' files, if its own has 0.0.0.0.",
+)
+@click.option(
     "-D",
     "definitions",
     multiple=True,
     metavar="NAME=VALUE",
     help="A Java system property of the server; repeat it for several.",
 )
-def command(zoo_cfg: Path, node_id: int | None, definitions: tuple[str, ...]) -> None:
+def command(zoo_cfg: Path, node_id: int | None, host: str, definitions: tuple[str, ...]) -> None:
     """Read, convert and print."""
     if not all("=" in text for text in definitions):
         raise UsageError("-D takes NAME=VALUE, as in -Djute.maxbuffer=4194304")
@@ -51,8 +57,9 @@ def command(zoo_cfg: Path, node_id: int | None, definitions: tuple[str, ...]) ->
         properties.pop("version", None)
     conversion = Conversion(
         properties,
-        dict(text.split("=", 1) for text in definitions),
+        {key.strip(): value.strip() for key, value in (each.split("=", 1) for each in definitions)},
         _read_id(properties) if node_id is None else node_id,
+        host,
     )
     click.echo(conversion.toml().encode(errors="replace"))  # TOML is UTF-8 in every locale
     for warning in conversion.warnings:
