@@ -12,6 +12,8 @@ import pytest
 
 import quorate
 from quorate.client import AclEntry, Permission, Znode, sync
+from quorate.client.core import requests
+from quorate.node.versions import LEVEL_VARIABLE
 from support.harness import PATIENCE, Cluster, environment, quorate_command, run_quorate, wait_until
 from support.services import SYSTEMS, Ensemble
 
@@ -140,6 +142,39 @@ def test_an_empty_queue_keeps_its_counter(target: Ensemble) -> None:
         done = import_once(target.hosts + "/drained", target.hosts + place)
         assert done.returncode == 0, done.stderr
         assert client.create(f"{place}/n-", sequential=True) == f"{place}/n-0000000500"
+
+
+def aged(client: sync.Client, path: str, number: int) -> None:
+    client.ensure(path)
+    client._call(requests.raise_counter(path.encode(), path, number), None)
+
+
+@pytest.mark.parametrize("number", [1_200_000_000, 2**32])
+def test_an_old_counter_is_set_in_one_step(target: Ensemble, number: int) -> None:
+    """Also where cversion is negative, or has wrapped to 0."""
+    with quorate.connect_sync(target.hosts) as client:
+        aged(client, f"/old-{number}/log", number)
+        done = import_once(f"{target.hosts}/old-{number}", f"{target.hosts}/new-{number}")
+        assert done.returncode == 0, done.stderr
+        assert client.create(f"/new-{number}/log/", sequential=True).endswith(f"/{number}")
+
+
+@pytest.mark.parametrize("system", SYSTEMS)
+def test_a_target_without_that_step_counts_up_or_fails(
+    target: Ensemble, system: str, tmp_path: Path
+) -> None:
+    """ZooKeeper, and quorate below feature level 2. It never says equal while a counter is low."""
+    with quorate.connect_sync(target.hosts) as client:
+        aged(client, "/young/log", 900)
+        aged(client, "/ancient/log", 1_200_000_000)
+    other = Ensemble(system, tmp_path, size=1, **{LEVEL_VARIABLE: "1"})
+    with other, quorate.connect_sync(other.hosts) as client:
+        done = import_once(f"{target.hosts}/young", f"{other.hosts}/young")
+        assert done.returncode == 0, done.stderr
+        assert client.create("/young/log/", sequential=True) == "/young/log/0000000900"
+        failed = import_once(f"{target.hosts}/ancient", f"{other.hosts}/ancient")
+        assert (failed.returncode, failed.stdout) == (1, "")
+        assert "/log: its sequence counter is 1,200,000,000 at the source and 0" in failed.stderr
 
 
 def test_hidden_hashes_are_not_copied(source: Ensemble, target: Ensemble) -> None:

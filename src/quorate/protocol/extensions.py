@@ -30,6 +30,19 @@ RECIPE_MODE: Final = 0x7100
 Below feature level 2, and in releases without that level, it is refused with BAD_ARGUMENTS.
 """
 
+COUNTER_MODE: Final = 0x7200
+"""With this mode, ``createTTL`` creates nothing: it raises the sequence counter of the znode at its
+path to the number in the field of the TTL. It is refused where ``RECIPE_MODE`` is, and in a multi.
+"""
+
+COUNTER_MAX: Final = 10**10 - 1
+"""The highest number that a counter may be raised to: names have ten digits."""
+
+STAT_COUNTER_MAX: Final = 2**31 - 1
+"""The highest counter that a Stat shows. A higher one follows the reply to ``getACL`` as a long, in
+sessions of quorate's client.
+"""
+
 SocketAddress: TypeAlias = tuple[str, int]
 
 _GRANTED: Final = Struct(">iqq")

@@ -41,6 +41,9 @@ LEVEL_WITH_OBJECTS: Final = 1
 LEVEL_WITH_RECIPE_PATHS: Final = 2
 """From this level on, a create may have ``RECIPE_MODE``."""
 
+LEVEL_WITH_COUNTERS: Final = 2
+"""From this level on, a create may have ``COUNTER_MODE``."""
+
 LEVEL_WITH_AUDITS: Final = 2
 """From this level on, classes run with budgets and audits, and any edit is an upgrade."""
 

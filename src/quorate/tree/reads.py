@@ -11,8 +11,9 @@ from struct import Struct
 from typing import Any, Final, TypeAlias
 
 from quorate.errors import RemoteProtocolError
+from quorate.protocol.extensions import STAT_COUNTER_MAX, is_own_session
 from quorate.protocol.integers import header_at, int32_at
-from quorate.protocol.jute import INT, Reader, encode_buffer, encode_strings
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer, encode_strings
 from quorate.protocol.zookeeper import (
     MULTI_END,
     MULTI_HEADER,
@@ -223,6 +224,8 @@ def _get_acl(request: _Request, reader: Reader) -> bytes:
     acl = znode.acl
     if not acl.permits(_ADMIN, request.session.identities):
         acl = acl.without_secrets()
+    if znode.sequence > STAT_COUNTER_MAX and is_own_session(request.session.password):
+        return request.reply(acl.wire, encode_stat(znode), LONG.pack(znode.sequence))
     return request.reply(acl.wire, encode_stat(znode))
 
 

@@ -18,6 +18,7 @@ from struct import Struct
 from typing import Final
 
 from quorate.errors import RemoteProtocolError
+from quorate.protocol.extensions import COUNTER_MODE
 from quorate.protocol.integers import int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import REPLY_HEADER, REPLY_SIZE, STAT, ErrorCode, OpCode
@@ -28,7 +29,7 @@ from quorate.tree.once import Handler, once_handler
 from quorate.tree.reads import encode_stat_reply
 from quorate.tree.refused import Refused
 from quorate.tree.state import State, Transaction
-from quorate.tree.writes import create, delete, end_session, set_acl, set_data
+from quorate.tree.writes import create, delete, end_session, raise_counter, set_acl, set_data
 from quorate.tree.znode import encode_stat
 
 _REPLY_PACK: Final = REPLY_HEADER.pack
@@ -107,12 +108,16 @@ def apply_create2(
 def apply_create_ttl(
     state: State, txn: Transaction, frames: bytes, at: int, stop: int, xid: int, with_reply: bool
 ) -> bytes:
-    """``path, data, acl, flags, ttl -> path, Stat``."""
+    """``path, data, acl, flags, ttl -> path, Stat``; see also ``COUNTER_MODE``."""
     try:
         part = read_create(Reader(frames, at + 12, stop), OpCode.CREATE_TTL)
     except RemoteProtocolError:
         raise _malformed() from None
-    path = create(state, txn, part.path, part.data, part.acl, part.flags, part.ttl_ms)
+    if part.flags == COUNTER_MODE:
+        path = part.path
+        raise_counter(state, txn, path, part.ttl_ms or 0)
+    else:
+        path = create(state, txn, part.path, part.data, part.acl, part.flags, part.ttl_ms)
     return _path_and_stat(state, txn, path, xid) if with_reply else NO_REPLY
 
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.protocol.extensions import RECIPE_MODE
+from quorate.protocol.extensions import COUNTER_MAX, RECIPE_MODE
 from quorate.protocol.zookeeper import (
     CONTAINER_OWNER,
     TTL_MS_MAX,
@@ -23,7 +23,7 @@ from quorate.protocol.zookeeper import (
     EventType,
     Permission,
 )
-from quorate.replication.log_state import LEVEL_WITH_RECIPE_PATHS
+from quorate.replication.log_state import LEVEL_WITH_COUNTERS, LEVEL_WITH_RECIPE_PATHS
 from quorate.tree.acl import OPEN_ACL, Acl, Entry, resolve_acl
 from quorate.tree.paths import is_valid_name, is_valid_path
 from quorate.tree.refused import Refused
@@ -192,6 +192,29 @@ def create(
     parent.sequence += 1
     fire_created(txn.watches, path, parent_path, zxid, acl, parent.acl)
     return path
+
+
+def raise_counter(state: State, txn: Transaction, path: bytes, number: int) -> None:
+    """Raise a znode's sequence counter as if children had come and gone. No watch fires.
+
+    It needs ADMIN: with CREATE alone, one request could use up all numbers of a lock.
+
+    Raises:
+        Refused: BAD_ARGUMENTS, NO_NODE, NO_AUTH or NO_CHILDREN_FOR_EPHEMERALS; nothing happened.
+    """
+    if state.level < LEVEL_WITH_COUNTERS or not 0 <= number <= COUNTER_MAX:
+        raise Refused(ErrorCode.BAD_ARGUMENTS)
+    znode = state.find(path)
+    if znode is None:
+        raise missing(path)
+    require(znode.acl, _ADMIN, txn.session)
+    if znode.ephemeral_owner > 0 or path in state.objects:
+        raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
+    if number > znode.sequence:
+        state.touch(path, znode)
+        changes = znode.cversion + 2 * (number - znode.sequence)
+        znode.cversion = (changes - VERSION_MIN) % (1 << 32) + VERSION_MIN
+        znode.sequence, znode.pzxid = number, txn.zxid
 
 
 def delete(state: State, txn: Transaction, path: bytes, version: int) -> None:

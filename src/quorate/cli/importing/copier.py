@@ -9,6 +9,7 @@ copied: ephemeral znodes (their owners must recreate them), versions, times and 
 
 Invariants:
     * the copier deletes only znodes that it copied to the target
+    * a comparison without differences has read every counter on both sides
     * a parent is written before its children, and deleted after them
 """
 
@@ -19,20 +20,17 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
-from quorate.client import AclEntry, Client, NoAuth, NodeExists, NoNode, NotEmpty, Stat
+from quorate.cli.importing.counters import raise_counter, read_counter
+from quorate.client import AclEntry, Client, NoAuth, NodeExists, NoNode, NotEmpty
 from quorate.errors import UsageError
 
 CONCURRENCY_MAX: Final = 128
 """Maximum number of znodes copied concurrently."""
 
-STEP: Final = 400
-"""Maximum increase of a sequence counter per transaction."""
-
 _T = TypeVar("_T")
 
 SYSTEM: Final = "/zookeeper"
 _HIDDEN_HASH: Final = "x"
-_PAIR_BYTES_MAX: Final = 128  # a create and a delete in a transaction, without their paths
 
 
 @dataclass(slots=True)
@@ -45,6 +43,7 @@ class Tally:
     deleted: int = 0
     size_bytes: int = 0
     ephemeral: int = 0  # skipped
+    counters_ahead: int = 0  # higher at the target
 
     @property
     def differences(self) -> int:
@@ -60,7 +59,6 @@ class Copier:
         source: what is copied.
         target: where to.
         excluded: a path that is not copied, with all below it.
-        target_root: the chroot of ``target``, which counts towards the size of its requests.
         hash_lengths: for each length of hash in digest ACLs, the first path that has one.
         copied: paths that this object wrote, or found equal.
         tally: since the last ``compare`` began.
@@ -69,11 +67,10 @@ class Copier:
     source: Client
     target: Client
     excluded: str = SYSTEM
-    target_root: str = ""
     hash_lengths: dict[int, str] = field(default_factory=dict)
     copied: set[str] = field(default_factory=set)
     tally: Tally = field(default_factory=Tally)
-    _counters: dict[str, int] = field(default_factory=dict)  # that may be behind at the target
+    _parents: set[str] = field(default_factory=set)  # paths that have had children
 
     async def compare(self) -> Tally:
         """Synchronise the whole tree; return the counts of what was done.
@@ -95,8 +92,8 @@ class Copier:
             ]
         for path in sorted(self.copied - seen, key=len, reverse=True):
             await self._delete(path)
-        counters, self._counters = self._counters, {}
-        await _concurrently(counters, lambda path: self._raise_counter(path, counters[path]))
+        parents, self._parents = self._parents & seen, set()
+        await _concurrently(sorted(parents), self._copy_counter)
         return self.tally
 
     async def refresh(self, path: str) -> None:
@@ -139,8 +136,9 @@ class Copier:
         except UsageError as error:
             raise UsageError(f"{error}; raise request_max on the target's nodes") from None
         self.copied.add(path)
-        if creates(stat):  # even without children now: an empty queue must not reuse its numbers
-            self._counters[path] = creates(stat)
+        # Even without children now: an empty queue must not reuse its numbers.
+        if stat.cversion or stat.num_children or stat.pzxid != stat.czxid:
+            self._parents.add(path)
         return names
 
     def _check_hashes(self, path: str, entries: tuple[AclEntry, ...]) -> None:
@@ -178,31 +176,18 @@ class Copier:
         self.tally.deleted += 1
         return True
 
-    async def _raise_counter(self, path: str, number: int) -> None:
-        """Advance the target's sequence counter of ``path`` to the source's value.
-
-        A counter only rises when a child is created, so a child is created and deleted repeatedly.
-        """
-        stat = await self.target.exists(path)
-        by = number - creates(stat) if stat is not None else 0
-        self.tally.changed += by > 0
-        name = _join(path, "quorate-import")
-        pair_bytes = _PAIR_BYTES_MAX + 2 * len((self.target_root + name).encode())
-        while by > 0:
-            step = min(by, STEP, max(1, self.target.request_bytes_max // pair_bytes))
-            async with self.target.transaction() as transaction:
-                for _ in range(step):
-                    transaction.create(name)
-                    transaction.delete(name)
-            by -= step
-
-
-def creates(stat: Stat) -> int:
-    """How many children were ever created below a znode: the number of its next sequential one.
-
-    ``cversion`` counts both creations and deletions.
-    """
-    return (stat.cversion + stat.num_children) // 2
+    async def _copy_counter(self, path: str) -> None:
+        """Raise the target's sequence counter to the source's; a counter is never lowered."""
+        try:
+            wanted = await read_counter(self.source, path)
+            present = await read_counter(self.target, path)
+            if present < wanted:
+                await raise_counter(self.target, path, present, wanted)
+        except NoNode:  # deleted meanwhile: the next comparison sees to it
+            self.tally.changed += 1
+        else:
+            self.tally.changed += present < wanted
+            self.tally.counters_ahead += present > wanted
 
 
 def _join(path: str, name: str) -> str:

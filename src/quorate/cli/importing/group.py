@@ -107,13 +107,13 @@ def command(
         connect(target, auth=auth, tls=tls),
     )
     are_parts = all(read_hosts(hosts).root for hosts in (source, target))
-    copier = Copier(
-        *clients, excluded="" if are_parts else SYSTEM, target_root=read_hosts(target).root
-    )
+    copier = Copier(*clients, excluded="" if are_parts else SYSTEM)
     try:
         tally = asyncio.run(_import(copier, once=once, merge=merge))
     except (QuorateError, BaseExceptionGroup) as error:  # a TaskGroup raises a group
         raise _user_error(error) from None
+    if tally.counters_ahead:
+        _say(f"{tally.counters_ahead:,} sequence counters are higher at the target, and stay so")
     if as_json:
         click.echo(json.dumps(asdict(tally)))
     else:
@@ -205,6 +205,7 @@ async def _refresh(copier: Copier, watch: Watch) -> None:
 async def _compare_with_progress(copier: Copier, what: str) -> Tally:
     """Run one comparison, showing progress on a terminal."""
     begin = time.monotonic()
+    await copier.source.sync()  # a server that lags would show an old tree, which may be equal
     comparing = asyncio.create_task(copier.compare())
     while not (await asyncio.wait({comparing}, timeout=_SHOW_SECONDS))[0]:
         if sys.stderr.isatty():

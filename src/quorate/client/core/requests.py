@@ -15,17 +15,18 @@ from struct import Struct
 from typing import Any, Final, Generic, TypeVar
 
 from quorate.client.errors import error_of
-from quorate.client.values import Acl, AclEntry, Stat, Znode
+from quorate.client.values import OPEN_ACL, Acl, AclEntry, Stat, Znode
 from quorate.errors import QuorateError, RemoteProtocolError, UsageError
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import (
+    COUNTER_MODE,
     RECIPE_MODE,
     Granted,
     SocketAddress,
     encode_negotiate,
     parse_granted,
 )
-from quorate.protocol.jute import INT, Reader, encode_buffer
+from quorate.protocol.jute import INT, LONG, Reader, encode_buffer
 from quorate.protocol.zookeeper import (
     ANY_VERSION,
     REPLY_HEADER,
@@ -207,6 +208,17 @@ def _acl(frame: bytes, at: int) -> Acl:
     return Acl(entries, _stat(frame, reader.at))
 
 
+def _counter(frame: bytes, at: int) -> int:
+    reader = Reader(frame, at)
+    for _ in range(reader.count(12)):
+        _read_entry(reader)
+    if len(frame) > reader.at + STAT.size:  # see STAT_COUNTER_MAX
+        return int(LONG.unpack_from(frame, reader.at + STAT.size)[0])
+    stat = _stat(frame, reader.at)
+    # cversion counts creates and deletes, in 32 bits with a sign.
+    return (stat.cversion + stat.num_children) % (1 << 32) // 2
+
+
 def _read_entry(reader: Reader) -> AclEntry:
     permissions = Permission(reader.int32())
     return AclEntry(permissions, reader.string().decode(), reader.string().decode())
@@ -248,6 +260,11 @@ def children(wire_path: bytes, path: str) -> Request[list[str]]:
 def get_acl(wire_path: bytes, path: str) -> Request[Acl]:
     """The access control list."""
     return Request("get_acl", path, wire.get(OpCode.GET_ACL, wire_path), _acl)
+
+
+def counter(wire_path: bytes, path: str) -> Request[int]:
+    """The number of the next sequential child."""
+    return Request("get_acl", path, wire.get(OpCode.GET_ACL, wire_path), _counter)
 
 
 def count(wire_path: bytes, path: str) -> Request[int]:
@@ -363,6 +380,12 @@ def create(part: wire.Part, wire_path: bytes, path: str) -> Request[tuple[str, S
     request = Request("create", path, part, _created, Kind.WRITE, (Clue.SAME_CHILDREN, parent))
     request.is_ephemeral = part.opcode == OpCode.CREATE2 and bool(part.body[-1] & _EPHEMERAL)
     return request
+
+
+def raise_counter(wire_path: bytes, path: str, number: int) -> Request[None]:
+    """Let sequential children go on from this number, unless they are past it."""
+    part = wire.create(wire_path, b"", COUNTER_MODE, encode_acl(OPEN_ACL), ttl_ms=number)
+    return Request("raise counter", path, part, _nothing, Kind.WRITE)
 
 
 def set_data(wire_path: bytes, path: str, data: bytes, version: int | None) -> Request[Stat]:
