@@ -265,11 +265,22 @@ def test_what_could_not_be_asked_did_not_happen(
 
 def test_somebody_elses_server_is_not_taken_for_a_node(monkeypatch: pytest.MonkeyPatch) -> None:
     """It may answer anything with 200."""
-    monkeypatch.setattr(api, "request", lambda *_: (200, b"<html>"))
+    monkeypatch.setattr(api, "request", lambda *_, **__: (200, b"<html>"))
     with pytest.raises(NoQuorum, match="is this an admin address"):
         Cluster("a:1").page()
     with pytest.raises(Refused, match="is this an admin address"):
         Cluster("a:1").post("/cluster/transfer", {"to": 0})
+
+
+def test_a_closed_address_is_not_taken_for_a_lost_quorum(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Waiting would not open it. A node that is open and has no leader still says so."""
+    codes = {"a": 403, "b": 401, "c": 503}
+    monkeypatch.setattr(api, "request", lambda at, *_, **__: (codes[at.host], b'{"words": "no"}'))
+    for admin, error in (("a:1,b:1", Refused), ("a:1,c:1", NoQuorum)):
+        with pytest.raises(error):
+            Cluster(admin).page()
+        with pytest.raises(error):
+            Cluster(admin).post("/cluster/transfer", {"to": 0})
 
 
 def test_addresses_are_checked_before_anything_is_asked() -> None:
