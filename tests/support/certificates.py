@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import datetime as dt
 import ssl
 from pathlib import Path
 
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from quorate.cli import dev_authority
 from quorate.cli.dev_authority import DevAuthority, Pair
 from quorate.node.tls.identity import node_name
 from quorate.node.tls.settings import Files
@@ -41,3 +46,19 @@ def client_context(authority: DevAuthority, pair: Pair | None) -> ssl.SSLContext
 def stranger(directory: Path) -> DevAuthority:
     """An authority that nobody of ours knows."""
     return DevAuthority(directory / "stranger")
+
+
+def intermediate(root: DevAuthority, directory: Path) -> DevAuthority:
+    """An authority that ``root`` has signed."""
+    key, now = ec.generate_private_key(ec.SECP256R1()), dt.datetime.now(dt.UTC)
+    day = dt.timedelta(days=1)
+    certificate = (
+        dev_authority._builder(directory.name, key, now - day, now + 999 * day)
+        .issuer_name(root._certificate.subject)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+        .sign(root._key, hashes.SHA256())
+    )
+    directory.mkdir()
+    own = Pair(directory / "ca.pem", directory / "ca-key.pem")
+    dev_authority._write_pair(own, key, certificate)
+    return DevAuthority(directory)

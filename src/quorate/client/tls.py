@@ -38,6 +38,7 @@ def tls_context(
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         with _blaming(f"{ca_name} {ca}"):
             context.load_verify_locations(ca)
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # ``ca`` may be an intermediate
     elif is_required:
         context = ssl.create_default_context()
     elif cert is None:

@@ -10,10 +10,12 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 
 from quorate.cli.dev_authority import DevAuthority, Pair
+from quorate.client.tls import tls_context
 from quorate.errors import SettingsError
+from quorate.node.tls import certificates
 from quorate.node.tls.certificates import load_peer_material, load_server_material, signatures
 from quorate.node.tls.settings import Files
-from support.certificates import CLIENT, SERVER, expired, files, node_files, stranger
+from support.certificates import CLIENT, SERVER, expired, files, intermediate, node_files, stranger
 
 
 @pytest.fixture
@@ -147,3 +149,22 @@ def test_a_pair_is_usable_only_while_it_is_in_date(authority: DevAuthority) -> N
     assert authority.node(1).is_usable
     assert not expired(authority).is_usable
     assert not Pair(authority.directory / "no.pem", authority.directory / "no-key.pem").is_usable
+
+
+def test_an_intermediate_is_an_anchor_that_admits_no_sibling(
+    authority: DevAuthority, tmp_path: Path
+) -> None:
+    """Nodes and clients trust the cluster's own CA without the root that others share."""
+    own, other = (intermediate(authority, tmp_path / name) for name in ("own", "other"))
+    server = load_peer_material(node_files(own, 1)).server
+    mine, guest = own.client(), other.client()
+    guest.cert.write_bytes(guest.cert.read_bytes() + other.own.cert.read_bytes())
+
+    def connect(pair: Pair) -> None:
+        client = tls_context(own.own.cert, pair.cert, pair.key, ("ca", "cert", "key"))
+        client.check_hostname = False
+        certificates._test_handshake(server, client)
+
+    connect(mine)
+    with pytest.raises(ssl.SSLCertVerificationError):
+        connect(guest)

@@ -125,6 +125,8 @@ def _context(
             name, path = files.names[2], files.ca
             context.load_verify_locations(files.ca)
             context.verify_mode = ssl.CERT_REQUIRED
+            # An intermediate CA is an anchor too: trusting its root would admit its siblings.
+            context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         else:
             context.verify_mode = ssl.CERT_NONE
     except _PassphraseWantedError:
