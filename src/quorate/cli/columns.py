@@ -10,6 +10,8 @@ from typing import NamedTuple
 
 import click
 
+from quorate.printable import printable
+
 _GAP = "  "
 
 
@@ -48,11 +50,4 @@ def print_table(
 
 def _painted(cell: Cell) -> Painted:
     text, colour = cell if isinstance(cell, Painted) else (cell, "")
-    return Painted(readable(text), colour)
-
-
-def readable(text: str) -> str:
-    """Escape control characters and line breaks."""
-    if text.isprintable():
-        return text
-    return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in text)
+    return Painted(printable(text), colour)

@@ -17,11 +17,12 @@ from typing import Any, Final
 import click
 
 from quorate.cli.client_options import auth_option, client_tls, servers_option
-from quorate.cli.columns import Cell, Painted, print_table, readable
+from quorate.cli.columns import Cell, Painted, print_table
 from quorate.cli.strict import EXIT_AT_RISK
 from quorate.cli.tls_options import tls_options
 from quorate.client import Client, NoAuth, NoNode, connect
 from quorate.client.address import encode_path, join
+from quorate.printable import printable
 from quorate.protocol import job_record, job_status
 from quorate.protocol.recipe_layout import EXCLUSIVE, queue
 
@@ -175,14 +176,14 @@ def _notes(job: Job) -> list[str]:
         error and f"last error, {_date(error['date_ms'])}: {error['text']}",
         job["missed"] and f"occurrences missed so far: {job['missed']:,}",
     )
-    return [readable(f"{job['path']}: {note}") for note in notes if note]
+    return [printable(f"{job['path']}: {note}") for note in notes if note]
 
 
 def _show(search: _Search, path: str) -> None:
     if search.jobs:
         print_table(_HEADINGS, map(_row, search.jobs), ["processes"])
     else:
-        click.echo(readable(f"no job was found at or below {path}"))
+        click.echo(printable(f"no job was found at or below {path}"))
     if notes := [note for job in search.jobs for note in _notes(job)]:
         click.echo("\n".join(["", *notes]))
     if search.is_truncated:
@@ -190,7 +191,7 @@ def _show(search: _Search, path: str) -> None:
         click.echo(f"quorate: the tree is too large to find every job; {advice}", err=True)
     if search.denied:
         more = f" and {len(search.denied) - 1:,} more" if search.denied[1:] else ""
-        words = f"no permission to read {readable(search.denied[0])}{more}"
+        words = f"no permission to read {printable(search.denied[0])}{more}"
         click.echo(f"quorate: {words}; give --auth, or a longer PATH", err=True)
 
 

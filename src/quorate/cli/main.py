@@ -21,6 +21,7 @@ import click
 from quorate import __version__
 from quorate.cli.paths import expand_paths
 from quorate.errors import QuorateError, UsageError
+from quorate.printable import printable_lines
 
 _COMMANDS = {
     "up": ("quorate.cli.up", "Run a local cluster, one process per node, until Ctrl-C."),
@@ -131,10 +132,10 @@ def main() -> None:
         error.show()
         sys.exit(error.exit_code)
     except UsageError as error:
-        click.echo(f"quorate: {error}", err=True)
+        click.echo(f"quorate: {printable_lines(str(error))}", err=True)
         sys.exit(2)
     except QuorateError as error:
-        click.echo(f"quorate: {error}", err=True)
+        click.echo(f"quorate: {printable_lines(str(error))}", err=True)
         sys.exit(1)
     except OSError as error:  # a file or directory that the user named
         if error.filename is None:

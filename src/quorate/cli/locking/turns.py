@@ -19,13 +19,13 @@ from typing import Any, Final, NoReturn
 import click
 
 from quorate.cli.client_options import client_tls
-from quorate.cli.columns import readable
 from quorate.cli.locking.job import Ending, Job
 from quorate.cli.locking.once import OncePer, Skipped
 from quorate.cli.locking.processes import now_ms
 from quorate.client import Client, Hold, Lock, LockBusy, Unreachable, connect
 from quorate.client.naming import own_note
 from quorate.errors import QuorateError, UsageError
+from quorate.printable import printable
 
 EXIT_LOST: Final = 124
 EXIT_FAILED: Final = 125
@@ -102,7 +102,7 @@ def run(options: Options) -> NoReturn:
 def say(words: str) -> None:
     """Write one line to standard error. It may quote what other clients wrote."""
     with suppress(OSError):  # the terminal may be gone
-        click.echo(f"quorate: {readable(words)}", err=True)
+        click.echo(f"quorate: {printable(words)}", err=True)
 
 
 class _Turns:

@@ -12,7 +12,7 @@ from pathlib import Path
 import click
 
 from quorate import sources
-from quorate.cli.columns import Painted, print_table, readable
+from quorate.cli.columns import Painted, print_table
 from quorate.cli.replay.page import PageObserver, first_shown_us
 from quorate.cli.replay.playback import Outcome, Playback, ended_us, select
 from quorate.cli.replay.text import Trace, date, describe_failure
@@ -23,6 +23,7 @@ from quorate.node.recording.objects import Classes
 from quorate.node.recording.ring import code_checksum
 from quorate.node.settings.units import parse_duration_ms
 from quorate.objects.loading import load_classes
+from quorate.printable import printable
 from quorate.runpage.page import write_page
 
 _NEVER_US = 1 << 62
@@ -125,7 +126,7 @@ def command(
     for release in {
         span[0].header.release for span in spans if span[0].header.code != code_checksum()
     }:
-        words = f"recorded with other sources (quorate {readable(release)}); the replay may differ"
+        words = f"recorded with other sources (quorate {printable(release)}); the replay may differ"
         click.echo(f"quorate: {words}", err=True)
     kept = [KeptClasses(path, is_program=False).find for path in data]
     classes = Classes(load_classes(",".join(objects)), kept)

@@ -12,11 +12,11 @@ from typing import Any
 
 import click
 
-from quorate.cli.columns import readable
 from quorate.cli.replay.playback import Outcome
 from quorate.consensus.registry import inspector
 from quorate.errors import RemoteProtocolError
 from quorate.node.recording.replay import Diverged, Step
+from quorate.printable import printable
 from quorate.replication.turn import Channel
 from quorate.service.server import CoordinationServer
 
@@ -31,18 +31,18 @@ def date(time_us: int) -> str:
 def describe_failure(error: Exception, *, shows_data: bool) -> str:
     """A difference, or an exception and its place. An exception's message may quote data."""
     if isinstance(error, Diverged):
-        return readable(str(error))
+        return printable(str(error))
     frame = traceback.extract_tb(error.__traceback__)[-1]
     place = f"{'/'.join(Path(frame.filename).parts[-2:])}:{frame.lineno}"
     words = f"{frame.name} ({place}) raised {type(error).__name__}"
-    return readable(f"{words}: {error}") if shows_data else words
+    return printable(f"{words}: {error}") if shows_data else words
 
 
 def describe_step(step: Step, *, shows_data: bool) -> str:
     """The step as a call."""
     parts = [_value(each, shows_data) for each in step.arguments]
     parts += [f"{name}={_value(each, shows_data)}" for name, each in step.keywords.items()]
-    return readable(f"{step.method}({', '.join(parts)})")
+    return printable(f"{step.method}({', '.join(parts)})")
 
 
 def _value(value: object, shows_data: bool) -> str:

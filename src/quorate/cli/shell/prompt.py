@@ -19,6 +19,7 @@ from quorate.cli.shell.completion import DELIMITERS, complete
 from quorate.cli.shell.shell import EXIT_COMMANDS, Shell
 from quorate.client import State
 from quorate.errors import OutcomeUnknown, QuorateError
+from quorate.printable import printable_lines
 
 HISTORY_LINES: Final = 1_000
 
@@ -48,9 +49,11 @@ def _run(shell: Shell, line: str, run: Callable[[Shell, str], None]) -> None:
     try:
         run(shell, line)
     except OutcomeUnknown as error:
-        click.secho(f"it may or may not have happened: {error}", fg="yellow", err=True)
+        click.secho(
+            f"it may or may not have happened: {printable_lines(str(error))}", fg="yellow", err=True
+        )
     except QuorateError as error:
-        click.secho(str(error), fg="red", err=True)
+        click.secho(printable_lines(str(error)), fg="red", err=True)
     except (KeyboardInterrupt, click.Abort):
         click.echo()
 

@@ -10,6 +10,7 @@ from quorate.cli.shell.access import format_entry
 from quorate.cli.shell.objects import object_in
 from quorate.cli.shell.shell import Shell, describe
 from quorate.client import EventKind, NoAuth, NoNode, Stat
+from quorate.printable import printable
 
 DEPTH_MAX = 64
 _UNREADABLE = "no read permission"
@@ -158,7 +159,7 @@ def acl(shell: Shell, path: str) -> None:
     """Show a znode's access control list; `chacl` changes it."""
     place = shell.path(path)
     entries = [format_entry(entry) for entry in shell.client.get_acl(place).entries]
-    shell.say("\n".join(entries), path=place, acl=entries)
+    shell.say("\n".join(map(printable, entries)), path=place, acl=entries)
 
 
 @click.command("cd")

@@ -16,6 +16,7 @@ from typing import Any, Final
 import click
 
 from quorate.client import Stat, sync
+from quorate.printable import printable, printable_lines
 
 EXIT_COMMANDS: Final = frozenset({"exit", "quit"})
 """Lines that end a prompt or a script."""
@@ -59,7 +60,7 @@ class Shell:
         if self.as_json:
             click.echo(json.dumps(fields))
         elif words:
-            click.echo(words)
+            click.echo(words if self.is_exact else printable_lines(words))
 
     def print_data(
         self, path: str, data: bytes, stat: Stat, shown: dict[str, Any], *, with_stat: bool
@@ -81,7 +82,7 @@ class Shell:
 
     def table(self, headings: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
         """Print a table; all columns but the first are right-aligned."""
-        lines = [tuple(headings), *map(tuple, rows)]
+        lines = [tuple(map(printable, row)) for row in (headings, *rows)]
         widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
         for line in lines:
             cells = [line[0].ljust(widths[0])]
