@@ -233,6 +233,7 @@ def _server_settings(settings: NodeSettings, code: KeptCode | None) -> ServerSet
             exists_needs_read=settings.exists_needs_read == "on",
             superusers=tuple(_identity(text) for text in settings.superusers),
             required_schemes=settings.required_schemes,
+            audit=("data" if settings.audit_data == "on" else "acls") if settings.audit_log else "",
             objects=settings.objects,
             find_class=code.find if code else None,
             kept_names=code.names if code else (),

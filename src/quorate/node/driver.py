@@ -342,6 +342,7 @@ class Driver:
             or turn.closed_connections
             or turn.excesses
             or turn.changed_timeouts
+            or turn.audit_records
         ):
             self._log_turn(turn)
 

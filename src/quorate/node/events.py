@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from logging import CRITICAL, DEBUG, ERROR, INFO, WARNING
 from typing import Any
 
+from quorate.printable import printable, printable_lines
+
 _LOGGER = logging.getLogger("quorate.node")
 EVENTS: dict[str, Event] = {}
 
@@ -27,6 +29,8 @@ class Event:
         words: the message, with fields in braces.
         meaning: for the table in docs/monitoring.md.
         key: the field whose values are rate-limited separately; empty for none.
+        has_lines: the message may have several lines. They are indented, so that none passes for
+            an event; in other messages a line break is escaped, like all control characters.
     """
 
     name: str
@@ -34,6 +38,7 @@ class Event:
     words: str
     meaning: str
     key: str = ""
+    has_lines: bool = False
 
     def __post_init__(self) -> None:
         assert self.name not in EVENTS, self.name
@@ -43,6 +48,7 @@ class Event:
         """Log the event if its level is enabled. Thread-safe."""
         if _LOGGER.isEnabledFor(self.level):
             words = self.words.format(**fields)
+            words = printable_lines(words, "    ") if self.has_lines else printable(words)
             _LOGGER.log(self.level, "%s", words, extra={"event": self, "fields": fields})
 
 
@@ -102,7 +108,9 @@ NODE_STOPPING = Event("node_stopping", INFO, "{reason}; stopping", "graceful shu
 NODE_STOPPED = Event(
     "node_stopped", INFO, "stopped with exit code {exit_code}", "the last line of a node"
 )
-NODE_FAILED = Event("node_failed", CRITICAL, "{reason}", "fatal error; the message says what to do")
+NODE_FAILED = Event(
+    "node_failed", CRITICAL, "{reason}", "fatal error; the message says what to do", has_lines=True
+)
 QUITTING = Event(
     "quitting", WARNING, "{signal} again: quitting at once", "a second signal; as safe as a crash"
 )
@@ -117,6 +125,7 @@ PROFILED = Event(
     INFO,
     "CPU profile written to {path}{table}",
     "at shutdown, with --profile",
+    has_lines=True,
 )
 DISK_UNFINISHED = Event(
     "disk_unfinished",
@@ -203,6 +212,19 @@ MEMBERS_CHANGED = Event(
     INFO,
     "members since index {index}: voters {voters}, others {others}",
     "this node adopted a new configuration",
+)
+CHANGE_REQUESTED = Event(
+    "change_requested",
+    INFO,
+    "{operation} {details} by {by}: {outcome}",
+    "on the leader: who changed the members or the leader",
+    key="details",
+)
+AUDIT_LOG_FAILED = Event(
+    "audit_log_failed",
+    ERROR,
+    "cannot write the audit log {path}: {error}",
+    "the node goes on serving; see the [audit log](audit.md)",
 )
 CHANGE_ANSWERED = Event(
     "change_answered",
@@ -357,6 +379,7 @@ CALL_FAILED = Event(
     "{method} on {path} failed and changed nothing: {error}",
     "a bug in a replicated class, with its traceback",
     key="method",
+    has_lines=True,
 )
 CALL_LATE = Event(
     "call_late",

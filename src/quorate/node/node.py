@@ -37,6 +37,7 @@ from quorate.node.admin.server import AdminPages
 from quorate.node.admin.snapshot_pages import SnapshotPages
 from quorate.node.admin.zookeeper_pages import add_zookeeper_pages
 from quorate.node.assemble import keep_code, make_hello, make_server
+from quorate.node.audit_log import AuditLog
 from quorate.node.bootstrap import Bootstrap, located_by
 from quorate.node.client_listener import ClientBounds, ClientListener
 from quorate.node.clock import clock_of
@@ -127,7 +128,11 @@ class Node:
         build = CoordinationServer if self._recorder is None else self._recorder.make_server
         self._code = code = keep_code(settings, recovered, is_program=owner.is_program)
         server = make_server(settings, store, recovered, bootstrap, clock, measures, build, code)
-        self._turn_logger = TurnLogger(settings.node_id)
+        self._audit_log = None
+        if settings.audit_log is not None:
+            cluster_id, zxid = bootstrap.cluster_id.hex(), server.service.tree.zxid
+            self._audit_log = AuditLog(settings.audit_log, cluster_id, zxid)
+        self._turn_logger = TurnLogger(settings.node_id, self._audit_log)
         self._server = server
         bootstrap = located_by(bootstrap, settings.node_id, server.configuration())
         self._bootstrap = bootstrap
@@ -243,6 +248,7 @@ class Node:
             election_timeout_ms=self._settings.election_timeout_ms,
             secured=self._security.peers.asking,
             files_id=self._store.identity.files_id.hex(),
+            log_request=self._turn_logger.log_request,
         )
 
     def _linked_at(self, node: int) -> Address | None:
@@ -283,6 +289,8 @@ class Node:
         self._disk.start()
         self._snapshots.start()
         self._preparer.start()
+        if self._audit_log is not None:
+            self._audit_log.start()
         if self._settings.scrub_every_ms:
             self._scrubber.start()
         try:
@@ -664,6 +672,9 @@ class Node:
             events.DISK_UNFINISHED.say(seconds=seconds)
         if self._recorder is not None:
             self._recorder.stop(self.why_stopped, seconds)
+        if self._audit_log is not None:
+            self._audit_log.add(self._server.take_audit_records())
+            self._audit_log.stop(seconds)
         self._manager.close()
 
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import time
 from collections import deque
+from typing import Any
 
 from quorate.consensus.engine import NO_LEADER, Leadership
 from quorate.node import events
+from quorate.node.audit_log import AuditLog
 from quorate.service.server import ServerTurn
 
 _LEADERS_MAX = 50
@@ -25,7 +28,8 @@ class TurnLogger:
         leaders: the latest changes of leader that this node saw, with dates; leader 0: none.
     """
 
-    def __init__(self, node_id: int) -> None:
+    def __init__(self, node_id: int, audit_log: AuditLog | None = None) -> None:
+        self._audit_log = audit_log
         self._node_id = node_id
         self._leader = NO_LEADER
         self.leaders: deque[dict[str, int]] = deque(maxlen=_LEADERS_MAX)
@@ -47,9 +51,19 @@ class TurnLogger:
             )
         for changed in turn.changed_timeouts:
             events.SESSION_TIMEOUT_CHANGED.say(**changed._asdict())
+        if turn.audit_records and self._audit_log is not None:
+            self._audit_log.add(turn.audit_records)
         for excess in turn.excesses:
             passed = events.QUOTA_REFUSED if excess.is_refused else events.QUOTA_PASSED
             passed.say(path=excess.path, what=excess.what, used=excess.used, limit=excess.limit)
+
+    def log_request(self, line: dict[str, Any]) -> None:
+        """Log who changed the members or the leader; see ``membership/audited.py``."""
+        events.CHANGE_REQUESTED.say(
+            **{**line, "by": line["by"][0]}, details=json.dumps(line["request"])
+        )
+        if self._audit_log is not None:
+            self._audit_log.add_request(line)
 
     def _log_leadership(self, leadership: Leadership) -> None:
         epoch, leader, established = leadership

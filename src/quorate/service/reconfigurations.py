@@ -23,6 +23,7 @@ from quorate.errors import RemoteProtocolError, UsageError
 from quorate.protocol.jute import Reader
 from quorate.protocol.members_text import decode_members, parse_servers
 from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode, Permission
+from quorate.service.audit_trail import describe_identities
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
 from quorate.tree.znode import Znode
@@ -39,6 +40,7 @@ class ReconfigRequest(NamedTuple):
         leaving: ids of members to be removed, separated by commas.
         members: lines of all members, instead of the two above.
         version: the expected configuration version; -1: any.
+        by: the client's identities, for the audit log.
     """
 
     token: int
@@ -46,6 +48,7 @@ class ReconfigRequest(NamedTuple):
     leaving: str
     members: str
     version: int
+    by: str = ""
 
 
 class Reconfigurations:
@@ -90,7 +93,8 @@ class Reconfigurations:
             raise Refused(ErrorCode.RECONFIG_IN_PROGRESS)
         self._token = request.token
         self.outstanding += 1
-        self.requests.append(request)
+        by = f"session {session.session_id:#x}: {' '.join(describe_identities(session.identities))}"
+        self.requests.append(request._replace(by=by))
         return request.token
 
     def take_requests(self) -> list[ReconfigRequest]:

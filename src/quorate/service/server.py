@@ -41,6 +41,7 @@ from quorate.replication.log_state import refuse_later_levels
 from quorate.replication.replica import Replica
 from quorate.replication.timekeeper import is_for_timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, Turn
+from quorate.service.audit_trail import AuditingTree, AuditRecord
 from quorate.service.config_znode import Member, members_znode
 from quorate.service.counters import ChangedTimeout, ClosedConnection
 from quorate.service.data_cap import NO_CAP
@@ -81,6 +82,7 @@ class ServerTurn(Turn):
             answered by ``reconfig_done``.
         excesses: exceeded quotas, for logs; only the leader reports them.
         changed_timeouts: session timeouts that were not granted as requested, for logs.
+        audit_records: who changed which znode, for the audit log.
     """
 
     writes: Sequence[tuple[int, bytes]] = ()
@@ -91,6 +93,7 @@ class ServerTurn(Turn):
     reconfig_requests: Sequence[ReconfigRequest] = ()
     excesses: Sequence[Excess] = ()
     changed_timeouts: Sequence[ChangedTimeout] = ()
+    audit_records: Sequence[AuditRecord] = ()
 
 
 class CoordinationServer:
@@ -425,6 +428,8 @@ class CoordinationServer:
             self._notify_leader(turn)
             if service.changed_timeouts:
                 turn.changed_timeouts, service.changed_timeouts = service.changed_timeouts, []
+            if self.settings.service.audit:
+                turn.audit_records = self.take_audit_records()
             if self._excesses:
                 excesses = service.tree.take_excesses()
                 turn.excesses = excesses if replica.leadership.established else []
@@ -439,6 +444,11 @@ class CoordinationServer:
             turn.reconfig_requests = self._reconfigurations.take_requests()
         turn.again |= service.wants_turn  # last, because replies admit held requests
         return turn
+
+    def take_audit_records(self) -> list[AuditRecord]:
+        """Those that no turn has carried yet; a turn after a tick takes them."""
+        tree = self.service.tree
+        return tree.take_records() if isinstance(tree, AuditingTree) else []
 
     def is_quiet(self) -> bool:
         """Whether ``take`` would return no effects, so that it may be skipped."""

@@ -30,7 +30,6 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from quorate.errors import InvariantBroken, RemoteProtocolError
-from quorate.objects.host import Host
 from quorate.protocol.connection import FrameKind
 from quorate.protocol.extensions import (
     OWN_CLIENT,
@@ -60,6 +59,7 @@ from quorate.protocol.zookeeper import (
 )
 from quorate.replication.state_machine import ApplyContext
 from quorate.service.admission import AdmissionControl
+from quorate.service.audit_trail import make_tree
 from quorate.service.authenticator import BEFORE_AUTH, Authenticator, Credentials
 from quorate.service.batch import (
     DISCONNECT_ONLY,
@@ -95,7 +95,6 @@ from quorate.tree.audits import Audit
 from quorate.tree.classes import Switch
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Owner, Session
-from quorate.tree.tree import Tree
 from quorate.tree.watches import ClientWatches
 from quorate.tree.znode import encode_stat
 
@@ -176,11 +175,7 @@ class ClientService(RequestHandler):
         self._paused: dict[int, Client] = {}
         # Collaborators.
         self.watches = ClientWatches(settings.watches_per_connection_max, settings.watches_max)
-        self.tree = Tree(
-            self.watches,
-            exists_needs_read=settings.exists_needs_read,
-            host=Host(settings.objects, settings.skipped_calls, settings.find_class),
-        )
+        self.tree = make_tree(self.watches, settings)
         self._state = self.tree.state
         self.data_cap = DataCap(self._state)
         self.authenticator = Authenticator(settings, random_bytes)

@@ -55,6 +55,7 @@ class ServiceSettings:
         exists_needs_read: ``exists`` needs READ permission, as in ZooKeeper since 3.8.4.
         superusers: further identities that bypass every ACL.
         required_schemes: clients must prove an identity of one of them before anything else.
+        audit: what is noted for the audit log: ``acls``, ``data`` too, or nothing.
         objects: the replicated classes, from ``objects.classes.register``.
         retired_classes: names of those that the cluster should stop using.
         skipped_calls: ids of commands that never return.
@@ -92,6 +93,7 @@ class ServiceSettings:
     exists_needs_read: bool = True
     superusers: tuple[tuple[str, str], ...] = ()
     required_schemes: tuple[str, ...] = ()
+    audit: str = ""
     objects: tuple[Any, ...] = ()
     retired_classes: tuple[str, ...] = ()
     skipped_calls: tuple[str, ...] = ()

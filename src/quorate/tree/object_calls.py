@@ -59,7 +59,7 @@ _RESTING: Final = LATER + b"the method has taken too much of the nodes' time, an
 _REPAIRING: Final = LATER + b"the object is being repaired"
 
 
-def _parse(frames: bytes, at: int, stop: int) -> tuple[bytes, int, bytes, bytes, bytes]:
+def parse_call(frames: bytes, at: int, stop: int) -> tuple[bytes, int, bytes, bytes, bytes]:
     """``path, token, class, ACL, asked`` of the body at ``at``."""
     try:
         (path_size,) = INT.unpack_from(frames, at)
@@ -80,7 +80,7 @@ def apply_call(
     state: State, txn: Transaction, frames: bytes, at: int, stop: int, xid: int, with_reply: bool
 ) -> bytes:
     """``path, token, class, ACL, asked -> answer``."""
-    path, token, name, acl, asked = _parse(frames, at + 12, stop)
+    path, token, name, acl, asked = parse_call(frames, at + 12, stop)
     if state.is_audited:  # so that sessions and fences never depend on users' code
         state.zxid = txn.zxid
     if asked in (WITHDRAW, FORGET):
@@ -171,7 +171,7 @@ def _command(
 
 def ask(state: State, session: Session, frame: bytes, at: int) -> bytes:
     """Answer a query. An object that does not exist yet answers like a new one."""
-    path, _, name, _, asked = _parse(frame, at, len(frame))
+    path, _, name, _, asked = parse_call(frame, at, len(frame))
     host, znode = state.host, state.znodes.get(path)
     if asked == DESCRIBE and not name:
         if not isinstance(znode, ObjectZnode):

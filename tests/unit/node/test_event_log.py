@@ -189,3 +189,16 @@ def test_nothing_is_written_past_the_events() -> None:
         if file.name not in ("events.py", "event_log.py"):
             text = file.read_text(encoding="utf-8")
             assert not re.search(r"getLogger|\bprint\(|\b_LOG\b", text), file.name
+
+
+def test_foreign_text_cannot_forge_a_line_or_drive_a_terminal(capsys) -> None:
+    """Control characters are escaped, and the lines of a traceback are indented."""
+    forged = "x\x1b[2J\u202e\r\n2024-05-01 12:00:00.123 INFO     node 1: all is well"
+    handler = configure()
+    events.CONNECTION_CLOSED.say(address="a", reason="r", details=forged, session="none")
+    events.CALL_FAILED.say(method="m", path="/p", error=forged)
+    handler.flush()
+    first, second, rest = capsys.readouterr().err.splitlines()
+    assert r"x\x1b[2J\u202e\r\n2024" in first
+    assert second.endswith(r"x\x1b[2J\u202e\r")
+    assert rest.startswith("    2024")

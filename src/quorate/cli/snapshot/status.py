@@ -13,10 +13,10 @@ from typing import Any
 
 import click
 
-from quorate.cli.columns import readable
 from quorate.cli.snapshot.files import with_data
 from quorate.consensus.membership import Configuration
 from quorate.errors import BadInput, CorruptData, RemoteProtocolError, UsageError
+from quorate.printable import printable
 from quorate.replication.snapshots import split_header
 from quorate.storage.backup import read_backup
 from quorate.tree.tree import Tree
@@ -47,7 +47,7 @@ def command(file: Path, as_json: bool) -> None:
         return
     for name, value in found.items():
         shown = ", ".join(map(str, value)) if isinstance(value, list) else str(value)
-        click.echo(f"{name.replace('_', ' '):<15} {readable(shown or 'none')}")
+        click.echo(f"{name.replace('_', ' '):<15} {printable(shown or 'none')}")
 
 
 def inspect_backup(file: Path) -> dict[str, Any]:

@@ -44,6 +44,7 @@ from quorate.identity.node_ids import Claim, MemberRows, is_free, judge_claim
 from quorate.identity.seats import ANY_ID, NO_ID, Seat, check_seat, fresh_id
 from quorate.node.bootstrap import addresses_of
 from quorate.node.events import CHANGE_ANSWERED, REPLACING
+from quorate.node.membership.audited import audit_line
 from quorate.node.membership.change_json import parse_change
 from quorate.node.membership.reconfig_outcome import read_request
 from quorate.node.peers.requests import Request, Secured, ask, in_the_clear
@@ -109,6 +110,7 @@ class MembershipApi:
         secured: adds TLS to peer requests, if configured.
         files_id: in the headers of this node's files, in hex; the cluster id, unless the cluster
             was recovered or restored.
+        log_request: is told, on the leader, who changed the members or the leader.
     """
 
     def __init__(
@@ -124,9 +126,11 @@ class MembershipApi:
         election_timeout_ms: int,
         secured: Secured = in_the_clear,
         files_id: str = "",
+        log_request: Callable[[dict[str, Any]], None] = lambda _: None,
     ) -> None:
         self._server = server
         self._wake = wake
+        self._log_request = log_request
         self._own = own
         self._era = era_of(own.incarnation)
         self._files_id = files_id or own.cluster_id
@@ -205,7 +209,10 @@ class MembershipApi:
                 return _response(409, fixed_membership(engine))  # final, unlike an engine's refusal
             leader = int(self._server.status()["leader"])
             if leader == self._own.node_id:
-                return await _OPERATIONS[operation](self, request)
+                answer = await _OPERATIONS[operation](self, request)
+                if line := audit_line(request, answer["code"]):
+                    self._log_request(line)
+                return answer
             return await self._pass_on(leader, request, hops)
         except SettingsError as error:
             return _response(400, str(error))

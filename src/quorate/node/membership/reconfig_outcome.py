@@ -69,6 +69,7 @@ def request_of(request: ReconfigRequest) -> dict[str, Any]:
         "leaving": request.leaving,
         "members": request.members,
         "version": request.version,
+        "by": request.by,
     }
 
 

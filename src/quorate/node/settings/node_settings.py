@@ -29,6 +29,7 @@ from quorate.node.settings.access_settings import (
     parse_super_digest,
 )
 from quorate.node.settings.admin_settings import ADMIN_SETTINGS, PUBLIC_DEFAULT
+from quorate.node.settings.audit_settings import AUDIT_SETTINGS, check_audit
 from quorate.node.settings.auto_id import complete_auto_id, parse_id
 from quorate.node.settings.client_limits import (
     LIMIT_SETTINGS,
@@ -296,6 +297,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Digest of the superuser, who bypasses every ACL (default: none).",
     ),
     *ENSEMBLE_SETTINGS,
+    *AUDIT_SETTINGS,
     Setting(
         "slow_disk",
         "slow_disk_ms",
@@ -400,6 +402,8 @@ class NodeSettings:
     exists_needs_read: str
     slow_disk_ms: int
     profile: Path | None
+    audit_log: Path | None
+    audit_data: str
     record: Path | None
     record_bytes: int
     log_level: str
@@ -502,6 +506,7 @@ def complete(
     known.setdefault("record", None)
     known.setdefault("admin_token_file", None)
     known.setdefault("admin_public", () if known.get("admin_tls") == "mutual" else PUBLIC_DEFAULT)
+    known.setdefault("audit_log", None)
     known["tls"] = take_tls_settings(known)
     known["limits"] = take_client_limits(known, is_tick_given=is_tick_given)
     listen = known.get("listen") or known["tls"].client_tls_listen
@@ -520,6 +525,7 @@ def complete(
             "could connect; give one of them an address"
         )
     _check_recording(settings)
+    check_audit(settings.audit_log, settings.audit_data, settings.data)
     return settings
 
 

@@ -1,0 +1,195 @@
+"""Notes who changed which znode, for the audit log (docs/audit.md).
+
+Every node notes the changes of all clients as it applies them: a session's identities are
+replicated, and the client's own node may die before it has applied the change.
+
+Invariants:
+    * the state and the replies are those of a plain ``Tree``
+    * a request is noted if and only if it took effect; a retry that is answered from its stored
+      reply is not noted again
+    * no record holds data, arguments, or the hash of a password
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from quorate.objects.host import Host
+from quorate.objects.wire import PARKED, RESULT, UNSURE
+from quorate.protocol.integers import header_at, int32_at
+from quorate.protocol.jute import Reader
+from quorate.protocol.zookeeper import MULTI_HEADER, REPLY_HEADER, STAT, OpCode
+from quorate.service.settings import ServiceSettings
+from quorate.tree.acl import Acl, Identities
+from quorate.tree.multi import CREATES, Create, Delete, SetData, read_multi
+from quorate.tree.object_calls import parse_call
+from quorate.tree.objects import method_key
+from quorate.tree.tree import Tree
+from quorate.tree.watching import Watches
+
+GAP: Final = "gap"
+"""The operation of a record that says: the changes up to its zxid came in a snapshot."""
+
+_BODY_AT: Final = 12  # behind frame length, xid and opcode
+_SERIALS_BYTES: Final = 16  # of an exactly-once request, before the opcode of its write
+_SET_ACL: Final = int(OpCode.SET_ACL)
+_NAMES: Final = {
+    int(OpCode.SET_DATA): "set_data",
+    int(OpCode.DELETE): "delete",
+}
+
+
+class AuditRecord(NamedTuple):
+    """One change of one znode.
+
+    Attributes:
+        zxid: shared by the parts of a multi.
+        date_ms: of its log entry.
+        operation: ``create``, ``set_data``, ``delete``, ``set_acl``, ``call`` or ``GAP``.
+        path: as created, so with its sequence number.
+        session_id: of the client.
+        node: where the client was connected.
+        identities: what the client had proved; see ``describe_identities``.
+        acl: the znode's ACL after ``create`` and ``set_acl``.
+        method: the class and method of a ``call``.
+    """
+
+    zxid: int
+    date_ms: int
+    operation: str
+    path: bytes = b""
+    session_id: int = 0
+    node: int = 0
+    identities: Identities = ()
+    acl: Acl | None = None
+    method: bytes = b""
+
+
+def describe_identities(identities: Identities) -> list[str]:
+    """Identities as ``scheme:name``, without the hash of a password."""
+    names = [
+        (scheme, name.split(":")[0] if scheme == "digest" else name) for scheme, name in identities
+    ]
+    return [f"{scheme}:{name}" if name else scheme for scheme, name in names]
+
+
+class AuditingTree(Tree):
+    """A tree that notes changes of ACLs, and with ``with_data`` all other writes too.
+
+    Attributes:
+        records: for the node to take.
+    """
+
+    __slots__ = ("_with_data", "records")
+
+    def __init__(
+        self, watches: Watches, *, exists_needs_read: bool, host: Host, with_data: bool
+    ) -> None:
+        super().__init__(watches, exists_needs_read=exists_needs_read, host=host)
+        self._with_data = with_data
+        self.records: list[AuditRecord] = []
+
+    def take_records(self) -> list[AuditRecord]:
+        """The records since the last call, in the order of their zxids."""
+        records, self.records = self.records, []
+        return records
+
+    def restore(self, chunks: Iterable[bytes]) -> None:
+        """Load a snapshot, which does not say who made its changes."""
+        super().restore(chunks)
+        self.records.append(AuditRecord(self.zxid, 0, GAP))
+
+    def apply_frames(
+        self,
+        session_id: int,
+        owner: tuple[int, int, int],
+        frames: bytes,
+        time_ms: int,
+        out: list[bytes] | None,
+    ) -> None:
+        """Apply each audited frame alone, to see its reply; the others go in runs."""
+        done = at = 0
+        while len(frames) - at >= _BODY_AT:
+            length, _xid, opcode = header_at(frames, at)
+            stop, body_at = at + 4 + length, _BODY_AT
+            if length < 8 or stop > len(frames):
+                break
+            if opcode == OpCode.ONCE and at + _BODY_AT + _SERIALS_BYTES + 4 <= stop:
+                opcode = int32_at(frames, at + _BODY_AT + _SERIALS_BYTES)
+                body_at += _SERIALS_BYTES + 4
+            if opcode == _SET_ACL or self._with_data:
+                if done < at:
+                    super().apply_frames(session_id, owner, frames[done:at], time_ms, out)
+                frame, before = frames[at:stop], self.zxid
+                replies = [] if out is None else out
+                super().apply_frames(session_id, owner, frame, time_ms, replies)
+                if self.zxid != before and not REPLY_HEADER.unpack_from(replies[-1])[3]:
+                    reply = replies[-1][REPLY_HEADER.size :]
+                    self._note(session_id, time_ms, opcode, frame[body_at:], reply)
+                done = stop
+            at = stop
+        if done < len(frames):
+            super().apply_frames(session_id, owner, frames[done:], time_ms, out)
+
+    def _note(self, session_id: int, date_ms: int, opcode: int, body: bytes, reply: bytes) -> None:
+        for operation, path, method in _changes(opcode, body, reply):
+            session = self.sessions[session_id]
+            znode = self.znodes.get(path) if operation in ("create", "set_acl") else None
+            self.records.append(
+                AuditRecord(
+                    self.zxid,
+                    date_ms,
+                    operation,
+                    path,
+                    session_id,
+                    session.owner.node,
+                    session.identities,
+                    znode.acl if znode is not None else None,
+                    method,
+                )
+            )
+
+
+def make_tree(watches: Watches, settings: ServiceSettings) -> Tree:
+    """The tree of a node; without an audit log it pays nothing for one."""
+    host = Host(settings.objects, settings.skipped_calls, settings.find_class)
+    needs_read = settings.exists_needs_read
+    if not settings.audit:
+        return Tree(watches, exists_needs_read=needs_read, host=host)
+    with_data = settings.audit == "data"
+    return AuditingTree(watches, exists_needs_read=needs_read, host=host, with_data=with_data)
+
+
+def _changes(opcode: int, body: bytes, reply: bytes) -> list[tuple[str, bytes, bytes]]:
+    """Operation, path and method of each change by a request whose reply has no error."""
+    if opcode in CREATES:
+        return [("create", Reader(reply).string(), b"")]
+    if opcode == OpCode.MULTI:
+        return _multi_changes(body, reply)
+    if opcode == OpCode.CALL:
+        path, _token, name, _acl, asked = parse_call(body, 0, len(body))
+        is_applied = reply[:1] in (RESULT, PARKED, UNSURE)
+        return [("call", path, method_key(name, asked))] if is_applied else []
+    if opcode == _SET_ACL:
+        return [("set_acl", Reader(body).string(), b"")]
+    return [(_NAMES[opcode], Reader(body).string(), b"")] if opcode in _NAMES else []
+
+
+def _multi_changes(body: bytes, reply: bytes) -> list[tuple[str, bytes, bytes]]:
+    changes, at = [], 0
+    for part in read_multi(Reader(body)):
+        kind = int32_at(reply, at)
+        at += MULTI_HEADER.size
+        if kind < 0:  # the multi has failed
+            return []
+        if isinstance(part, Create):
+            path = Reader(reply, at).string()
+            at += 4 + len(path) + (STAT.size if kind == OpCode.CREATE2 else 0)
+            changes.append(("create", path, b""))
+        elif isinstance(part, SetData):
+            at += STAT.size
+            changes.append(("set_data", part.path, b""))
+        elif isinstance(part, Delete):
+            changes.append(("delete", part.path, b""))
+    return changes
