@@ -77,15 +77,16 @@ def test_a_change_of_authority_that_one_node_missed(tmp_path: Path) -> None:
 
 
 def test_a_certificate_that_expires_under_its_links(tmp_path: Path) -> None:
-    """Every node says whose it is, until it is renewed."""
+    """Until it is renewed, a follower says whose it is, though it can forward no request."""
     authority = DevAuthority(tmp_path / "certs")
     with SteadyCluster(tmp_path) as cluster:
         for node in cluster.nodes.values():
             node.options = tls_options(authority, node.node_id)
         cluster.start()
-        authority.node(3, days=10 / 86_400)
-        cluster.nodes[3].send(signal.SIGHUP)
-        both_commands_say(cluster.nodes[1], "the certificate of node 3 has expired", 0)
-        authority.node(3)
-        cluster.nodes[3].send(signal.SIGHUP)
-        exports(cluster.nodes[1], "quorate_links_outliving_certificates 0")
+        leader, follower = cluster.leader(), cluster.followers()[0]
+        authority.node(leader.node_id, days=12 / 86_400)
+        leader.send(signal.SIGHUP)
+        both_commands_say(follower, f"the certificate of node {leader.node_id} has expired", 0)
+        authority.node(leader.node_id)
+        leader.send(signal.SIGHUP)
+        exports(follower, "quorate_links_outliving_certificates 0")

@@ -79,11 +79,13 @@ def test_kill_nodes_and_watch(browser, tmp_path):
         leader.kill()
         shows(browser, "verdict", "leads. The cluster cannot lose another node.")
         shows(browser, "nodes", "unreachable")
+        shows(browser, "notes", f"node {leader.node_id} does not answer the leader")
         shows(browser, "changes", "→ node")
         shows(browser, "changes", f"node {leader.node_id} for")
 
         first.kill()
         shows(browser, "verdict", f"Node {second.node_id} knows no leader.")
+        shows(browser, "notes", f"no link to node {first.node_id} at {HOST}:{first.peer_port}")
         second.kill()
         shows(browser, "verdict", f"Node {second.node_id} does not answer.")
         browser.leave()

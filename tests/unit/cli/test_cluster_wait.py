@@ -85,6 +85,7 @@ def test_it_waits_until_all_are_up_and_remain_so(
     """A leader misses a stopped node only after an election timeout: one look is no proof."""
     whole = leaders_page()
     cluster = Told(whole, whole, leaders_page(3), None, leaders_page(3), whole)
+    cluster.nodes = {"a:1": node_page(1)}
     result = run(cluster, monkeypatch)
     assert result.exit_code == 0
     assert result.output.splitlines() == [
@@ -175,6 +176,19 @@ def test_without_a_quorum_it_says_for_whom_it_waits(monkeypatch: pytest.MonkeyPa
     alone = node_page(1, missing=[2], cluster={"2": "b:2"})
     result = run(Told(None, nodes={"a:1": alone}), monkeypatch, "--timeout", "1s")
     assert "node 1 has no link to node 2 at b:2" in result.output
+
+
+@pytest.mark.usefixtures("seconds")
+def test_a_follower_that_cannot_forward_repeats_the_verdict(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Unless it has lost its leader; and it is no proof that all members are in step."""
+    follower = leaders_page(node_id=2, missing=[], members=[])
+    cluster = Told(None, nodes={"b:1": follower})
+    assert run(cluster, monkeypatch, "--tolerates", "1").exit_code == 0
+    assert run(cluster, monkeypatch, "--timeout", "5s").exit_code == 1
+    follower["missing"] = [1]
+    assert run(cluster, monkeypatch, "--tolerates", "1", "--timeout", "5s").exit_code == 1
 
 
 def test_status_with_strict(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -31,7 +31,7 @@ def test_an_upgrade_shows_who_is_behind_and_why() -> None:
     }
     assert warnings(status) == [
         "releases differ: 0.2.0 on nodes 1, 2; an older release on node 3",
-        "no report comes from node 3: the disk is assumed to work",
+        "assumed to work, for lack of reports: disk and links of node 3",
         (
             "the feature level is held at 1 by nodes 1, 2 (feature_level_max) and "
             "node 3 (no higher level offered) and node 4 (no answer)"

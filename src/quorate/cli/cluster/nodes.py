@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from quorate.cli import messages
-from quorate.cli.cluster.view import CONDITIONS, ClusterView, Page
+from quorate.cli.cluster.view import CONDITIONS, ClusterView, Page, describe
 from quorate.node.admin.explanations import name_nodes, warnings
 
 
@@ -45,6 +45,19 @@ def complete(view: ClusterView, pages: Mapping[str, Page]) -> ClusterView:
         notes=list(dict.fromkeys([*notes, *view.notes])),
         settings_differ=differing,
     )
+
+
+def second_hand(pages: Mapping[str, Page], reason: str) -> ClusterView | None:
+    """The verdict that a follower has from its leader, without members; None if none has one.
+
+    A node cannot forward a request once a certificate has expired, although its links live on.
+    """
+    for page in pages.values():
+        if page.get("tolerates") is not None and page["leader"] not in page["missing"]:
+            view = replace(describe(page), members=[])
+            unasked = f"node {page['node_id']} repeats this; the leader gave no details: {reason}"
+            return replace(view, notes=[*view.reasons, *warnings(page), unasked])
+    return None
 
 
 def differences(settings: Mapping[int, Mapping[str, str]]) -> dict[str, dict[str, list[int]]]:

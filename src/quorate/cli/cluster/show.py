@@ -8,15 +8,14 @@ from typing import Any
 import click
 
 from quorate.cli.cluster.api import Cluster, admin_option, json_option
-from quorate.cli.cluster.nodes import complete
-from quorate.cli.cluster.view import CONDITIONS, ClusterView, describe
+from quorate.cli.cluster.nodes import complete, second_hand
+from quorate.cli.cluster.view import CONDITIONS, ClusterView, Page, describe
 from quorate.cli.columns import Painted, print_table
 from quorate.cli.messages import NO_QUORUM
 from quorate.cli.strict import EXIT_AT_RISK, strict_option
 from quorate.errors import NoQuorum
 from quorate.node.admin.explanations import missing_links, missing_voters
 
-_TIMEOUT_SECONDS = 2.0
 _COLOURS = {
     **dict.fromkeys(("leads", "in step"), "green"),
     **dict.fromkeys(("no answer", *CONDITIONS.values()), "red"),
@@ -34,19 +33,25 @@ def status(strict: bool, admin: str, as_json: bool) -> None:
     in --admin, also reports settings that differ. Exits with 0 when a quorum serves, else with 1.
     """
     cluster = Cluster(admin)
+    view: ClusterView | None
     try:
         view = complete(describe(cluster.page()), cluster.pages())
     except NoQuorum as error:
-        _show_without_leader(cluster, str(error), as_json=as_json)
-        raise SystemExit(1) from None
+        pages = cluster.pages()
+        view = second_hand(pages, str(error))
+        if view is None:
+            asked = {str(address): pages.get(str(address)) for address in cluster.addresses}
+            _show_without_leader(asked, str(error), as_json=as_json)
+            raise SystemExit(1) from None
     if as_json:
         click.echo(json.dumps(view.to_json(), indent=2))
     else:
         click.echo(view.verdict)
         for note in view.notes:
             click.echo(f"  {note}")
-        click.echo()
-        _show_table(view, addresses=False)
+        if view.members:
+            click.echo()
+            _show_table(view, addresses=False)
     if strict and view.is_at_risk:
         raise SystemExit(EXIT_AT_RISK)
 
@@ -82,21 +87,17 @@ def _show_table(view: ClusterView, *, addresses: bool) -> None:
     print_table(headings, rows, right=("index", "priority"))
 
 
-def _show_without_leader(cluster: Cluster, reason: str, *, as_json: bool) -> None:
+def _show_without_leader(pages: dict[str, Page | None], reason: str, *, as_json: bool) -> None:
     """Print each node's own status when there is no leader."""
-    pages = [cluster.status_page(address, _TIMEOUT_SECONDS) for address in cluster.addresses]
-    nodes = [
-        {"admin": str(address), **_summary(page)}
-        for address, page in zip(cluster.addresses, pages, strict=True)
-    ]
+    nodes = [{"admin": address, **_summary(page)} for address, page in pages.items()]
     if as_json:
         click.echo(json.dumps({"quorum": False, "reason": reason, "nodes": nodes}, indent=2))
         return
-    if not any(pages):
+    if not any(pages.values()):
         click.echo(f"no address gives a status, so no quorum is known: {reason}")
         return
     click.echo(NO_QUORUM)
-    for node, page in zip(nodes, pages, strict=True):
+    for node, page in zip(nodes, pages.values(), strict=True):
         click.echo(f"  {node['admin']}: {node['words']}")
         for link in missing_links(page) if page else []:
             click.echo(f"    {link}")

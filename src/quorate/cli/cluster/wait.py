@@ -10,7 +10,7 @@ from time import monotonic, sleep
 import click
 
 from quorate.cli.cluster.api import Cluster, admin_option, json_option
-from quorate.cli.cluster.nodes import complete
+from quorate.cli.cluster.nodes import complete, second_hand
 from quorate.cli.cluster.view import ClusterView, Page, describe
 from quorate.errors import NoQuorum, SettingsError, UsageError
 from quorate.node.admin.explanations import missing_links
@@ -87,6 +87,8 @@ def why_wait(view: ClusterView, tolerates: int | None) -> list[str]:
                 f"{view.tolerated_when_whole} at most"
             )
         return [view.verdict, *view.reasons] if view.failures_tolerated < tolerates else []
+    if not view.members:  # the leader could not be asked for them
+        return view.notes
     missing = [
         f"node {member.node_id}: {member.words}"
         for member in view.members
@@ -105,8 +107,10 @@ def _poll(cluster: Cluster) -> tuple[ClusterView | str, float]:
     try:
         return complete(describe(cluster.page()), pages), _hold_seconds(pages)
     except NoQuorum as error:
+        if view := second_hand(pages, str(error)):
+            return view, _hold_seconds(pages)
         absent = [link for page in pages.values() for link in missing_links(page)]
-        return "; ".join([f"no quorum ({error})", *absent]), 0.0
+        return "; ".join([f"no {'quorum' if pages else 'answer'} ({error})", *absent]), 0.0
 
 
 def _hold_seconds(pages: Mapping[str, Page]) -> float:

@@ -68,7 +68,7 @@ def _releases(status: Status) -> list[str]:
     parts = [f"{release} on {name_nodes(each)}" for release, each in nodes.items()]
     found = [f"releases differ: {'; '.join(parts)}"]
     if assumed := status.get("assumed_sound"):
-        found.append(f"no report comes from {name_nodes(assumed)}: the disk is assumed to work")
+        found.append(f"assumed to work, for lack of reports: disk and links of {name_nodes(assumed)}")
     return found
 
 

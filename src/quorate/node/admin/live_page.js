@@ -91,15 +91,16 @@ function showSummary(own, leader) {
     count(view.znodes, "znode"),
     seconds > 0 && `${count(Math.round((own.zxid - first.zxid) / seconds), "write")} per second`,
   ].filter(Boolean).join(" · ");
-  if (leader) {
-    const left = leader.tolerates ?? leader.failures_tolerated;
-    const whole = leader.failures_tolerated_when_whole;
-    const reasons = leader.weaknesses?.map(({ message }) => message)
+  // With an expired certificate /cluster fails, but the verdict still comes over the old link.
+  if (leader || (own.tolerates !== null && !own.missing.includes(own.leader))) {
+    const left = view.tolerates ?? view.failures_tolerated;
+    const whole = view.failures_tolerated_when_whole;
+    const reasons = view.weaknesses?.map(({ message }) => message)
       ?? ["the leader runs an older release: it counts who answers, not links between followers, disks or lag"];
-    const notes = [...reasons, ...(leader.warnings ?? own.warnings)];
+    const notes = [...reasons, ...(view.warnings ?? own.warnings)];
     const tolerance = left ? `can lose ${count(left, "more node")}` : "cannot lose another node";
     const level = !left && whole ? "risk" : notes.length ? "weak" : "";
-    showVerdict(level, `Node ${leader.node_id} leads. The cluster ${tolerance}.`, details, notes);
+    showVerdict(level, `Node ${view.leader} leads. The cluster ${tolerance}.`, details, notes);
     return;
   }
   const missing = own.missing.map((id) => (
