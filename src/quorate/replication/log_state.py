@@ -58,6 +58,7 @@ _LEVEL, _DATE = 1, 2
 _LEVEL_NOTE: Final = Struct(">BH")
 _DATE_NOTE: Final = Struct(">Bq")
 _BYTES: Final = Struct(">HqQB")
+_GAPS_TAG: Final = 1
 _GAP: Final = Struct(">qq")
 
 
@@ -165,7 +166,7 @@ class LogState:
         if not self.gaps:
             return self.encode()
         gaps = [_GAP.pack(before, after) for before, after in self.gaps]
-        return b"".join([self._encode(), bytes([len(gaps)]), *gaps])
+        return b"".join([self._encode(), bytes([_GAPS_TAG, len(gaps)]), *gaps])
 
     def _encode(self) -> bytes:
         release = self.release.encode()
@@ -183,8 +184,8 @@ class LogState:
             self.level, self.offset_ms, self.still_ms, size = _BYTES.unpack_from(data)
             self.release = data[_BYTES.size : _BYTES.size + size].decode()
             rest = data[_BYTES.size + size :]
-            for number in range(rest[0] if rest else 0):
-                before, after = _GAP.unpack_from(rest, 1 + number * _GAP.size)
+            for number in range(rest[1] if len(rest) > 1 and rest[0] == _GAPS_TAG else 0):
+                before, after = _GAP.unpack_from(rest, 2 + number * _GAP.size)
                 self.skip(before, after)
         except (struct_error, UnicodeDecodeError) as error:
             raise RemoteProtocolError(f"malformed level and date: {error}") from None

@@ -146,6 +146,7 @@ def test_snapshots_carry_level_and_date(size):
         "release": "0.2",
         "offset_ms": -5,
         "still_ms": 1_030_000,
+        "gaps": [],
     }
     assert table.encode() == applied.encode()
     assert b"".join(rest) == b"tree"
