@@ -17,12 +17,13 @@ from typing import Final, NamedTuple
 
 from quorate.objects.host import Host
 from quorate.objects.wire import PARKED, RESULT, UNSURE
+from quorate.protocol.extensions import COUNTER_MODE
 from quorate.protocol.integers import header_at, int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import MULTI_HEADER, REPLY_HEADER, STAT, OpCode
 from quorate.service.settings import ServiceSettings
 from quorate.tree.acl import Acl, Identities
-from quorate.tree.multi import CREATES, Create, Delete, SetData, read_multi
+from quorate.tree.multi import CREATES, Create, Delete, SetData, read_create, read_multi
 from quorate.tree.object_calls import parse_call
 from quorate.tree.objects import method_key
 from quorate.tree.tree import Tree
@@ -163,6 +164,8 @@ def make_tree(watches: Watches, settings: ServiceSettings) -> Tree:
 
 def _changes(opcode: int, body: bytes, reply: bytes) -> list[tuple[str, bytes, bytes]]:
     """Operation, path and method of each change by a request whose reply has no error."""
+    if opcode == OpCode.CREATE_TTL and read_create(Reader(body), opcode).flags == COUNTER_MODE:
+        return [("raise_counter", Reader(reply).string(), b"")]
     if opcode in CREATES:
         return [("create", Reader(reply).string(), b"")]
     if opcode == OpCode.MULTI:

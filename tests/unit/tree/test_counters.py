@@ -7,6 +7,7 @@ from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.extensions import COUNTER_MAX, COUNTER_MODE, OWN_SESSION_PREFIX
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode
 from quorate.replication.log_state import LEVEL_WITH_COUNTERS
+from quorate.service.audit_trail import AuditingTree
 from quorate.tree.tree import Tree
 
 
@@ -44,6 +45,14 @@ def test_other_clients_get_zookeepers_reply(client):
     client.write(raising(b"/q", 2**32))
     acl = wire.encode_acl((31, "world", "anyone"))
     assert len(client.read(OpCode.GET_ACL, b"/q").body) == len(acl) + STAT.size
+
+
+def test_the_audit_log_does_not_take_it_for_a_create(client):
+    """It has the opcode of one."""
+    audited = type(client)(AuditingTree(None, exists_needs_read=True, host=None, with_data=True))
+    audited.level = LEVEL_WITH_COUNTERS
+    audited.send(raising(b"/", 9), wire.create(b"/t", flags=5, ttl_ms=9))
+    assert [each.operation for each in audited.tree.records] == ["raise_counter", "create"]
 
 
 def test_what_is_refused_leaves_no_trace(client):

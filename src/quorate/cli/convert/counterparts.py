@@ -93,7 +93,8 @@ COUNTERPARTS: Final = (
                 "not supported: a port has either TLS or plaintext", _OFF),
     Counterpart("multiAddress.*", "not supported: `cluster` has one address per node", _OFF),
     Counterpart("admin.commandURL", "always `/commands`", "/commands"),
-    Counterpart("audit.* ensembleAuthName emulate353TTLNodes fips-mode ssl.*crl ssl.*ocsp "
+    Counterpart("audit.*", "set `audit_log` and `audit_data`", _OFF),
+    Counterpart("ensembleAuthName emulate353TTLNodes fips-mode ssl.*crl ssl.*ocsp "
                 "IPAuthenticationProvider.* znode.container.maxNeverUsedIntervalMs",
                 "not supported", f"{_OFF} 0"),
     Counterpart("ssl.*", "other TLS options, such as protocols and ciphers, cannot be set", ""),

@@ -134,6 +134,8 @@ class Copier:
                 return None
             await self._write(path, data, entries)
         except UsageError as error:
+            if "request_max" not in str(error):
+                raise
             raise UsageError(f"{error}; raise request_max on the target's nodes") from None
         self.copied.add(path)
         # Even without children now: an empty queue must not reuse its numbers.
