@@ -409,6 +409,12 @@ def test_members_change(quorate: Installation) -> None:
 # ---- without a cluster --------------------------------------------------------------------------
 
 
+@runs("cluster control")
+def test_the_controller_loads(quorate: Installation) -> None:
+    """It needs a pod to do more: tests/process/kubernetes."""
+    assert "cluster control" in quorate("cluster", "control", "--help")
+
+
 @runs("check")
 def test_histories_are_judged(quorate: Installation) -> None:
     """A read of the value that was written passes, and a read of another one does not."""

@@ -5,6 +5,7 @@
     transfer                             transfer.py
     wait                                 wait.py
     recover (offline, a last resort)     recover.py
+    control (in a pod of the chart)      ../kubernetes/
 
 All of it goes through the admin API of any node (``node/admin/cluster.py``).
 
@@ -18,6 +19,7 @@ from typing import Any
 import click
 
 from quorate.cli.cluster import change, recover, show, transfer, wait
+from quorate.cli.kubernetes.control import control
 from quorate.errors import OutcomeUnknown
 
 EXIT_UNKNOWN = 3
@@ -72,3 +74,4 @@ command.add_command(change.prefer)
 command.add_command(transfer.transfer)
 command.add_command(wait.wait)
 command.add_command(recover.recover)
+command.add_command(control)

@@ -1,0 +1,171 @@
+"""``quorate cluster control``: once a second, look at pods and members, and take the next step."""
+
+from __future__ import annotations
+
+import base64
+import os
+import secrets
+import signal
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from time import monotonic, sleep
+
+import click
+
+from quorate.cli.cluster.api import Cluster
+from quorate.cli.cluster.view import Page
+from quorate.cli.kubernetes.api import (
+    ApiError,
+    Kubernetes,
+    Object,
+    describe_nodes,
+    read_pods,
+    uses_tls,
+)
+from quorate.cli.kubernetes.plan import Nodes, Step, next_step, waiting
+from quorate.cli.tls_options import client_context
+from quorate.errors import NoQuorum, QuorateError
+from quorate.node.admin.tokens import read_tokens
+
+_POLL_SECONDS = 1.0
+_ADMIN_PORT = 2381
+_FILE = click.Path(dir_okay=False, path_type=Path)
+
+
+@click.command("control", short_help="Roll out and scale pods; the Helm chart runs this.")
+@click.argument("name", metavar="STATEFULSET")
+@click.option(
+    "--make-token",
+    metavar="SECRET",
+    help="Write a random admin token into this Secret, unless it has one.",
+)
+@click.option(
+    "--admin-token-file",
+    type=_FILE,
+    envvar="QUORATE_ADMIN_TOKEN_FILE",
+    metavar="FILE",
+    help="Send the first token in this file (QUORATE_ADMIN_TOKEN_FILE).",
+)
+@click.option(
+    "--tls-ca",
+    type=_FILE,
+    envvar="QUORATE_TLS_CA",
+    metavar="FILE",
+    help="Trust these CA certificates for pods that use TLS (QUORATE_TLS_CA).",
+)
+def control(
+    name: str, make_token: str | None, admin_token_file: Path | None, tls_ca: Path | None
+) -> None:
+    """Keep the pods of a StatefulSet current, and their number as asked, until SIGTERM.
+
+    Replaces one outdated pod at a time, and only while all others are in step. Scales to the
+    annotation quorate/replicas, and removes members before their pods. Runs in a pod of the Helm
+    chart, and prints each step and what it is waiting for.
+    """
+    controller = Controller(Kubernetes(os.environ), name, admin_token_file, tls_ca)
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # PID 1 ignores it by default
+    while True:
+        try:
+            if make_token:
+                controller.make_token(make_token)
+            controller.look()
+        except QuorateError as error:
+            controller.propose(waiting(str(error)))
+        sleep(_POLL_SECONDS)
+
+
+class Controller:
+    """Takes the steps of ``plan.py``. The files are read at each look, since Secrets change."""
+
+    def __init__(
+        self, api: Kubernetes, name: str, token_file: Path | None, ca_file: Path | None
+    ) -> None:
+        self._api, self._name = api, name
+        self._token_file, self._ca_file = token_file, ca_file
+        self._step, self._step_since = waiting(""), 0.0
+        self._printed = ""
+
+    def make_token(self, secret_name: str) -> None:
+        """Fill the Secret, which a manifest without keys leaves empty."""
+        path = f"secrets/{secret_name}"
+        secret = self._api.get(path)
+        if secret and "token" not in secret.get("data", {}):
+            token = base64.b64encode(secrets.token_hex(32).encode()).decode()
+            self._api.call("PATCH", path, {"metadata": _version(secret), "data": {"token": token}})
+            self._print(f"wrote a token into the Secret {secret_name}")
+
+    def look(self) -> None:
+        """Take the next step, if it is due.
+
+        Raises:
+            QuorateError: Kubernetes or the cluster did not answer, or refused the step.
+        """
+        stateful = self._api.get(f"statefulsets/{self._name}")
+        if not stateful:
+            raise ApiError(f"there is no StatefulSet {self._name}")
+        pods = read_pods(self._api, stateful)
+        nodes = describe_nodes(stateful, pods)
+        cluster, leader = self._ask_leader(nodes, pods)
+        step = next_step(nodes, leader)
+        if not self.propose(step):
+            return
+        if step.pod is not None:
+            self._stop(pods[step.pod.ordinal], is_eviction=step.action == "evict")
+        elif step.action == "scale":
+            scale = {"metadata": _version(stateful), "spec": {"replicas": nodes.wanted}}
+            self._api.call("PATCH", f"statefulsets/{self._name}/scale", scale)
+        else:
+            assert cluster is not None
+            cluster.post("/cluster/change", {"remove": list(step.members)})
+        self._print(step.message)
+
+    def propose(self, step: Step) -> bool:
+        """Note the next step; return whether to take it now."""
+        if step != self._step:
+            self._step, self._step_since = step, monotonic()
+        if step.action == "none":
+            self._print(step.message)
+            return False
+        return monotonic() - self._step_since >= step.hold_seconds
+
+    def _stop(self, pod: Object, *, is_eviction: bool) -> None:
+        # Kubernetes refuses if the pod has changed since the look, for example by starting.
+        options = {"preconditions": _version(pod)}
+        name = pod["metadata"]["name"]
+        if is_eviction:
+            kind = {"apiVersion": "policy/v1", "kind": "Eviction"}
+            eviction = kind | {"metadata": {"name": name}, "deleteOptions": options}
+            self._api.call("POST", f"pods/{name}/eviction", eviction)
+        else:
+            self._api.call("DELETE", f"pods/{name}", options)
+
+    def _ask_leader(
+        self, nodes: Nodes, pods: Mapping[int, Object]
+    ) -> tuple[Cluster | None, Page | str]:
+        """The first ready pod that answers, and the leader's page; or why there is none."""
+        reason = "no pod is ready"
+        for ordinal in (pod.ordinal for pod in nodes.pods if pod.is_ready):
+            cluster = Cluster(f"{nodes.host(ordinal)}:{_ADMIN_PORT}")
+            if self._token_file is not None:
+                tokens = read_tokens(self._token_file, is_secret=False)
+                cluster.token = tokens[0][1] if tokens else ""
+            if uses_tls(pods[ordinal]):
+                if self._ca_file is None:
+                    reason = f"{nodes.name}-{ordinal} uses TLS, and there is no --tls-ca"
+                    continue
+                cluster.context = client_context(self._ca_file, None, None)
+            try:
+                return cluster, cluster.page()
+            except NoQuorum as error:
+                reason = str(error)
+        return None, reason
+
+    def _print(self, message: str) -> None:
+        if message != self._printed:
+            self._printed = message
+            click.echo(message)
+
+
+def _version(found: Object) -> Object:
+    return {"resourceVersion": found["metadata"]["resourceVersion"]}
