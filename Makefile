@@ -16,7 +16,7 @@ QUICK := -o testpaths='tests/unit tests/consensus' \
 	--ignore tests/unit/property --ignore tests/unit/simulation
 
 .PHONY: help up compiled wheel quick test test-long lint types unit process conformance \
-	newest-python applications browser generated acceptance bench bench-peers promtool clean
+	newest-python applications browser kubernetes generated acceptance bench bench-peers promtool clean
 .DELETE_ON_ERROR:
 
 help:
@@ -33,8 +33,9 @@ help:
 	@echo "make conformance   other people's clients against real nodes"
 	@echo "make applications  install Patroni, ClickHouse, Solr and clients for these tests"
 	@echo "make browser       install Debian's Chromium for the tests of the HTML pages"
+	@echo "make kubernetes    install Helm and the Kubernetes control plane for the tests of the chart"
 	@echo "make newest-python install quorate, compiled, on the newest Python, for the tests"
-	@echo "make generated     write the blocking client and the generated pages again"
+	@echo "make generated     write the blocking client, generated pages and manifests again"
 	@echo "make promtool      fetch what checks the alert rules (Debian, Ubuntu; 19 MB)"
 	@echo "make bench         quorate beside ZooKeeper, etcd and Redis on this machine, in ten minutes"
 	@echo "make bench-peers   install these three from Debian's packages, without their services"
@@ -122,8 +123,11 @@ applications: | $(VENV)/.run
 browser:
 	@deploy/install_packages chromium fonts-dejavu-core
 
+kubernetes: | $(VENV)/.run
+	@deploy/helm/install_tools $(VENV)
+
 generated: acceptance
-	for tool in sync_twin known_bugs_page metrics_page simulation_page; do \
+	for tool in sync_twin known_bugs_page metrics_page simulation_page kubernetes_manifest; do \
 	  $(BIN)/python tools/$$tool.py || exit; done
 
 acceptance: $(VENV)/.test

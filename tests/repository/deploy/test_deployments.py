@@ -1,6 +1,6 @@
-"""deploy/: unit, container file and manifests fit each other and the node they start.
+"""deploy/: unit and container file fit each other and the node they start.
 
-No systemd, container engine or Kubernetes runs here: files are parsed, and what they say is
+No systemd or container engine runs here: files are parsed, and what they say is
 compared with the node's settings, pages and exit codes. ``systemd-analyze`` is asked where it is.
 """
 
@@ -11,7 +11,6 @@ import shlex
 import shutil
 import subprocess
 from pathlib import Path
-from typing import Any
 
 import click
 import pytest
@@ -19,14 +18,12 @@ import yaml
 
 from quorate.cli.main import cli
 from quorate.node import exit_codes
-from quorate.node.admin.server import AdminPages
-from quorate.node.settings.node_settings import BY_KEY
 from quorate.node.settings.sources import load_settings
 from support import ROOT
 
 UNIT = ROOT / "deploy" / "systemd" / "quorate.service"
 DOCKERFILE = ROOT / "deploy" / "container" / "Dockerfile"
-MANIFESTS = ROOT / "deploy" / "kubernetes" / "quorate.yaml"
+VALUES = ROOT / "deploy" / "helm" / "quorate" / "values.yaml"
 
 INSTRUCTIONS = {
     *("FROM", "ARG", "WORKDIR", "COPY", "RUN", "ENV", "USER", "VOLUME", "EXPOSE", "STOPSIGNAL"),
@@ -152,99 +149,7 @@ def test_the_image_runs_a_node_that_is_not_root() -> None:
     assert "PYTHONOPTIMIZE" not in image_environ(), "assertions guard the data"
 
 
-# ---- Kubernetes ----------------------------------------------------------------------------------
-
-
-def manifests() -> dict[tuple[str, str], Any]:
-    documents = yaml.safe_load_all(MANIFESTS.read_text(encoding="utf-8"))
-    return {(each["kind"], each["metadata"]["name"]): each for each in documents}
-
-
-def pod() -> Any:
-    return manifests()["StatefulSet", "quorate"]["spec"]["template"]
-
-
-def test_everything_selects_the_same_pods() -> None:
-    """Services, budget, set and affinity name the labels that the pods have."""
-    labels = pod()["metadata"]["labels"]
-    objects = manifests()
-    peers, clients = objects["Service", "quorate-peers"], objects["Service", "quorate"]
-    budget, nodes = objects["PodDisruptionBudget", "quorate"], objects["StatefulSet", "quorate"]
-    affinity = pod()["spec"]["affinity"]["podAntiAffinity"]
-    [apart] = affinity["requiredDuringSchedulingIgnoredDuringExecution"]
-    assert peers["spec"]["selector"] == clients["spec"]["selector"] == labels
-    for holder in (budget["spec"]["selector"], nodes["spec"]["selector"], apart["labelSelector"]):
-        assert holder["matchLabels"] == labels
-    assert apart["topologyKey"] == "kubernetes.io/hostname"
-    assert budget["spec"]["maxUnavailable"] == 1
-    assert nodes["spec"]["serviceName"] == "quorate-peers"
-    assert peers["spec"]["clusterIP"] == "None"
-    assert peers["spec"]["publishNotReadyAddresses"] is True
-
-
-def test_every_pod_is_a_node_of_the_same_cluster() -> None:
-    """The variables make settings that nodes accept, one member per replica, by its pod's name."""
-    nodes = manifests()["StatefulSet", "quorate"]["spec"]
-    [container] = pod()["spec"]["containers"]
-    environ = {each["name"]: each["value"] for each in container["env"]}
-    for ordinal in range(nodes["replicas"]):
-        settings = load_settings({"id": str(ordinal + 1)}, image_environ() | environ)
-        host, port = settings.cluster[ordinal + 1]
-        assert host == f"quorate-{ordinal}.quorate-peers"
-        assert port == settings.peer_listen.port
-        assert len(settings.cluster) == nodes["replicas"]
-    ports = {each["name"]: each["containerPort"] for each in container["ports"]}
-    assert settings.admin_listen is not None
-    assert ports == {
-        "clients": settings.listen[0].port,
-        "peers": settings.peer_listen.port,
-        "admin": settings.admin_listen.port,
-    }
-    [mount] = container["volumeMounts"]
-    assert settings.data.is_relative_to(mount["mountPath"])
-    assert nodes["volumeClaimTemplates"][0]["metadata"]["name"] == mount["name"]
-    # Kubernetes would add variables named after the service quorate: QUORATE_PORT, and so on.
-    assert pod()["spec"]["enableServiceLinks"] is False
-
-
-def test_node_ids_come_from_ordinals() -> None:
-    """The shell's arithmetic gives 1 for pod 0, 11 for pod 10."""
-    [container] = pod()["spec"]["containers"]
-    [script] = container["args"]
-    for host, node_id in (("quorate-0", "1"), ("quorate-10", "11")):
-        done = subprocess.run(
-            [*container["command"], script.replace("exec quorate", "echo")],
-            env={"HOSTNAME": host, "PATH": "/usr/bin:/bin"},
-            capture_output=True,
-            text=True,
-            timeout=60,
-            check=True,
-        )
-        assert done.stdout.split() == ["serve", "--id", node_id]
-
-
-def test_probes_ask_pages_that_exist_and_only_readiness_waits_for_a_quorum() -> None:
-    """A node without a quorum must not be restarted for it; stopping leaves time to hand over."""
-    [container] = pod()["spec"]["containers"]
-    ready = ["no leader is known"]
-    pages = AdminPages(dict, lambda: ready[0], str)
-    expected = {"startupProbe": 200, "livenessProbe": 200, "readinessProbe": 503}
-    for probe, code in expected.items():
-        asked = container[probe]["httpGet"]
-        assert asked["port"] == "admin"
-        assert pages.answer("GET", asked["path"])[0] == code
-    ready[0] = ""
-    assert pages.answer("GET", container["readinessProbe"]["httpGet"]["path"])[0] == 200
-    assert "cpu" not in container["resources"]["limits"], "throttling costs leadership"
-    settings = load_settings({"id": "1", "data": "/d"}, {})
-    grace_ms = pod()["spec"]["terminationGracePeriodSeconds"] * 1000
-    assert grace_ms > 2 * settings.drain_timeout_ms
-    assert pod()["spec"]["securityContext"]["runAsNonRoot"] is True
-
-
 def test_user_ids_agree() -> None:
-    """The pod runs as the user that owns what the image made."""
-    context = pod()["spec"]["securityContext"]
-    user = f"{context['runAsUser']}:{context['runAsGroup']}"
-    assert container()["USER"] == user
-    assert {"id", "data", "cluster"} <= set(BY_KEY)
+    """The chart's pods run as the user that owns what the image made."""
+    context = yaml.safe_load(VALUES.read_text(encoding="utf-8"))["podSecurityContext"]
+    assert container()["USER"] == f"{context['runAsUser']}:{context['runAsGroup']}"

@@ -1,0 +1,106 @@
+{{/* The name of the StatefulSet, and the prefix of all other names. */}}
+{{- define "quorate.name" -}}
+{{- $name := ternary .Release.Name (printf "%s-quorate" .Release.Name) (contains "quorate" .Release.Name) -}}
+{{- if gt (len $name) 45 -}}
+{{- fail (printf "the name %s has more than 45 characters, too many for its CronJob: choose a shorter release name" $name) -}}
+{{- end -}}
+{{- $name -}}
+{{- end -}}
+
+{{/* The host names of the first pods, as a JSON list. Arguments: the context, and how many. */}}
+{{- define "quorate.hosts" -}}
+{{- $name := include "quorate.name" (first .) -}}
+{{- $hosts := list -}}
+{{- range until (int (last .)) -}}
+{{- $hosts = append $hosts (printf "%s-%d.%s-peers" $name . $name) -}}
+{{- end -}}
+{{- toJson $hosts -}}
+{{- end -}}
+
+{{/* The names in the nodes' certificate, as a JSON list: those of all pods that there can be. */}}
+{{- define "quorate.certificateNames" -}}
+{{- $name := include "quorate.name" . -}}
+{{- $names := append (include "quorate.hosts" (list . 9) | fromJsonArray) $name -}}
+{{- range list "" ".svc" (printf ".svc.%s" .Values.clusterDomain) -}}
+{{- $domain := printf "%s%s" $.Release.Namespace . -}}
+{{- $names = concat $names (list (printf "%s.%s" $name $domain) (printf "*.%s-peers.%s" $name $domain)) -}}
+{{- end -}}
+{{- toJson $names -}}
+{{- end -}}
+
+{{- define "quorate.makesCertificates" -}}
+{{- if and .Values.tls.enabled (not .Values.tls.existingSecret) (not .Values.tls.issuerRef) }}true{{ end -}}
+{{- end -}}
+
+{{- define "quorate.tlsSecret" -}}
+{{- .Values.tls.existingSecret | default (printf "%s-tls" (include "quorate.name" .)) -}}
+{{- end -}}
+
+{{- define "quorate.tokenSecret" -}}
+{{- .Values.admin.existingSecret | default (printf "%s-admin" (include "quorate.name" .)) -}}
+{{- end -}}
+
+{{- define "quorate.hasPlaintextClients" -}}
+{{- if or (not .Values.tls.enabled) .Values.tls.plaintextClients }}true{{ end -}}
+{{- end -}}
+
+{{/* What all pods have in common. */}}
+{{- define "quorate.pod" -}}
+# Else Kubernetes sets QUORATE_PORT and others for the service of that name.
+enableServiceLinks: false
+securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
+{{- end -}}
+
+{{/* What all containers have in common. */}}
+{{- define "quorate.container" -}}
+image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+command: [quorate]
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end -}}
+
+{{/* What a command needs to call the admin port: variables, mounts and volumes. No node's key. */}}
+{{- define "quorate.callerEnv" -}}
+- {name: QUORATE_ADMIN_TOKEN_FILE, value: /secrets/admin/token}
+{{- if .Values.tls.enabled }}
+- {name: QUORATE_TLS_CA, value: /secrets/tls/ca.crt}
+{{- end }}
+{{- end -}}
+
+{{- define "quorate.secretMounts" -}}
+- {name: admin, mountPath: /secrets/admin, readOnly: true}
+{{- if .Values.tls.enabled }}
+- {name: tls, mountPath: /secrets/tls, readOnly: true}
+{{- end }}
+{{- end -}}
+
+{{- define "quorate.caVolume" -}}
+- name: tls
+  secret:
+    secretName: {{ include "quorate.tlsSecret" . }}
+    items: [{key: ca.crt, path: ca.crt}]
+{{- end -}}
+
+{{/* With `items`, a pod waits until the Secret has the key. */}}
+{{- define "quorate.tokenVolume" -}}
+- name: admin
+  secret:
+    secretName: {{ include "quorate.tokenSecret" . }}
+    items: [{key: token, path: token}]
+    defaultMode: 288  # 0440
+{{- end -}}

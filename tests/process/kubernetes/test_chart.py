@@ -1,0 +1,190 @@
+"""The chart and the plain manifest, against the real API server and controllers.
+
+A control plane is slow to start, so each test is a story, and each chapter makes one claim.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import ssl
+import time
+from pathlib import Path
+
+from kubernetes_manifest import MANIFESTS
+
+from quorate.cli.ask import four_letter_word
+from quorate.client import sync
+from quorate.client.tls import tls_context
+from quorate.node.settings.units import Address
+from support.harness import PATIENCE
+from support.kubernetes.isolation import isolated
+from support.kubernetes.kubelet import fetch
+from support.kubernetes.site import HOSTS, Site, running_site
+
+RELEASED = Path(__file__).with_name("released.yaml")
+"""deploy/kubernetes/quorate.yaml of release 7f81bcd."""
+QUIET_SECONDS = 4
+"""Twice what the controller needs for a step with minReadySeconds=1."""
+
+
+@isolated
+def test_the_chart_through_its_life(tmp_path: Path) -> None:
+    """Closed by default; rollouts, lost volumes and changes of size lose no quorum and no data."""
+    with running_site(tmp_path) as site:
+        site.helm()
+        site.wait_whole(3)
+        strangers_read_only_health_and_metrics(site)
+        context = client_context(site)
+        with connect(2182, context) as client:
+            client.create("/orders", b"17")
+        a_rollout_waits_for_the_pod_that_is_down(site)
+        a_bad_template_stops_one_pod_and_can_be_taken_back(site)
+        a_pod_without_its_volume_needs_a_quorum(site)
+        three_become_five_and_three_and_five(site)
+        backups_are_taken_and_pruned(site)
+        # The certificate is that of the installation, and every pod has the data.
+        for host in HOSTS[:5]:
+            with connect(2182, context, host) as client:
+                assert client.get("/orders").data == b"17"
+
+
+@isolated
+def test_the_manifest_over_the_released_one(tmp_path: Path) -> None:
+    """It replaces the pods in turn; ids, data and sessions stay. It can then scale and back up."""
+    with running_site(tmp_path) as site:
+        site.kubectl("apply", "-f", RELEASED)
+        site.wait(lambda: sum(p.is_ready for p in site.kubelet.nodes().values()) == 3, "3 pods")
+        with connect(2181, None) as client:
+            client.create("/alive", ephemeral=True)
+            site.kubectl("apply", "-f", MANIFESTS)
+            site.wait_whole(3)
+            assert client.exists("/alive")
+        assert sorted(site.kubelet.stops) == [(f"quorate-{n}", []) for n in range(3)]
+        assert list(site.members().values()) == [1, 2, 3]
+
+        token = (site.secret("quorate-admin") / "token").read_text()
+        site.kubectl("apply", "-f", MANIFESTS)
+        assert (site.secret("quorate-admin") / "token").read_text() == token
+        assert fetch(HOSTS[0], 2381, "/status", is_tls=False)[0] == 200
+        assert fetch(HOSTS[0], 2381, "/snapshot", is_tls=False)[0] in (401, 403)
+        assert len(site.back_up("first")) == 1
+
+        # Even if the pods go first, their members do not stay behind.
+        for count in (4, 3):
+            site.kubectl("scale", "statefulset/quorate", f"--replicas={count}")
+            site.wait(lambda count=count: len(site.members()) == count, f"{count} members")
+            site.wait_whole(count)
+
+
+def connect(port: int, context: ssl.SSLContext | None, *hosts: str) -> sync.Client:
+    servers = ",".join(f"{host}:{port}" for host in hosts or HOSTS[:3])
+    return sync.connect(servers, tls=context or False, session_timeout_ms=int(PATIENCE * 1000))
+
+
+def client_context(site: Site) -> ssl.SSLContext | None:
+    files = site.secret("quorate-client")
+    return tls_context(files / "ca.crt", files / "tls.crt", files / "tls.key", ("", "", ""))
+
+
+def strangers_read_only_health_and_metrics(site: Site) -> None:
+    host = site.pod(0).sandbox.address
+    sockets = site.pod(0).sandbox.run("cat", "/proc/net/tcp").stdout.splitlines()[1:]
+    listening = {int(line.split()[1][-4:], 16) for line in sockets if line.split()[3] == "0A"}
+    assert listening == {2182, 2281, 2381}
+
+    for path in ("/live", "/ready", "/metrics"):
+        assert fetch(host, 2381, path, is_tls=True)[0] == 200
+    closed = ("/", "/status", "/cluster", "/locks", "/jobs", "/snapshot", "/commands/dump")
+    for path in (*closed, "/commands/configuration", "/cluster/change", "/cluster/transfer"):
+        for method in ("GET", "POST"):
+            assert fetch(host, 2381, path, is_tls=True, method=method)[0] in (401, 403), path
+    token = (site.secret("quorate-admin") / "token").read_text()
+    assert fetch(host, 2381, "/status", is_tls=True, Authorization=f"Bearer {token}")[0] == 200
+
+    anonymous = tls_context(site.secret("quorate-client") / "ca.crt", None, None, ("", "", ""))
+    assert anonymous is not None
+    assert four_letter_word(Address(HOSTS[0], 2182), "ruok", 10, client_context(site)) == "imok"
+    for context in (None, anonymous):
+        answer = four_letter_word(Address(HOSTS[0], 2182), "srvr", 10, context)
+        assert "Zxid" not in (answer or "")
+    # An application's certificate does not open the peers' port either.
+    for context in (anonymous, client_context(site)):
+        assert "ALERT" in refusal(HOSTS[0], 2281, context)
+    assert "tolerates 1" in site.execute("status", "--strict")
+
+
+def refusal(host: str, port: int, context: ssl.SSLContext | None) -> str:
+    assert context is not None
+    with contextlib.closing(socket.create_connection((host, port), PATIENCE)) as plain:
+        try:
+            with context.wrap_socket(plain, server_hostname=host) as secured:
+                secured.recv(1)
+        except ssl.SSLError as error:
+            return str(error.reason)
+    return ""
+
+
+def a_rollout_waits_for_the_pod_that_is_down(site: Site) -> None:
+    before = site.uids()
+    site.kubelet.held.add("quorate-0")
+    site.wait_controller_says("quorate-0 is not ready")
+    site.helm("minReadySeconds=1", "settings.sessions_max=1000000")
+    site.wait(lambda: site.uids().get("quorate-0") not in (None, before["quorate-0"]), "a new pod")
+    time.sleep(QUIET_SECONDS)
+    assert site.kubelet.stops == []
+    site.kubelet.held.clear()
+    site.wait_whole(3)
+    assert sorted(site.kubelet.stops) == [("quorate-1", []), ("quorate-2", [])]
+    stopped = [pod for pod in site.kubelet.history if pod.uid in before.values()]
+    assert [pod.exit_codes for pod in stopped[1:]] == [[0], [0]], "SIGTERM ends PID 1 cleanly"
+
+
+def a_bad_template_stops_one_pod_and_can_be_taken_back(site: Site) -> None:
+    site.kubelet.stops.clear()
+    site.helm("settings.sessions_max=many")
+    site.wait(lambda: any(2 in pod.exit_codes for pod in site.kubelet.nodes().values()), "a crash")
+    time.sleep(QUIET_SECONDS)
+    site.helm("settings.sessions_max=1000000")
+    site.wait_whole(3)
+    assert len(site.kubelet.stops) == 1
+
+
+def a_pod_without_its_volume_needs_a_quorum(site: Site) -> None:
+    site.kubelet.held.add("quorate-1")
+    site.lose_volume(2)
+    site.wait(lambda: site.pod(2).has_started, "an empty node")
+    time.sleep(QUIET_SECONDS)
+    assert not site.pod(2).is_ready
+    site.kubelet.held.clear()
+    site.wait_whole(3)
+    assert list(site.members().values()) == [1, 2, 4]
+    assert site.pod(2).exit_codes == []
+
+
+def three_become_five_and_three_and_five(site: Site) -> None:
+    before = site.uids()
+    site.helm("replicas=5")
+    site.wait_whole(5)
+    first_ids, surplus = set(site.members().values()), [site.pod(3), site.pod(4)]
+
+    # Without pods 3 and 4, this would be the end of the quorum.
+    site.kubelet.held.add("quorate-1")
+    site.wait_controller_says("quorate-1 is not ready")
+    site.helm("replicas=3")
+    time.sleep(QUIET_SECONDS)
+    assert [pod.is_ready for pod in surplus] == [True, True]
+    site.kubelet.held.clear()
+    site.wait_whole(3)
+    assert [pod.exit_codes for pod in surplus] == [[0], [0]]
+
+    site.helm("replicas=5", "backup.enabled=true", "backup.keep=2")
+    site.wait_whole(5)
+    assert len(set(site.members().values()) - first_ids) == 2, "old volumes, new ids"
+    assert before.items() <= site.uids().items(), "scaling restarts no pod"
+
+
+def backups_are_taken_and_pruned(site: Site) -> None:
+    first, second, third = (site.back_up(job) for job in ("first", "second", "third"))
+    assert (len(first), len(second), len(third)) == (1, 2, 2)
+    assert first[0] not in third

@@ -1,0 +1,192 @@
+"""The chart, rendered without a cluster, and the manifests that are generated from it."""
+
+from __future__ import annotations
+
+import base64
+import re
+from typing import Any
+
+import pytest
+import yaml
+from cryptography import x509
+from kubernetes_manifest import CHART, MANIFESTS, files, find_program, render
+
+from quorate import __version__
+from quorate.cli.kubernetes.plan import SIZES
+from quorate.node.settings.node_settings import NodeSettings
+from quorate.node.settings.sources import load_settings
+from quorate.node.tls.identity import certificate_error
+from support import ROOT
+
+needs_helm = pytest.mark.skipif(not find_program("helm"), reason="no helm here: make kubernetes")
+OWN_CERTIFICATES = "tls.existingSecret=mine"  # and the chart need not make keys, which is slow
+
+Objects = dict[tuple[str, str], Any]
+
+
+def parse(text: str) -> Objects:
+    documents = filter(None, yaml.safe_load_all(text))
+    return {(each["kind"], each["metadata"]["name"]): each for each in documents}
+
+
+def chart(*values: str, release: str = "quorate") -> Objects:
+    return parse(render(*(f"--set={value}" for value in values), release=release))
+
+
+def plain() -> Objects:
+    return parse((MANIFESTS / "quorate.yaml").read_text(encoding="utf-8"))
+
+
+def pod(objects: Objects) -> Any:
+    [stateful] = (each for (kind, _), each in objects.items() if kind == "StatefulSet")
+    return stateful["spec"]["template"]
+
+
+def settings(objects: Objects, pod_name: str = "quorate-0") -> NodeSettings:
+    [container] = pod(objects)["spec"]["containers"]
+    environ = {
+        each["name"]: each.get("value", "uid").replace("$(POD_NAME)", pod_name)
+        for each in container["env"]
+    }
+    return load_settings({"id": container["args"][-1]}, environ)
+
+
+@needs_helm
+def test_the_manifests_are_current() -> None:
+    """Else run ``make generated``."""
+    assert {path.name: path.read_text(encoding="utf-8") for path in MANIFESTS.iterdir()} == files()
+
+
+def test_the_manifest_holds_no_secret() -> None:
+    """Everybody who applied it would have the same."""
+    assert [set(each) for (kind, _), each in plain().items() if kind == "Secret"] == [
+        {"apiVersion", "kind", "metadata"}
+    ]
+
+
+def test_the_chart_fits_the_program() -> None:
+    """Its image has this version, and it allows the sizes that the controller does."""
+    assert yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"] == __version__
+    sizes = yaml.safe_load((CHART / "values.schema.json").read_text())["properties"]["replicas"]
+    assert range(sizes["minimum"], sizes["maximum"] + 1) == SIZES
+
+
+def test_nodes_are_neither_throttled_nor_restarted_for_a_lost_quorum() -> None:
+    """Only readiness asks /ready; a node has time to hand over; machines are not shared."""
+    spec = pod(plain())["spec"]
+    [container] = spec["containers"]
+    probes = [container[f"{kind}Probe"] for kind in ("startup", "liveness", "readiness")]
+    assert [probe["httpGet"]["path"] for probe in probes] == ["/live", "/live", "/ready"]
+    assert "cpu" not in container["resources"]["limits"]
+    assert spec["terminationGracePeriodSeconds"] * 1000 > 2 * settings(plain()).drain_timeout_ms
+    [apart] = spec["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+    assert apart["labelSelector"]["matchLabels"] == pod(plain())["metadata"]["labels"]
+
+
+@needs_helm
+@pytest.mark.parametrize("release", ["quorate", "locks"])
+def test_selectors_match_the_nodes_and_no_other_pods(release: str) -> None:
+    """Neither the controller, nor a backup, nor the nodes of another release."""
+    objects = chart(OWN_CERTIFICATES, "backup.enabled=true", release=release)
+    labels = pod(objects)["metadata"]["labels"]
+    [name] = labels.values()
+    assert release in name
+    assert objects["Service", name]["spec"]["selector"] == labels
+    assert objects["Service", f"{name}-peers"]["spec"]["selector"] == labels
+    assert objects["Service", f"{name}-peers"]["spec"]["publishNotReadyAddresses"] is True
+    assert objects["PodDisruptionBudget", name]["spec"]["selector"]["matchLabels"] == labels
+    policy = objects["NetworkPolicy", name]["spec"]
+    assert policy["podSelector"]["matchLabels"] == labels
+    callers = (
+        objects["Deployment", f"{name}-controller"]["spec"],
+        objects["CronJob", f"{name}-backup"]["spec"]["jobTemplate"]["spec"],
+    )
+    for caller in callers:
+        own = caller["template"]["metadata"]["labels"]
+        assert own != labels
+        assert {"podSelector": {"matchLabels": own}} in sources(policy, 2381)
+    assert settings(objects, f"{name}-0").cluster[1].host == f"{name}-0.{name}-peers"
+
+
+def sources(policy: Any, port: int) -> list[Any]:
+    """Whom a network policy admits to a port."""
+    rules = [rule for rule in policy["ingress"] if {"port": port} in rule["ports"]]
+    return [source for rule in rules for source in rule.get("from") or ["anywhere"]]
+
+
+@needs_helm
+def test_the_network_policy_admits_whom_it_is_told() -> None:
+    """Peers are always the nodes alone, and an empty list admits nobody."""
+    nodes = {"podSelector": {"matchLabels": {"app.kubernetes.io/name": "quorate"}}}
+    default = chart(OWN_CERTIFICATES)["NetworkPolicy", "quorate"]["spec"]
+    assert sources(default, 2182) == [nodes, {"podSelector": {}}]
+    closed = parse(render(f"--set={OWN_CERTIFICATES}", "--set-json=networkPolicy.clients=[]"))
+    assert sources(closed["NetworkPolicy", "quorate"]["spec"], 2182) == [nodes]
+    opened = plain()["NetworkPolicy", "quorate"]["spec"]
+    assert "anywhere" in sources(opened, 2181)
+    assert sources(default, 2281) == sources(opened, 2281) == [nodes]
+
+
+@needs_helm
+@pytest.mark.long
+def test_the_certificate_names_every_pod_and_the_service() -> None:
+    """A cluster can grow without a new one."""
+    pem = base64.b64decode(chart()["Secret", "quorate-tls"]["data"]["tls.crt"])
+    extensions = x509.load_pem_x509_certificate(pem).extensions
+    names = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    shown = {"subjectAltName": [("DNS", name.value) for name in names]}
+    hosts = [f"quorate-{ordinal}.quorate-peers" for ordinal in range(SIZES[-1])]
+    for host in (*hosts, "quorate"):
+        for domain in ("", ".default", ".default.svc", ".default.svc.cluster.local"):
+            assert certificate_error(shown, 0, host + domain) is None
+
+
+@needs_helm
+def test_with_credentials_of_the_user_the_chart_makes_none() -> None:
+    """Rendering is then repeatable, as tools that compare it with the cluster need."""
+    values = ("tls.issuerRef.name=ca", "admin.existingSecret=mine")
+    objects = chart(*values)
+    assert objects == chart(*values)
+    assert "Secret" not in {kind for kind, _ in objects}
+    mounted = [volume["secret"]["secretName"] for volume in pod(objects)["spec"]["volumes"]]
+    assert mounted == ["mine", objects["Certificate", "quorate"]["spec"]["secretName"]]
+
+
+@needs_helm
+def test_settings_reach_the_node_as_they_were_written() -> None:
+    """Helm would write a million as 1e+06. The number of pods is no setting."""
+    given = '{"sessions_max": 1000000, "read_only": true, "four_letter_words": ["ruok", "srvr"]}'
+    objects = parse(render(f"--set={OWN_CERTIFICATES}", f"--set-json=settings={given}"))
+    [container] = pod(objects)["spec"]["containers"]
+    values = {each.get("value") for each in container["env"]}
+    assert {"1000000", "on", "ruok,srvr"} <= values
+    settings(objects)
+    assert pod(chart(OWN_CERTIFICATES)) == pod(chart(OWN_CERTIFICATES, "replicas=5"))
+
+
+@needs_helm
+@pytest.mark.parametrize(
+    ("value", "reason"),
+    [
+        ("replicas=2", "replicas"),
+        ("replicaCount=5", "replicaCount"),
+        ("admin.public={metrics}", "public"),
+        ("tls.issuerRef.name=ca", "choose one"),
+    ],
+)
+def test_values_that_cannot_work_are_refused(value: str, reason: str) -> None:
+    """The message names the value."""
+    with pytest.raises(ValueError, match=reason):
+        chart(OWN_CERTIFICATES, value)
+
+
+def test_the_page_names_values_that_exist() -> None:
+    """Those in its table, and those after ``--set``."""
+    page = (ROOT / "docs" / "kubernetes.md").read_text(encoding="utf-8")
+    table = page.partition("| value |")[2].partition("\n\n")[0]
+    named = re.findall(r"--set ([\w.]+)", page) + re.findall(r"(?m)^\| `([\w.]+)`", table)
+    assert len(named) > 10
+    for name in named:
+        values = yaml.safe_load((CHART / "values.yaml").read_text(encoding="utf-8"))
+        for key in name.split("."):
+            values = values[key] if values != {} else {}
