@@ -203,6 +203,7 @@ def _server_settings(settings: NodeSettings, code: KeptCode | None) -> ServerSet
             data_bytes_max=limits.data_bytes_max,
             release=f"{__version__} {short_commit()}".rstrip(),
             report_ms=max(INTERVAL_MS_MIN, 2 * settings.election_timeout_ms),
+            election_timeout_ms=settings.election_timeout_ms,
         ),
         service=ServiceSettings(
             session_timeout_min_ms=limits.session_timeout_min_ms,

@@ -123,9 +123,7 @@ class Replica(Replicated):
             settings.snapshot_bytes_min, settings.snapshot_factor, node_id
         )
         self.timekeeper = Timekeeper(node_id, settings.level_max, settings.release)
-        self.reporter = Reporter(
-            node_id, engine.configuration(), settings.report_ms, settings.release
-        )
+        self.reporter = Reporter(node_id, engine.configuration(), settings)
         self.timekeeper.set_limits(settings.level_offered, settings.data_bytes_max)
         self._now_ms = 0
         self._issued = self._durable = 0  # persistence sequences

@@ -1,6 +1,10 @@
 """The report that a voter sends to the other members, and its bytes.
 
-    notice   ~8 | ~JSON, in ASCII, padded with blanks to a multiple of 8 bytes
+    notice   ~8 | ~sender's time | ~echo | body
+    body     ~JSON, in ASCII, padded with blanks to a multiple of 8 bytes
+
+The echo is the time in the receiver's last notice plus the time since it arrived, or 0. So the
+receiver's clock is ahead of it by one round trip.
 
 ``~`` inverts every bit, so that the notice reads as negative 64-bit numbers like the others of its
 channel (``timekeeper.py``). Unknown keys are ignored.
@@ -12,6 +16,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
+from struct import Struct
 from typing import Any, Final
 
 from quorate.errors import RemoteProtocolError
@@ -21,8 +26,10 @@ REPORT: Final = (~8).to_bytes(8, signed=True)
 REASON_LENGTH_MAX: Final = 300
 WEAKNESSES_MAX: Final = 64
 
+_HEAD: Final = Struct(">8sqq")
 _MESSAGE_LENGTH_MAX: Final = 1000
 _BYTES_MAX: Final = 2 << 20
+_TIME_MS_MAX: Final = 1 << 60
 _INVERTED: Final = bytes(range(255, -1, -1))
 
 
@@ -32,7 +39,7 @@ class Report:
 
     Attributes:
         condition: what is wrong with its disk (``tolerance.CONDITIONS``); empty: nothing.
-        linked: the voters that it has a connection to, and hears from.
+        linked: the voters that it has a connection to, and hears from in time.
         reasons: why it has no link to others, where it knows; for a node in ``linked``, why a new
             link would fail.
         epoch: in which it leads; 0 if it does not.
@@ -53,8 +60,27 @@ def printable(text: str, length_max: int) -> str:
     return "".join([each if each.isprintable() else " " for each in text[:length_max]])
 
 
-def encode_report(report: Report) -> bytes:
+def join_notice(time_ms: int, echo_ms: int, body: bytes) -> bytes:
     """The payload of a notice."""
+    return _HEAD.pack(REPORT, ~time_ms, ~echo_ms) + body
+
+
+def split_notice(notice: bytes) -> tuple[int, int, bytes]:
+    """Time, echo and body of a notice that starts with ``REPORT``.
+
+    Raises:
+        RemoteProtocolError: it is malformed.
+    """
+    if not _HEAD.size < len(notice) <= _BYTES_MAX:
+        raise RemoteProtocolError(f"a report of {len(notice)} bytes; at most {_BYTES_MAX}")
+    _, time, echo = _HEAD.unpack_from(notice)
+    if not (0 <= ~time < _TIME_MS_MAX and 0 <= ~echo < 2 * _TIME_MS_MAX):
+        raise RemoteProtocolError("a malformed report")
+    return ~time, ~echo, notice[_HEAD.size :]
+
+
+def encode_report(report: Report) -> bytes:
+    """The body of a notice."""
     fields: dict[str, object] = {"condition": report.condition, "linked": report.linked}
     if report.reasons:
         fields["reasons"] = report.reasons
@@ -66,19 +92,17 @@ def encode_report(report: Report) -> bytes:
         fields["tolerates"] = report.verdict.tolerates
         fields["weaknesses"] = [(each.kind, each.nodes, each.message) for each in weaknesses]
     text = json.dumps(fields, separators=(",", ":")).encode()
-    return REPORT + (text + b" " * (-len(text) % 8)).translate(_INVERTED)
+    return (text + b" " * (-len(text) % 8)).translate(_INVERTED)
 
 
-def decode_report(notice: bytes) -> Report:
-    """Read a notice that starts with ``REPORT``.
+def decode_report(body: bytes) -> Report:
+    """Read the body of a notice.
 
     Raises:
         RemoteProtocolError: it is malformed.
     """
-    if len(notice) > _BYTES_MAX:
-        raise RemoteProtocolError(f"a report of {len(notice)} bytes; at most {_BYTES_MAX}")
     try:
-        return _read(json.loads(notice[len(REPORT) :].translate(_INVERTED)))
+        return _read(json.loads(body.translate(_INVERTED)))
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
         raise RemoteProtocolError("a malformed report") from None
 

@@ -15,7 +15,7 @@ Invariant: a report counts for ``FRESH_INTERVALS``, and not after the link to it
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from quorate.consensus.engine import NO_LEADER, EngineStatistics, PeerStatistics
@@ -26,9 +26,12 @@ from quorate.replication.report import (
     Report,
     decode_report,
     encode_report,
+    join_notice,
     printable,
+    split_notice,
 )
 from quorate.replication.tolerance import Facts, Verdict, Voter, Weakness
+from quorate.replication.turn import ReplicaSettings
 
 INTERVAL_MS_MIN: Final = 1_000
 FRESH_INTERVALS: Final = 3
@@ -39,6 +42,19 @@ SOON_MS: Final = 20
 
 _NEVER_MS: Final = 1 << 61
 _SILENT: Final = "connected, but nothing arrives"
+_SLOW: Final = "a round trip takes too long for an election; raise election_timeout"
+_SLOW_TRIPS: Final = 2  # in a row: one may be a pause of either process
+
+
+@dataclass(frozen=True, slots=True)
+class _Heard:
+    """A peer's last notice: when it arrived, when it was sent by the peer's clock, and more."""
+
+    at_ms: int
+    sent_ms: int
+    body: bytes
+    report: Report
+    slow_trips: int
 
 
 class Reporter:
@@ -47,27 +63,27 @@ class Reporter:
     Args:
         node_id: this node.
         configuration: the one in force; ``configured`` gives the later ones.
-        interval_ms: between reports; also how long a disk may stall or a voter trail the leader.
-            0: this node acts like a release without reports.
-        release: this node's, for status.
+        settings: ``report_ms`` is the interval, and also how long a disk may stall or a voter trail
+            the leader; with 0 this node acts like a release without reports.
     """
 
     def __init__(
-        self, node_id: int, configuration: Configuration, interval_ms: int, release: str = ""
+        self, node_id: int, configuration: Configuration, settings: ReplicaSettings
     ) -> None:
-        self.due_ms = 0 if interval_ms else _NEVER_MS
+        self.due_ms = 0 if settings.report_ms else _NEVER_MS
         """When to call ``check``."""
         self.is_disk_full = False
         self._node_id = node_id
         self._configuration = self._committed = configuration
-        self._interval_ms = interval_ms
-        self._release = release
+        self._interval_ms = settings.report_ms
+        self._release = settings.release
+        self._round_trip_ms_max = settings.election_timeout_ms * 3 // 4
         self._open: dict[int, bool] = {}  # connected peers, and whether they send reports
         self._reasons: dict[int, str] = {}
-        self._heard: dict[int, tuple[int, bytes, Report]] = {}  # by sender: when, and what
+        self._heard: dict[int, _Heard] = {}
         self._told: dict[int, int] = {}  # when each peer was last sent the present report
         self._report = Report("", ())
-        self._notice = encode_report(self._report)
+        self._body = encode_report(self._report)
         self._disk_mark = (0, 0)  # the durable step, and since when a later one waits
         self._is_disk_stalled = False
         self._epoch = 0  # of the marks
@@ -111,15 +127,19 @@ class Reporter:
         Raises:
             RemoteProtocolError: it is malformed.
         """
+        sent_ms, echo_ms, body = split_notice(notice)
         before = self._heard.get(peer)
-        if before is not None and before[1] == notice and self._fresh(peer, now_ms) is not None:
-            report = before[2]
+        slow_trips = 0
+        if echo_ms and now_ms - echo_ms > self._round_trip_ms_max:
+            slow_trips = 1 if before is None else before.slow_trips + 1
+        if before is not None and before.body == body and self._fresh(peer, now_ms) is not None:
+            report = before.report
         else:
-            report = decode_report(notice)
+            report = decode_report(body)
             if self._node_id not in report.linked:  # it may have dropped ours with an old link
                 self._told.pop(peer, None)
             self.changed()
-        self._heard[peer] = (now_ms, notice, report)
+        self._heard[peer] = _Heard(now_ms, sent_ms, body, report, slow_trips)
 
     def check(
         self, engine: EngineStatistics, now_ms: int, durable: int, issued: int
@@ -144,14 +164,16 @@ class Reporter:
         elif self._node_id not in _voting(configuration):
             return []
         if report != self._report:
-            self._report, self._notice = report, encode_report(report)
+            self._report, self._body = report, encode_report(report)
             self._told.clear()
         sends = []
         for peer in configuration.members:
             told_ms = self._told.get(peer)
             if self._open.get(peer) and (told_ms is None or now_ms - told_ms >= self._interval_ms):
                 self._told[peer] = now_ms
-                sends.append((peer, self._notice))
+                heard = self._heard.get(peer)
+                echo_ms = 0 if heard is None else heard.sent_ms + now_ms - heard.at_ms
+                sends.append((peer, join_notice(now_ms, echo_ms, self._body)))
         return sends
 
     # ---- status --------------------------------------------------------------------------------
@@ -216,22 +238,25 @@ class Reporter:
 
     def _fresh(self, peer: int, now_ms: int) -> Report | None:
         heard = self._heard.get(peer)
-        if heard is None or now_ms - heard[0] > FRESH_INTERVALS * self._interval_ms:
+        if heard is None or now_ms - heard.at_ms > FRESH_INTERVALS * self._interval_ms:
             return None
-        return heard[2]
+        return heard.report
 
     def _own_report(self, engine: EngineStatistics, now_ms: int) -> Report:
         linked, reasons = [], []
         for node in _voting(self._configuration):
-            if node not in self._open:
-                if node in self._reasons:
-                    reasons.append((node, self._reasons[node]))
-            elif self._is_older(node) or self._fresh(node, now_ms) is not None:
+            reason, heard = self._reasons.get(node, ""), self._heard.get(node)
+            if self._is_older(node):
                 linked.append(node)
-                if self._reasons.get(node):
-                    reasons.append((node, self._reasons[node]))
-            elif node in self._heard:
-                reasons.append((node, _SILENT))
+            elif node in self._open and heard is not None:
+                if self._fresh(node, now_ms) is None:
+                    reason = _SILENT
+                elif heard.slow_trips >= _SLOW_TRIPS:
+                    reason = _SLOW
+                else:
+                    linked.append(node)
+            if reason:
+                reasons.append((node, reason))
         condition = ""
         if engine.role == "repairing":
             condition = tolerance.REPAIRING

@@ -131,6 +131,7 @@ class ReplicaSettings:
         level_max: the highest feature level that this node applies (``log_state.py``).
         release: name of a release that supports ``level_max``, for messages.
         report_ms: interval between reports on links and disk (``reporter.py``); 0: none.
+        election_timeout_ms: the engine's; reports tell of links that are too slow for it.
         level_offered: this node does not let the cluster's level rise above this.
         data_bytes_max: this node's cap on data (``member_caps.py``); 0 for none.
     """
@@ -146,6 +147,7 @@ class ReplicaSettings:
     level_max: int = LEVEL_MAX
     release: str = ""
     report_ms: int = 0
+    election_timeout_ms: int = 500
     level_offered: int = LEVEL_MAX
     data_bytes_max: int = 0
 
