@@ -198,13 +198,13 @@ MEMBER_CAUGHT_UP = Event(
 TOLERANCE_LOWER = Event(
     "tolerance_lower",
     WARNING,
-    "tolerates {failures} more of {whole} failures",
+    "tolerates {failures} more of {whole} failures{reasons}",
     "on the leader: fault tolerance fell",
 )
 TOLERANCE_HIGHER = Event(
     "tolerance_higher",
     INFO,
-    "tolerates {failures} more of {whole} failures",
+    "tolerates {failures} more of {whole} failures{reasons}",
     "on the leader: a member recovered",
 )
 MEMBERS_CHANGED = Event(

@@ -135,6 +135,8 @@ def picture(*members: tuple[int, int, bool], failures: int | None = 1, epoch: in
     return {
         "epoch": epoch,
         "failures_tolerated": failures,
+        "tolerates": failures,
+        "weaknesses": [],
         "failures_tolerated_when_whole": 1,
         "members": [
             {"node_id": node, "lag_entries": lag, "active": active, "state": "replicate"}
@@ -176,6 +178,9 @@ def test_tolerance_is_told_when_it_changes() -> None:
     ]
     lower, higher = ["tolerance_lower"], ["tolerance_higher"]
     assert told == [[], lower, higher, [], lower, []]
+    weak = picture(failures=0, epoch=2) | {"weaknesses": [{"message": "a"}, {"message": "b"}]}
+    ((event, fields),) = watch.check(weak, 0)
+    assert event.words.format(**fields) == "tolerates 0 more of 1 failures; a; b"
 
 
 # ---- turns into lines ----------------------------------------------------------------------------

@@ -50,7 +50,8 @@ class MemberWatch:
         self._failures = failures
         if before != failures:
             event = TOLERANCE_LOWER if failures < before else TOLERANCE_HIGHER
-            found.append((event, {"failures": failures, "whole": whole}))
+            reasons = "".join(f"; {weakness['message']}" for weakness in status["weaknesses"])
+            found.append((event, {"failures": failures, "whole": whole, "reasons": reasons}))
         return found
 
     def _check_member(
