@@ -21,7 +21,9 @@ _RESTART_SECONDS = 3
 _IMAGE_ENVIRON = {
     "QUORATE_DATA": "/data",
     "QUORATE_LISTEN": "0.0.0.0:2181",
-    "QUORATE_ELECTION_TIMEOUT": "3s",  # not the image's: on a busy machine a stall is no election
+    # Not in the image: on a busy machine, a stall must not be an election.
+    "QUORATE_ELECTION_TIMEOUT": "3s",
+    "QUORATE_TICK": "6s",
 }
 
 
