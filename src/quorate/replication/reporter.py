@@ -43,18 +43,19 @@ SOON_MS: Final = 20
 _NEVER_MS: Final = 1 << 61
 _SILENT: Final = "connected, but nothing arrives"
 _SLOW: Final = "a round trip takes too long for an election; raise election_timeout"
-_SLOW_TRIPS: Final = 2  # in a row: one may be a pause of either process
+_TRIPS: Final = 2  # must agree: one may be a pause of either process
+_TRIP_ERROR_MS: Final = 25  # times are those of ticks
 
 
 @dataclass(frozen=True, slots=True)
 class _Heard:
-    """A peer's last notice: when it arrived, when it was sent by the peer's clock, and more."""
+    """A peer's last notice: when it came, when it left by the peer's clock; recent round trips."""
 
     at_ms: int
     sent_ms: int
     body: bytes
     report: Report
-    slow_trips: int
+    trips_ms: tuple[int, ...]
 
 
 class Reporter:
@@ -129,9 +130,9 @@ class Reporter:
         """
         sent_ms, echo_ms, body = split_notice(notice)
         before = self._heard.get(peer)
-        slow_trips = 0
-        if echo_ms and now_ms - echo_ms > self._round_trip_ms_max:
-            slow_trips = 1 if before is None else before.slow_trips + 1
+        trips_ms = (0,) * _TRIPS if before is None else before.trips_ms
+        if echo_ms:
+            trips_ms = (*trips_ms[1:], max(0, now_ms - echo_ms))
         if before is not None and before.body == body and self._fresh(peer, now_ms) is not None:
             report = before.report
         else:
@@ -139,7 +140,7 @@ class Reporter:
             if self._node_id not in report.linked:  # it may have dropped ours with an old link
                 self._told.pop(peer, None)
             self.changed()
-        self._heard[peer] = _Heard(now_ms, sent_ms, body, report, slow_trips)
+        self._heard[peer] = _Heard(now_ms, sent_ms, body, report, trips_ms)
 
     def check(
         self, engine: EngineStatistics, now_ms: int, durable: int, issued: int
@@ -251,7 +252,7 @@ class Reporter:
             elif node in self._open and heard is not None:
                 if self._fresh(node, now_ms) is None:
                     reason = _SILENT
-                elif heard.slow_trips >= _SLOW_TRIPS:
+                elif min(heard.trips_ms) > self._round_trip_ms_max:
                     reason = _SLOW
                 else:
                     linked.append(node)
@@ -291,8 +292,7 @@ class Reporter:
         nodes = sorted({node for group in groups for node in group})
         witnesses = configuration.witnesses
         stored = self._marks[0][1] if engine.epoch == self._epoch else engine.commit_index
-        # A witness refuses its vote to a shorter log, and cannot supply the difference.
-        sent = max([peers[node].match_index for node in witnesses if node in peers], default=0)
+        answering = [peers[node] for node in witnesses if node in peers]
         voters = []
         for node in nodes:
             report = own if node == self._node_id else self._fresh(node, now_ms)
@@ -300,11 +300,26 @@ class Reporter:
             if node != self._node_id:
                 condition = self._condition(peers.get(node), report)
                 if not condition and node not in newcomers:  # these vote once they have caught up
-                    peer = peers[node]
-                    is_short = peer.sent_index < sent and node not in witnesses
-                    condition = tolerance.LAGGING if is_short or peer.match_index < stored else ""
+                    if peers[node].match_index < stored:
+                        condition = tolerance.LAGGING
+                    elif node not in witnesses and self._trails(peers[node], answering):
+                        condition = tolerance.BEHIND_WITNESS
             voters.append(Voter(node, condition, _unlinked(node, report, nodes), node in witnesses))
         return Facts(self._node_id, tuple([group for group in groups if group]), tuple(voters))
+
+    def _trails(self, peer: PeerStatistics, witnesses: list[PeerStatistics]) -> bool:
+        """Whether a witness holds entries that this voter was not sent, or is nearer to us.
+
+        A witness refuses its vote to a shorter log, and cannot supply the difference.
+        """
+        heard = self._heard.get(peer.node_id)
+        trip_ms = 0 if heard is None else min(heard.trips_ms)
+        for witness in witnesses:
+            near = self._heard.get(witness.node_id)
+            is_nearer = near is not None and max(near.trips_ms) + _TRIP_ERROR_MS < trip_ms
+            if is_nearer or peer.sent_index < witness.match_index:
+                return True
+        return False
 
     def _condition(self, peer: PeerStatistics | None, report: Report | None) -> str:
         if peer is None or peer.node_id not in self._open:

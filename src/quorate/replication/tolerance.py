@@ -25,6 +25,7 @@ REPAIRING: Final = "repairing"
 DISK_FULL: Final = "disk_full"
 DISK_STALLED: Final = "disk_stalled"
 LAGGING: Final = "lagging"
+BEHIND_WITNESS: Final = "behind_witness"
 LINK: Final = "link"
 CHANGE: Final = "change"
 QUORUM: Final = "quorum"
@@ -36,6 +37,7 @@ CONDITIONS: Final = {
     DISK_FULL: "has a full disk",
     DISK_STALLED: "has a disk that does not finish its writes",
     LAGGING: "is behind the leader",
+    BEHIND_WITNESS: "gets entries later than a witness, which may then refuse it its vote",
 }
 """Why a voter is not sound."""
 
