@@ -208,7 +208,12 @@ def __getattr__(name: str) -> Any:
     if name in _BLOCKING:
         found = getattr(import_module("quorate.client.sync"), _BLOCKING[name])
     elif name in ("member", "Member", "SyncMember"):
-        found = getattr(import_module("quorate.embedded"), name)
+        platforms = import_module("quorate.platforms")
+        found = (
+            getattr(import_module("quorate.embedded"), name)
+            if platforms.IS_POSIX
+            else platforms.NoMember
+        )
     elif name in __all__:
         objects = import_module("quorate.objects")  # nodes import users' classes, but no client
         found = getattr(

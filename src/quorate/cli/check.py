@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import gc
 import json
-import resource
 import sys
 import time
 from collections.abc import Iterator
@@ -31,6 +30,7 @@ from quorate.checking.timeline import render_timeline
 from quorate.checking.verdict import Answer, Budget, Verdict
 from quorate.errors import BadInput, SettingsError, UsageError
 from quorate.node.settings.units import parse_duration_ms, parse_size_bytes
+from quorate.platforms import IS_POSIX
 from quorate.user_files import read_at_most
 
 _TIMEOUT_DEFAULT = "60s"
@@ -125,8 +125,15 @@ class LimitMonitor:
             click.echo("\r\x1b[K", nl=False, err=True)
 
 
+_BLOCK_BYTES: Final = 128
+
+
 def memory_bytes() -> int:
     """This process's resident memory; its peak where the current value is unavailable."""
+    if not IS_POSIX:  # an estimate: a search fills the memory with small objects
+        return sys.getallocatedblocks() * _BLOCK_BYTES
+    import resource  # noqa: PLC0415 - Windows has none
+
     try:
         pages = int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1])
     except (OSError, ValueError, IndexError):

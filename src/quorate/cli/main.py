@@ -13,6 +13,7 @@ lose the quorum; 130 Ctrl-C or a declined confirmation. ``serve.py`` lists a nod
 from __future__ import annotations
 
 import importlib
+import io
 import platform
 import sys
 
@@ -21,6 +22,7 @@ import click
 from quorate import __version__
 from quorate.cli.paths import expand_paths
 from quorate.errors import QuorateError, UsageError
+from quorate.platforms import require_posix
 from quorate.printable import printable_lines
 
 _COMMANDS = {
@@ -61,6 +63,7 @@ _COMMANDS = {
     ),
     "learn": ("quorate.cli.learn.command", "Learn how consensus works, from narrated runs."),
 }
+_NEED_POSIX = ("up", "serve", "lock", "lead", "import", "snapshot", "log", "compile", "replay")
 
 
 class _LazyGroup(click.Group):
@@ -72,6 +75,8 @@ class _LazyGroup(click.Group):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002
         if cmd_name not in _COMMANDS:
             return None
+        if cmd_name in _NEED_POSIX:
+            require_posix(f"`quorate {cmd_name}`")
         module, _, attribute = _COMMANDS[cmd_name][0].partition(":")
         command = getattr(importlib.import_module(module), attribute or "command")
         assert isinstance(command, click.Command)
@@ -124,6 +129,8 @@ def cli() -> None:
 
 def main() -> None:
     """Run the command line; the console script ``quorate``."""
+    if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.errors == "strict":
+        sys.stdout.reconfigure(errors="backslashreplace")  # a code page lacks most characters
     try:
         sys.exit(cli(prog_name="quorate", standalone_mode=False) or 0)
     except click.exceptions.Abort:

@@ -25,6 +25,7 @@ from pathlib import Path
 
 from quorate.compiling.build import RESULT_NAME, TOOLS, say
 from quorate.errors import QuorateError
+from quorate.platforms import sync
 from quorate.sources import COMPILED, PACKAGE, VARIABLE, fits
 
 RESULT = Path(COMPILED)
@@ -122,7 +123,7 @@ def _compile(is_wanted: Callable[[], bool]) -> None:
 def _sync(path: Path) -> None:
     descriptor = os.open(path, os.O_RDONLY)
     try:
-        os.fsync(descriptor)
+        sync(descriptor)
     finally:
         os.close(descriptor)
 

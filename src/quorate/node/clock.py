@@ -1,8 +1,9 @@
 """A node's monotonic clock and wall clock.
 
 Elections and leases use ``CLOCK_BOOTTIME``, which cannot be set and advances during suspend: a
-lease must not last longer because its leader slept. The wall clock only contributes to the
-cluster's date (``replication/log_clock.py``).
+lease must not last longer because its leader slept. On macOS ``CLOCK_MONOTONIC_RAW`` is such a
+clock, and ``time.monotonic`` is not. The wall clock only contributes to the cluster's date
+(``replication/log_clock.py``).
 
 For tests only, ``QUORATE_TEST_CLOCK`` names a file that holds a wall clock offset in milliseconds.
 """
@@ -17,13 +18,15 @@ from quorate.node.events import CLOCK_PRETENDED
 
 CLOCK_VARIABLE = "QUORATE_TEST_CLOCK"
 
+_CLOCK: int = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC_RAW", 0))
+
 
 class Clock:
     """Monotonic and wall time in whole milliseconds."""
 
     def now_ms(self) -> int:
         """Monotonic time, suspension included."""
-        return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1_000_000
+        return time.clock_gettime_ns(_CLOCK) // 1_000_000
 
     def wall_ms(self) -> int:
         """Milliseconds since 1970."""

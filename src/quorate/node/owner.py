@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from quorate.node.node import Node
 
 _STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
+_MACOS_DESCRIPTORS_MAX = 10_240
+"""macOS may refuse more, although its hard limit is infinite."""
 
 
 class Owner(Protocol):
@@ -134,10 +136,12 @@ class ProcessOwner:
     def allow_descriptors(self, wanted: int) -> None:
         """Raise the soft limit, up to the hard one."""
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-        if soft < wanted:
-            with contextlib.suppress(ValueError, OSError):
-                soft = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
-                resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+        if hard != resource.RLIM_INFINITY:
+            wanted = min(wanted, hard)
+        for limit in (min(wanted, _MACOS_DESCRIPTORS_MAX), wanted):
+            if soft < limit:
+                with contextlib.suppress(ValueError, OSError):
+                    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
 
     def service_manager(self) -> ServiceManager:
         """The one that the environment names."""

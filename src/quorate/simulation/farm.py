@@ -18,14 +18,16 @@ from __future__ import annotations
 
 import json
 import os
-import selectors
 import subprocess
 import sys
+import threading
 from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
+from itertools import islice
 from pathlib import Path
+from queue import Empty, SimpleQueue
 from typing import Any, Self
 
 from quorate.errors import QuorateError, UsageError
@@ -38,7 +40,8 @@ from quorate.simulation.workloads.machines import load_machine_test
 
 AHEAD = 2
 SECONDS_MAX = 300
-_READ_BYTES = 1 << 16
+_POLL_SECONDS = 0.5
+"""On Windows, Ctrl-C does not end a wait."""
 
 
 class FarmFailed(QuorateError):
@@ -122,9 +125,12 @@ def verdict_of(answer: dict[str, Any]) -> Verdict:
 
 
 class _Worker:
-    """One worker process, its pending seeds and its partial output line."""
+    """One worker process and its pending seeds.
 
-    def __init__(self, job: Job) -> None:
+    A thread puts its output into ``lines``, because Windows cannot select on pipes.
+    """
+
+    def __init__(self, job: Job, lines: SimpleQueue[tuple[_Worker, bytes]]) -> None:
         path = [entry or str(Path.cwd()) for entry in sys.path]
         self._process = subprocess.Popen(
             [sys.executable, "-m", "quorate.simulation.farm_worker"],
@@ -134,13 +140,16 @@ class _Worker:
             start_new_session=True,  # Ctrl-C is for the farm, which ends its workers
         )
         self.seeds: deque[int] = deque()
-        self._partial_line = b""
+        self._reader = threading.Thread(target=self._read, args=(lines,), daemon=True)
+        self._reader.start()
         self._send(job.to_json())
 
-    def fileno(self) -> int:
-        """For the selector."""
+    def _read(self, lines: SimpleQueue[tuple[_Worker, bytes]]) -> None:
         assert self._process.stdout is not None
-        return self._process.stdout.fileno()
+        with self._process.stdout as output:
+            for line in output:
+                lines.put((self, line))
+        lines.put((self, b""))
 
     def hand_out(self, seed: int) -> None:
         """Send the worker one more seed."""
@@ -149,31 +158,31 @@ class _Worker:
 
     def _send(self, line: str) -> None:
         assert self._process.stdin is not None
-        with suppress(BrokenPipeError):  # it died; the next read reports that
+        with suppress(OSError):  # it died; the next read reports that
             self._process.stdin.write(line.encode() + b"\n")
             self._process.stdin.flush()
 
-    def answers(self) -> Iterator[Verdict]:
-        """Yield the verdicts that have arrived.
+    def verdict(self, line: bytes) -> Verdict:
+        """Read a line of its output.
 
         Raises:
             FarmFailed: the process is gone.
         """
-        data = os.read(self.fileno(), _READ_BYTES)
-        if not data:
+        if not line.endswith(b"\n"):
             code = self._process.wait()
             how = f"was killed by signal {-code}" if code < 0 else f"ended with code {code}"
             raise FarmFailed(f"a worker {how} with seeds {', '.join(map(str, self.seeds))}")
-        *lines, self._partial_line = (self._partial_line + data).split(b"\n")
-        for line in lines:
-            self.seeds.popleft()
-            yield verdict_of(json.loads(line))
+        self.seeds.popleft()
+        return verdict_of(json.loads(line))
 
     def end(self) -> None:
         """Kill the process and wait for it."""
         self._process.kill()
-        with suppress(BrokenPipeError):
-            self._process.communicate()
+        assert self._process.stdin is not None
+        with suppress(OSError):
+            self._process.stdin.close()
+        self._process.wait()
+        self._reader.join()
 
 
 class Farm:
@@ -210,24 +219,21 @@ class Farm:
             FarmFailed: a worker died.
         """
         rest = iter(seeds)
-        with selectors.DefaultSelector() as selector:
-            for _ in range(self._jobs):
-                seed = next(rest, None)
-                if seed is None:
-                    break
-                worker = _Worker(self._job)
-                self._workers.append(worker)
-                selector.register(worker, selectors.EVENT_READ)
-                worker.hand_out(seed)
-            for worker in self._workers:
-                self._feed(worker, rest)
-            while any(worker.seeds for worker in self._workers):
-                for key, _ in selector.select():
-                    ready = key.fileobj
-                    assert isinstance(ready, _Worker)
-                    for verdict in ready.answers():
-                        yield verdict
-                        self._feed(ready, rest)
+        lines: SimpleQueue[tuple[_Worker, bytes]] = SimpleQueue()
+        workers = []
+        for seed in islice(rest, self._jobs):
+            workers.append(_Worker(self._job, lines))
+            self._workers.append(workers[-1])
+            workers[-1].hand_out(seed)
+        for worker in workers:
+            self._feed(worker, rest)
+        while any(worker.seeds for worker in workers):
+            try:
+                ready, line = lines.get(timeout=_POLL_SECONDS)
+            except Empty:
+                continue
+            yield ready.verdict(line)
+            self._feed(ready, rest)
 
     def _feed(self, worker: _Worker, rest: Iterator[int]) -> None:
         while not self._stopping and len(worker.seeds) < AHEAD:

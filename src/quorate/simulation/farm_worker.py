@@ -10,14 +10,16 @@ Invariant: it ends when its input ends; a run that takes too long is aborted and
 
 from __future__ import annotations
 
+import _thread
 import gc
 import importlib
 import json
 import os
 import signal
 import sys
-from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from typing import Any, TextIO
 
 from quorate.errors import UsageError
@@ -26,6 +28,8 @@ from quorate.simulation.host import WrapEngine
 from quorate.simulation.trial import Overdue, attempt, never_began
 
 Around = Callable[[], AbstractContextManager[WrapEngine | None]]
+
+_ALARM = getattr(signal, "SIGALRM", signal.SIGTERM)  # nobody can send SIGTERM on Windows
 
 
 def around_named(where: str) -> Around:
@@ -60,19 +64,31 @@ class Worker:
     def answer(self, seed: int) -> dict[str, Any]:
         """Run one seed under the real-time limit; return the JSON object for the farm."""
         scenario = self._job.outline(seed)
-        signal.setitimer(signal.ITIMER_REAL, self._job.seconds_max)
         try:
-            scenario = self._job.scenario(seed, self._workload_of)
-            with self._around() as wrap_engine:
-                return attempt(
-                    scenario, workload_of=self._workload_of, wrap_engine=wrap_engine
-                ).as_dict()
+            with _alarm(self._job.seconds_max):
+                scenario = self._job.scenario(seed, self._workload_of)
+                with self._around() as wrap_engine:
+                    return attempt(
+                        scenario, workload_of=self._workload_of, wrap_engine=wrap_engine
+                    ).as_dict()
         except UsageError as error:
             return {"usage": str(error)}
         except Overdue as error:  # outside the run, e.g. in the user's command generator
             return never_began(scenario, error).as_dict()
-        finally:
-            signal.setitimer(signal.ITIMER_REAL, 0)
+
+
+@contextmanager
+def _alarm(seconds: float) -> Iterator[None]:
+    """Have the handler of ``_ALARM`` called if the block takes longer."""
+    with ExitStack() as stack:
+        if hasattr(signal, "setitimer"):
+            signal.setitimer(signal.ITIMER_REAL, seconds)
+            stack.callback(signal.setitimer, signal.ITIMER_REAL, 0)
+        else:  # unlike a signal, this does not end a blocking call
+            timer = threading.Timer(seconds, _thread.interrupt_main, [_ALARM])
+            timer.start()
+            stack.callback(timer.cancel)
+        yield
 
 
 def work(lines: TextIO, out: TextIO) -> None:
@@ -97,7 +113,8 @@ def _overdue(*_: object) -> None:
 
 def main() -> None:
     """Keep standard output for verdicts and work."""
-    signal.signal(signal.SIGALRM, _overdue)
+    signal.signal(_ALARM, _overdue)
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # on Windows, Ctrl-C reaches the workers too
     # Runs create many objects but few cycles; the default GC thresholds cost a tenth of the time.
     gc.freeze()
     gc.set_threshold(200_000, 20, 100)

@@ -1,7 +1,7 @@
 """Calls functions in forks of this process, several at a time; results come back as JSON.
 
 Unlike a worker of ``farm.py``, a fork has the caller's closures and fixtures, and whatever it
-changes in globals ends with it.
+changes in globals ends with it. On Windows the functions run in this process, without a time limit.
 
 Invariant: a fork ends when the caller stops waiting for it, also if the caller is killed.
 """
@@ -11,6 +11,7 @@ from __future__ import annotations
 import gc
 import json
 import os
+import random
 import selectors
 import signal
 import socket
@@ -23,6 +24,7 @@ from contextlib import closing, suppress
 from typing import Any, NoReturn
 
 from quorate.errors import QuorateError, UsageError
+from quorate.platforms import IS_POSIX
 from quorate.simulation.machines.user_code import where
 
 AHEAD = 3
@@ -40,16 +42,31 @@ def answer_and_exit(channel: socket.socket, function: Callable[[], Any]) -> NoRe
         gc.set_threshold(200_000, 20, 100)
         signal.set_wakeup_fd(-1)
         threading.Thread(target=_exit_with, args=(channel,), daemon=True).start()
-        try:
-            answer = {"result": function()}
-        except UsageError as error:
-            answer = {"usage": str(error)}
-        except BaseException as error:
-            answer = {"error": f"{type(error).__name__}: {error}{where(error)}"}
+        line = _answer(function)
         _flush()
-        channel.sendall(json.dumps(answer).encode() + b"\n")
+        channel.sendall(line)
     finally:
         os._exit(0)
+
+
+def _answer(function: Callable[[], Any]) -> bytes:
+    try:
+        answer = {"result": function()}
+    except UsageError as error:
+        answer = {"usage": str(error)}
+    except BaseException as error:
+        if isinstance(error, KeyboardInterrupt) and not IS_POSIX:
+            raise
+        answer = {"error": f"{type(error).__name__}: {error}{where(error)}"}
+    return json.dumps(answer).encode() + b"\n"
+
+
+def _without_fork(function: Callable[[], Any]) -> Any:
+    state = random.getstate()  # runs seed it
+    try:
+        return _result_in(_answer(function))
+    finally:
+        random.setstate(state)
 
 
 def _exit_with(channel: socket.socket) -> None:
@@ -73,7 +90,10 @@ def answer_of(channel: socket.socket) -> Any:
         TimeoutError: the socket's timeout has passed.
     """
     with channel.makefile("rb") as lines:
-        line = lines.readline()
+        return _result_in(lines.readline())
+
+
+def _result_in(line: bytes) -> Any:
     if not line.endswith(b"\n"):
         raise ForkFailed("the process ended without an answer: it exited, crashed or was killed")
     answer = json.loads(line)
@@ -107,6 +127,8 @@ class _Fork:
 
 def in_fork(function: Callable[[], Any], seconds_max: float | None = None) -> Any:
     """Call one function; raises as ``answer_of`` does."""
+    if not IS_POSIX:
+        return _without_fork(function)
     with closing(_Fork(function)) as fork:
         fork.channel.settimeout(seconds_max)
         return answer_of(fork.channel)
@@ -114,6 +136,9 @@ def in_fork(function: Callable[[], Any], seconds_max: float | None = None) -> An
 
 def in_forks(functions: Iterable[Callable[[], Any]], jobs: int) -> Generator[Any, None, None]:
     """Call functions, ``jobs`` at a time; yield their results in order. Close it to stop them."""
+    if not IS_POSIX:
+        yield from map(_without_fork, functions)
+        return
     rest = iter(functions)
     forks: deque[_Fork] = deque()
     try:

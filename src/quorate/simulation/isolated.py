@@ -18,6 +18,7 @@ from types import FrameType
 from typing import Any, NamedTuple
 
 from quorate.errors import QuorateError, UsageError
+from quorate.platforms import IS_POSIX
 from quorate.simulation.farm import SECONDS_MAX, verdict_of
 from quorate.simulation.forks import ForkFailed, in_fork, in_forks
 from quorate.simulation.judges.machine import MachineJudge
@@ -89,6 +90,8 @@ class IsolatedRuns:
         figures = [outcome.figures for outcome in outcomes]
         if self._processes is None or all(f["compared"] >= f["acknowledged"] for f in figures):
             return ""
+        if not IS_POSIX:
+            return "other hash seeds and clocks were not tested: that needs Linux or macOS"
         return (
             "other hash seeds and clocks were not tested, because the machine does not run in a "
             f"new process, without fixtures: {self._processes.problem or 'apply raises there'}"
@@ -153,6 +156,8 @@ def _attempt(scenario: Scenario, workload_of: WorkloadOf) -> dict[str, Any]:
 def prepare_fork(scenario: Scenario) -> None:
     """Make ``random`` repeatable in this process, and interrupt calls and runs that do not end."""
     random.seed(scenario.seed)
+    if not IS_POSIX:
+        return
     calls: list[FrameType] = []
 
     def on_cpu_time(_: int, frame: FrameType | None) -> None:

@@ -16,6 +16,7 @@ import os
 from pathlib import Path
 from typing import Final
 
+from quorate.platforms import sync
 from quorate.storage.real_disk import failing
 
 CODE_NAME: Final = "code"
@@ -76,6 +77,6 @@ class CodeFolder:
 def _sync(path: Path) -> None:
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        os.fsync(descriptor)
+        sync(descriptor)
     finally:
         os.close(descriptor)

@@ -8,12 +8,15 @@ Invariant: no content, file name or modification time changes.
 
 from __future__ import annotations
 
-import fcntl
 import os
 from pathlib import Path
 
 from quorate.errors import DiskFailed, UsageError
+from quorate.platforms import IS_POSIX, require_posix
 from quorate.storage.real_disk import LOCK_NAME, NAME_PATTERN, RealFile
+
+if IS_POSIX:  # commands that also work on Windows import this module
+    import fcntl
 
 
 class ReadOnlyDisk:
@@ -29,6 +32,7 @@ class ReadOnlyDisk:
     """
 
     def __init__(self, path: Path, *, may_be_used: bool = False) -> None:
+        require_posix("a data directory")
         self.path = path
         if not path.is_dir():
             raise UsageError(f"{path} is not a directory; name a node's data directory or a copy")

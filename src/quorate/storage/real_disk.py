@@ -16,7 +16,6 @@ Invariants:
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import re
 from collections.abc import Callable, Iterator
@@ -26,7 +25,11 @@ from time import sleep
 from typing import Final, TypeVar
 
 from quorate.errors import DiskFailed, DiskFull, OutOfResources, Unreadable, WrongDirectory
+from quorate.platforms import IS_POSIX, require_posix, sync
 from quorate.storage.disk import File
+
+if IS_POSIX:  # commands that also work on Windows import this module
+    import fcntl
 
 LOCK_NAME = "LOCK"
 NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
@@ -127,9 +130,9 @@ class RealFile(File):
                 written += os.pwrite(self._descriptor, rest[written:], offset + written)
 
     def sync(self) -> None:
-        """Make data and size durable (``fdatasync``)."""
+        """Make data and size durable (``fdatasync``; on macOS ``F_FULLFSYNC``)."""
         with failing("sync", self._name):
-            os.fdatasync(self._descriptor)
+            sync(self._descriptor, is_data_only=True)
 
     def write_through(self, offset: int, data: bytes) -> None:
         """Write and make durable with one system call (``RWF_DSYNC``).
@@ -188,6 +191,7 @@ class RealDisk:
     def __init__(
         self, path: Path | str, refuse: Callable[[list[str]], None] = lambda _: None
     ) -> None:
+        require_posix("a data directory")
         self.path = Path(path)
         self._create_directory()
         with failing("open directory", str(self.path)):
@@ -214,7 +218,7 @@ class RealDisk:
             for path in missing:
                 parent = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
                 try:
-                    os.fsync(parent)
+                    sync(parent)
                 finally:
                     os.close(parent)
 
@@ -273,7 +277,7 @@ class RealDisk:
     def sync_directory(self) -> None:
         """Make creations, renames and removals durable (``fsync`` of the directory)."""
         with failing("sync directory", str(self.path)):
-            os.fsync(self._directory)
+            sync(self._directory)
 
     def free_bytes(self) -> int:
         """Free space available to this user, ignoring quotas."""

@@ -23,6 +23,7 @@ from typing import Final, Self
 from weakref import WeakKeyDictionary
 
 from quorate.errors import QuorateError, UsageError
+from quorate.platforms import require_posix
 from quorate.protocol.handshake import encode_connect, parse_connected
 from quorate.protocol.zookeeper import OpCode, encode_request
 from quorate.sources import VARIABLE
@@ -75,6 +76,7 @@ class QuorateServer:
     """
 
     def __init__(self, **settings: object) -> None:
+        require_posix("a test server")
         if taken := [key for key in _OWN_SETTINGS if key in settings]:
             raise UsageError(f"a test server chooses {taken[0]} itself; leave this setting out")
         self._process: subprocess.Popen[bytes] | None = None
@@ -145,7 +147,7 @@ class QuorateServer:
         """Freeze the node with SIGSTOP. Connections stay open, and nothing is answered."""
         process = self._running()
         process.send_signal(signal.SIGSTOP)
-        os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        os.waitpid(process.pid, os.WUNTRACED)
         self._pauses += 1
 
         def resume() -> None:
@@ -248,7 +250,10 @@ def _reserve_port(stack: ExitStack) -> int:
     sock = stack.enter_context(socket.socket())
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     sock.bind((HOST, 0))
-    return int(sock.getsockname()[1])
+    port = int(sock.getsockname()[1])
+    if sys.platform != "linux":  # elsewhere the node could not bind it too
+        sock.close()
+    return port
 
 
 def _is_inherited(variable: str) -> bool:

@@ -19,6 +19,7 @@ from datetime import datetime
 from pathlib import Path
 
 from quorate.errors import BadInput, UsageError
+from quorate.platforms import sync
 from quorate.replication.snapshots import split_header, split_withheld
 from quorate.storage.backup import STALE, BackupHead, read_backup, write_backup
 from quorate.tree.restore import verify_blocks
@@ -49,7 +50,7 @@ def create(file: Path, head: BackupHead, pieces: Iterable[bytes]) -> int:
         with os.fdopen(descriptor, "wb") as out:
             size = write_backup(out, head, pieces)
             out.flush()
-            os.fsync(descriptor)
+            sync(descriptor)
         verify(part)
         try:
             os.link(part, file)  # unlike a rename, it fails if the name is taken
@@ -133,6 +134,6 @@ def _is_whole(file: Path) -> bool:
 def _sync_directory(path: Path) -> None:
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        os.fsync(descriptor)
+        sync(descriptor)
     finally:
         os.close(descriptor)

@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from quorate.errors import QuorateError
+from quorate.platforms import require_posix
 from quorate.simulation.forks import answer_of
 from quorate.simulation.machines.references import refer
 
@@ -50,6 +51,7 @@ class _Interpreters:
             self._owner = owner
 
     def start(self, number: int) -> socket.socket:
+        require_posix("a second interpreter")
         if number not in self._running:
             ours, theirs = socket.socketpair()
             settings = {
@@ -70,10 +72,11 @@ class _Interpreters:
         return self._running[number][1]
 
     def ask(self, number: int, target: str, **request: Any) -> Any:
+        requests = self.start(number)
         ours, theirs = socket.socketpair()
         with ours:
             with theirs:
-                socket.send_fds(self.start(number), [b"?"], [theirs.fileno()])
+                socket.send_fds(requests, [b"?"], [theirs.fileno()])
             ours.settimeout(SECONDS_MAX)
             ours.sendall(
                 json.dumps({"target": target, "path": _path(), **request}).encode() + b"\n"

@@ -1,0 +1,55 @@
+"""What differs between Linux, macOS and Windows (docs/platforms.md).
+
+Systems are told apart by what they have and not by name, so that tests can imitate them.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+
+from quorate.errors import UsageError
+
+IS_POSIX = hasattr(os, "fork")
+"""Whether there are forks, POSIX signals and file locks; Windows has none of them."""
+
+if IS_POSIX:
+    import fcntl
+
+_FULL_SYNC: int = getattr(fcntl, "F_FULLFSYNC", 0) if IS_POSIX else 0
+_NO_FULL_SYNC = (errno.ENOTSUP, errno.EINVAL, errno.ENOTTY)
+"""How file systems of macOS say that they lack ``F_FULLFSYNC``."""
+
+
+def require_posix(what: str) -> None:
+    """Raise ``UsageError`` on Windows."""
+    if not IS_POSIX:
+        raise UsageError(f"{what} needs Linux or macOS; on Windows, run it in WSL or a container")
+
+
+class NoMember:
+    """Stands for ``member`` and its classes on Windows, so that importing them does not fail."""
+
+    def __init__(self, *_: object, **__: object) -> None:
+        require_posix("quorate.member")
+
+
+def sync(descriptor: int, *, is_data_only: bool = False) -> None:
+    """Make a file or a directory durable. On macOS ``fsync`` leaves it in the drive's cache.
+
+    Args:
+        descriptor: of the file or directory.
+        is_data_only: its times need not be durable.
+    """
+    if _FULL_SYNC:
+        try:
+            fcntl.fcntl(descriptor, _FULL_SYNC)
+        except OSError as error:
+            if error.errno not in _NO_FULL_SYNC:  # a second try could hide lost data
+                raise
+        else:
+            return
+    if is_data_only and hasattr(os, "fdatasync"):
+        os.fdatasync(descriptor)
+    else:
+        os.fsync(descriptor)
