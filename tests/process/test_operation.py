@@ -40,8 +40,8 @@ def test_metrics_and_log_tell_of_a_lost_leader(tmp_path: Path) -> None:
         old = cluster.leader()
         follower = cluster.followers()[0]
         assert metric(old, 'quorate_role{role="leader"}') == 1
-        assert metric(old, "quorate_failures_tolerated") == 1
-        assert metric(follower, "quorate_failures_tolerated") is None
+        wait_until(lambda: metric(old, "quorate_failures_tolerated") == 1, PATIENCE, "the verdict")
+        wait_until(lambda: metric(follower, "quorate_failures_tolerated") == 1, PATIENCE, "a copy")
         with FailoverWriter(follower.server) as writer:
             wait_until(lambda: writer.writes > 100, PATIENCE, "writes")
         assert (metric(follower, "quorate_commit_duration_seconds_count") or 0) > 100

@@ -8,6 +8,7 @@ from metrics_page import METRICS_PAGE, MONITORING_PAGE, metrics_page, monitoring
 
 from quorate.node.admin.metric_catalogue import METRICS
 from quorate.node.events import EVENTS
+from quorate.replication import tolerance
 
 WRITE = "run: python tools/metrics_page.py"
 
@@ -23,8 +24,16 @@ def test_the_table_of_events_is_what_is_written() -> None:
     """Every event is in the table with its level and words."""
     page = MONITORING_PAGE.read_text(encoding="utf-8")
     assert page == monitoring_page(page), WRITE
-    named = set(re.findall(r"^\| `(\w+)` \|", page, re.MULTILINE))
+    named = set(re.findall(r"^\| `(\w+)` \|", page.partition("<!-- events")[2], re.MULTILINE))
     assert named == set(EVENTS)
+
+
+def test_every_kind_of_weakness_is_explained() -> None:
+    """Operators meet them in ``/status`` and as labels of a metric."""
+    page = MONITORING_PAGE.read_text(encoding="utf-8")
+    section = page.partition("## Fault tolerance")[2].partition("\n## ")[0]
+    kinds = (*tolerance.CONDITIONS, tolerance.LINK, tolerance.CHANGE, tolerance.QUORUM)
+    assert [kind for kind in kinds if f"`{kind}`" not in section] == []
 
 
 def test_pages_name_only_metrics_and_events_that_exist() -> None:

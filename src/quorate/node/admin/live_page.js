@@ -19,6 +19,7 @@ const FAULTS = { // by kind of weakness
   disk_stalled: "disk stalled",
   repairing: "repairing",
   lagging: "behind",
+  behind_witness: "behind",
   behind_witness: "behind the witness",
   unreported: "no report",
   link: "link missing",
