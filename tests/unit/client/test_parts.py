@@ -256,6 +256,7 @@ print(*sorted({name.split(".")[1] for name in sys.modules if name.startswith("qu
         "objects",
         "protocol",
         "sources",
+        "stop_signals",
         "user_files",
     ]
     assert EventKind is quorate.EventKind
