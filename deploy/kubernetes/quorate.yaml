@@ -236,9 +236,9 @@ spec:
             - {name: QUORATE_ADMIN_TOKEN_FILE, value: "/secrets/admin/token"}
             - {name: QUORATE_CLUSTER, value: "1=quorate-0.quorate-peers:2281,2=quorate-1.quorate-peers:2281,3=quorate-2.quorate-peers:2281"}
             - {name: QUORATE_DATA, value: "/data/node"}
-            - {name: QUORATE_JOIN, value: "quorate-3.quorate-peers:2281,quorate-4.quorate-peers:2281,quorate-5.quorate-peers:2281,quorate-6.quorate-peers:2281,quorate-7.quorate-peers:2281,quorate-8.quorate-peers:2281"}
             - {name: QUORATE_LISTEN, value: "0.0.0.0:2181"}
             - {name: QUORATE_LOG_FORMAT, value: "json"}
+            - {name: QUORATE_OTHER_MEMBERS, value: "quorate-3.quorate-peers:2281,quorate-4.quorate-peers:2281,quorate-5.quorate-peers:2281,quorate-6.quorate-peers:2281,quorate-7.quorate-peers:2281,quorate-8.quorate-peers:2281"}
             - {name: QUORATE_PEER_LISTEN, value: "0.0.0.0:2281"}
             # For commands under kubectl exec.
             - {name: QUORATE_ADMIN, value: "127.0.0.1:2381"}

@@ -88,7 +88,7 @@ def choose_step(
             Step.WAIT, f"{cluster_sign}, so this node founds none, but no member answers now"
         )
     missing = "; ".join(
-        f"{at}: {answers.get(at, {}).get('words') or 'no answer'}"
+        _error_at(at, answers.get(at, {}))
         for at in (founders if is_founder else answers)
         if at != address and answers.get(at, {}).get("state") != "new"
     )
@@ -97,6 +97,11 @@ def choose_step(
     if missing:
         return Choice(Step.WAIT, f"a founder that does not answer may have a cluster; {missing}")
     return Choice(Step.FOUND)
+
+
+def _error_at(address: str, answer: Message) -> str:
+    error = str(answer.get("words") or "no answer")
+    return error if error.startswith(address) else f"{address}: {error}"
 
 
 def shows_removal(answer: Message, member_at: int | None) -> bool:

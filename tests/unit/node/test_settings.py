@@ -306,3 +306,10 @@ def test_hashes_may_be_named_as_in_java() -> None:
         assert load_settings(FLAGS | {"digest_algorithm": text}, {}).digest_algorithm == name
     with pytest.raises(SettingsError, match="choose one of sha1"):
         load_settings(FLAGS | {"digest_algorithm": "crc32"}, {})
+
+
+def test_a_node_with_an_automatic_id_asks_every_address_but_its_own() -> None:
+    """Founders and other members, each once; its address tells which founder it is."""
+    flags = {"id": "auto", "data": "/d", "peer_address": "b:1", "cluster": "1=a:1,2=b:1"}
+    settings = load_settings(flags | {"other_members": "c:1,a:1"}, {})
+    assert ([str(each) for each in settings.seeds], settings.founder_id) == (["a:1", "c:1"], 2)

@@ -197,6 +197,7 @@ def test_an_automatic_id_is_checked_as_a_start_would_find_it(tmp_path: Path) -> 
     founder = (*auto, "--peer-address", "127.0.0.1:2")
     assert "or else found one as node 2" in check(tmp_path, *founder).output
     assert "needs --peer-address" in check(tmp_path, *auto, "--peer-listen", "0.0.0.0:2").output
+    assert "as --other-members" in check(tmp_path, *founder, "--join", "127.0.0.1:3").output
     assert "needs --id auto" in check(tmp_path, "--rejoin-ticket", "a").output
     with closing(RealDisk(tmp_path)) as disk:
         save_identity(disk, Identity(b"c" * 16, 7, bytes(16), founding="joined"))

@@ -6,7 +6,7 @@
 {{- $settings := dict
   "data" "/data/node"
   "cluster" (printf "1=%s:2281,2=%s:2281,3=%s:2281" (index $hosts 0) (index $hosts 1) (index $hosts 2))
-  "join" (printf "%s:2281" (join ":2281," (slice $hosts 3)))
+  "other_members" (printf "%s:2281" (join ":2281," (slice $hosts 3)))
   "listen" (ternary "0.0.0.0:2181" "none" (not (empty (include "quorate.hasPlaintextClients" .))))
   "peer_listen" "0.0.0.0:2281"
   "admin_listen" "0.0.0.0:2381"

@@ -37,8 +37,11 @@ def complete_auto_id(known: dict[str, Any], *, is_embedded: bool) -> None:
             "--id auto needs --peer-address HOST:PORT, the address that other nodes dial; a "
             "founder's is spelled as in --cluster"
         )
-    if not known.get("cluster") and not known["join"]:
-        raise SettingsError("--id auto needs --cluster with the founders, or --join")
+    if bool(known.get("cluster")) == bool(known["join"]):
+        raise SettingsError(
+            "--id auto needs either --cluster with the founders, or --join for a node that never "
+            "founds a cluster; give further addresses as --other-members"
+        )
     known["node_id"], known["peer_address"] = 0, address
     known["peer_listen"] = known.get("peer_listen") or address
     known["cluster"] = known.get("cluster") or {}

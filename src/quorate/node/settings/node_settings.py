@@ -147,6 +147,15 @@ SETTINGS: tuple[Setting, ...] = (
         "Role to join as: voter, learner or witness.",
     ),
     Setting(
+        "other_members",
+        "other_members",
+        parse_addresses,
+        None,
+        "HOST:PORT,...",
+        "With --id auto: peer addresses, besides the founders', at which the cluster may have "
+        "members. A node asks them too, but does not wait for them.",
+    ),
+    Setting(
         "rejoin_ticket",
         "rejoin_ticket",
         str,
@@ -361,6 +370,7 @@ class NodeSettings:
 
     node_id: int  # with ``is_id_auto`` 0, until the data directory gives it
     is_id_auto: bool
+    other_members: tuple[Address, ...]
     rejoin_ticket: str
     data: Path
     listen: tuple[Address, ...]  # empty: nowhere
@@ -435,7 +445,7 @@ class NodeSettings:
         """The peer addresses at which this node asks to join."""
         if not self.is_id_auto:
             return self.join
-        named = dict.fromkeys((*self.cluster.values(), *self.join))
+        named = dict.fromkeys((*self.cluster.values(), *self.join, *self.other_members))
         return tuple(address for address in named if address != self.peer_address)
 
 
@@ -493,6 +503,7 @@ def complete(
                 f"or {key} in the settings file"
             )
     known["join"] = tuple(known.get("join") or ())
+    known["other_members"] = tuple(known.get("other_members") or ())
     known["is_cluster_given"] = bool(known.get("cluster"))
     known["is_id_auto"] = known["node_id"] == ANY_ID
     if known["is_id_auto"]:
