@@ -22,6 +22,7 @@ from typing import Any
 
 from quorate.errors import SettingsError
 from quorate.node.events import AUDIT_LOG_FAILED
+from quorate.platforms import sync
 from quorate.protocol.zookeeper import Permission
 from quorate.service.audit_trail import GAP, AuditRecord, describe_identities
 
@@ -148,7 +149,7 @@ class AuditLog:
                 while left:
                     left = left[os.write(self._file, left) :]
                 if _is_regular(self._file):
-                    os.fsync(self._file)
+                    sync(self._file)
             except OSError as error:
                 AUDIT_LOG_FAILED.say(path=self._path, error=f"{error.strerror}; lines wait")
                 with self._changed:

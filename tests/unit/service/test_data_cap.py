@@ -234,3 +234,19 @@ def test_the_events_alternate():
     assert (events(), events()) == (["data_full"], [])
     trio.send(wire.delete(b"/big"))
     assert (events(), events()) == (["data_has_space"], [])
+
+
+def test_no_request_makes_the_estimate_raise():
+    """It parses untrusted bytes in the node's loop, where an exception stops the node."""
+    draw, cap = random.Random(2), DataCap(Tree().state)
+    cap.bytes_max = 1
+    acl = wire.encode_acl((1, "digest", "u:h"))
+    call = calls.command(b"/o", "", b"Queue", b"take \x80", 1)
+    parts = [wire.create(b"/a", b"x", 2, acl, ttl_ms=1), wire.set_data(b"/", None)]
+    parts += [wire.multi(parts), wire.set_acl(b"/", acl), wire.Part(call.opcode, call.body)]
+    for part in [*parts, *(wire.once(part, 1, 1) for part in parts)] * 300:
+        body = bytearray(part.body)
+        at = draw.randrange(len(body))
+        body[at : at + 4] = draw.choice([b"\xff" * 4, bytes(4), draw.randbytes(4), b""])
+        frame = wire.Part(part.opcode, bytes(body[: draw.randrange(2 * len(body))])).frame(1)
+        assert [piece for _, piece in cap.check(frame, None, 0)] == [frame]
