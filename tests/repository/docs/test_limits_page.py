@@ -16,6 +16,7 @@ def test_every_limit_is_in_the_table_with_its_default() -> None:
     text = (DOCS / "limits.md").read_text(encoding="utf-8")
     told = [(name.strip("`"), default) for name, default, _ in ROW.findall(text)]
     computed = {"session_timeout_min": "2 ticks", "session_timeout_max": "60s"}
+    computed["data_max"] = "[follows the memory](#total-data)"
     assert told == [
         (setting.key, setting.default or computed[setting.key])
         for setting in LIMIT_SETTINGS
