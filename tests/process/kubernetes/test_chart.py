@@ -11,13 +11,13 @@ import ssl
 import time
 from pathlib import Path
 
-from kubernetes_manifest import MANIFESTS
+from kubernetes_manifest import CHART, MANIFESTS
 
 from quorate.cli.ask import four_letter_word
 from quorate.client import sync
 from quorate.client.tls import tls_context
 from quorate.node.settings.units import Address
-from support.harness import PATIENCE
+from support.harness import PATIENCE, run_quorate
 from support.kubernetes.isolation import isolated
 from support.kubernetes.kubelet import fetch
 from support.kubernetes.site import HOSTS, Site, running_site
@@ -51,12 +51,13 @@ def test_the_chart_through_its_life(tmp_path: Path) -> None:
 
 @isolated
 def test_the_manifest_over_the_released_one(tmp_path: Path) -> None:
-    """It replaces the pods in turn; ids, data and sessions stay. It can then scale and back up."""
+    """Pods are replaced in turn; ids, data and sessions stay. Then it restores, scales, adds TLS."""
     with running_site(tmp_path) as site:
         site.kubectl("apply", "-f", RELEASED)
         site.wait(lambda: sum(p.is_ready for p in site.kubelet.nodes().values()) == 3, "3 pods")
         with connect(2181, None) as client:
             client.create("/alive", ephemeral=True)
+            client.create("/orders", b"17")
             site.kubectl("apply", "-f", MANIFESTS)
             site.wait_whole(3)
             assert client.exists("/alive")
@@ -68,13 +69,14 @@ def test_the_manifest_over_the_released_one(tmp_path: Path) -> None:
         assert (site.secret("quorate-admin") / "token").read_text() == token
         assert fetch(HOSTS[0], 2381, "/status", is_tls=False)[0] == 200
         assert fetch(HOSTS[0], 2381, "/snapshot", is_tls=False)[0] in (401, 403)
-        assert len(site.back_up("first")) == 1
+        a_backup_is_restored_into_the_volumes(site)
 
         # Even if the pods go first, their members do not stay behind.
         for count in (4, 3):
             site.kubectl("scale", "statefulset/quorate", f"--replicas={count}")
             site.wait(lambda count=count: len(site.members()) == count, f"{count} members")
             site.wait_whole(count)
+        helm_takes_over_and_begins_to_turn_tls_on(site)
 
 
 def connect(port: int, context: ssl.SSLContext | None, *hosts: str) -> sync.Client:
@@ -103,19 +105,20 @@ def strangers_read_only_health_and_metrics(site: Site) -> None:
     assert fetch(host, 2381, "/status", is_tls=True, Authorization=f"Bearer {token}")[0] == 200
 
     anonymous = tls_context(site.secret("quorate-client") / "ca.crt", None, None, ("", "", ""))
-    assert anonymous is not None
-    assert four_letter_word(Address(HOSTS[0], 2182), "ruok", 10, client_context(site)) == "imok"
+    known = client_context(site)
+    assert anonymous is not None and known is not None
+    anonymous.check_hostname = known.check_hostname = False  # ``four_letter_word`` checks it
+    assert four_letter_word(Address(HOSTS[0], 2182), "ruok", 10, known) == "imok"
     for context in (None, anonymous):
         answer = four_letter_word(Address(HOSTS[0], 2182), "srvr", 10, context)
         assert "Zxid" not in (answer or "")
     # An application's certificate does not open the peers' port either.
-    for context in (anonymous, client_context(site)):
+    for context in (anonymous, known):
         assert "ALERT" in refusal(HOSTS[0], 2281, context)
     assert "tolerates 1" in site.execute("status", "--strict")
 
 
-def refusal(host: str, port: int, context: ssl.SSLContext | None) -> str:
-    assert context is not None
+def refusal(host: str, port: int, context: ssl.SSLContext) -> str:
     with contextlib.closing(socket.create_connection((host, port), PATIENCE)) as plain:
         try:
             with context.wrap_socket(plain, server_hostname=host) as secured:
@@ -188,3 +191,31 @@ def backups_are_taken_and_pruned(site: Site) -> None:
     first, second, third = (site.back_up(job) for job in ("first", "second", "third"))
     assert (len(first), len(second), len(third)) == (1, 2, 2)
     assert first[0] not in third
+
+
+def a_backup_is_restored_into_the_volumes(site: Site) -> None:
+    [backup] = site.back_up("first")
+    site.kubectl("scale", "statefulset/quorate", "--replicas=0")
+    site.wait(lambda: not site.kubelet.nodes(), "no pods")
+    founders = ",".join(f"{n + 1}={HOSTS[n]}:2281" for n in range(3))
+    for ordinal in range(3):
+        volume = site.kubelet.claim_directory(f"data-quorate-{ordinal}")
+        assert volume is not None
+        (volume / "node").rename(volume / "old")
+        options = (f"--data={volume}/node", f"--id={ordinal + 1}", f"--cluster={founders}")
+        assert run_quorate("snapshot", "restore", str(backup), *options).returncode == 0
+    site.kubectl("scale", "statefulset/quorate", "--replicas=3")
+    site.wait_whole(3)
+
+
+def helm_takes_over_and_begins_to_turn_tls_on(site: Site) -> None:
+    """Meanwhile some admin ports speak TLS, and others do not."""
+    site.kubelet.stops.clear()
+    values = "--set=tls.plaintextClients=true,settings.peer_tls=accept,minReadySeconds=1"
+    options = ("--take-ownership", "--force-conflicts", values)
+    site.plane.run("helm", "install", "quorate", CHART, *options)
+    site.wait_whole(3)
+    assert sorted(site.kubelet.stops) == [(f"quorate-{n}", []) for n in range(3)]
+    for port, context in ((2181, None), (2182, client_context(site))):
+        with connect(port, context) as client:
+            assert client.get("/orders").data == b"17"
