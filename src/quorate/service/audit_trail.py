@@ -18,6 +18,7 @@ from typing import Final, NamedTuple
 from quorate.objects.host import Host
 from quorate.objects.wire import PARKED, RESULT, UNSURE
 from quorate.protocol.extensions import COUNTER_MODE
+from quorate.protocol.extensions import COUNTER_MODE
 from quorate.protocol.integers import header_at, int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import MULTI_HEADER, REPLY_HEADER, STAT, OpCode
@@ -47,7 +48,7 @@ class AuditRecord(NamedTuple):
     Attributes:
         zxid: shared by the parts of a multi.
         date_ms: of its log entry.
-        operation: ``create``, ``set_data``, ``delete``, ``set_acl``, ``call`` or ``GAP``.
+        operation: as in docs/audit.md.
         path: as created, so with its sequence number.
         session_id: of the client.
         node: where the client was connected.
@@ -90,11 +91,6 @@ class AuditingTree(Tree):
         super().__init__(watches, exists_needs_read=exists_needs_read, host=host)
         self._with_data = with_data
         self.records: list[AuditRecord] = []
-
-    def take_records(self) -> list[AuditRecord]:
-        """The records since the last call, in the order of their zxids."""
-        records, self.records = self.records, []
-        return records
 
     def restore(self, chunks: Iterable[bytes]) -> None:
         """Load a snapshot, which does not say who made its changes."""
@@ -162,12 +158,21 @@ def make_tree(watches: Watches, settings: ServiceSettings) -> Tree:
     return AuditingTree(watches, exists_needs_read=needs_read, host=host, with_data=with_data)
 
 
+def take_records(tree: Tree) -> list[AuditRecord]:
+    """The records since the last call, in the order of their zxids."""
+    if not isinstance(tree, AuditingTree):
+        return []
+    records, tree.records = tree.records, []
+    return records
+
+
 def _changes(opcode: int, body: bytes, reply: bytes) -> list[tuple[str, bytes, bytes]]:
     """Operation, path and method of each change by a request whose reply has no error."""
     if opcode == OpCode.CREATE_TTL and read_create(Reader(body), opcode).flags == COUNTER_MODE:
         return [("raise_counter", Reader(reply).string(), b"")]
     if opcode in CREATES:
-        return [("create", Reader(reply).string(), b"")]
+        is_counter = read_create(Reader(body), opcode).flags == COUNTER_MODE
+        return [("set_counter" if is_counter else "create", Reader(reply).string(), b"")]
     if opcode == OpCode.MULTI:
         return _multi_changes(body, reply)
     if opcode == OpCode.CALL:

@@ -41,7 +41,7 @@ from quorate.replication.log_state import refuse_later_levels
 from quorate.replication.replica import Replica
 from quorate.replication.timekeeper import is_for_timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, Turn
-from quorate.service.audit_trail import AuditingTree, AuditRecord
+from quorate.service.audit_trail import AuditRecord, take_records
 from quorate.service.config_znode import Member, members_znode
 from quorate.service.counters import ChangedTimeout, ClosedConnection
 from quorate.service.data_cap import NO_CAP
@@ -429,7 +429,7 @@ class CoordinationServer:
             if service.changed_timeouts:
                 turn.changed_timeouts, service.changed_timeouts = service.changed_timeouts, []
             if self.settings.service.audit:
-                turn.audit_records = self.take_audit_records()
+                turn.audit_records = take_records(service.tree)
             if self._excesses:
                 excesses = service.tree.take_excesses()
                 turn.excesses = excesses if replica.leadership.established else []
@@ -447,8 +447,7 @@ class CoordinationServer:
 
     def take_audit_records(self) -> list[AuditRecord]:
         """Those that no turn has carried yet; a turn after a tick takes them."""
-        tree = self.service.tree
-        return tree.take_records() if isinstance(tree, AuditingTree) else []
+        return take_records(self.service.tree)
 
     def is_quiet(self) -> bool:
         """Whether ``take`` would return no effects, so that it may be skipped."""

@@ -27,6 +27,7 @@ class FakeTurn:
     resumes: list[int] = field(default_factory=list)
     read_snapshot: list[ReadSnapshot] = field(default_factory=list)
     read_log: tuple[Any, ...] = ()
+    audit_records: tuple[Any, ...] = ()
     save_snapshot: Any = None
     abandon_snapshot: bool = False
     install: SnapshotMeta | None = None

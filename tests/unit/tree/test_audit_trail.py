@@ -5,8 +5,9 @@ import random
 import pytest
 
 from quorate.protocol import zookeeper_client as wire
+from quorate.protocol.extensions import COUNTER_MODE
 from quorate.protocol.zookeeper import OpCode
-from quorate.service.audit_trail import GAP, describe_identities, make_tree
+from quorate.service.audit_trail import GAP, describe_identities, make_tree, take_records
 from quorate.service.settings import ServiceSettings
 from quorate.tree.sessions import Owner
 from quorate.tree.watching import NullWatches
@@ -19,13 +20,14 @@ SEQUENTIAL = 2
 
 def tree_with(audit):
     tree = make_tree(NullWatches(), ServiceSettings(audit=audit))
+    tree.begin_batch(0, 2)
     return tree, tree.open_session(bytes(16), 10_000, OWNER, BOB).session_id
 
 
 def noted(audit, *parts, out=None):
     tree, session = tree_with(audit)
     tree.apply_frames(session, OWNER, b"".join(part.frame(-1) for part in parts), 5, out)
-    return [(record.operation, record.path) for record in tree.take_records()]
+    return [(record.operation, record.path) for record in take_records(tree)]
 
 
 @pytest.mark.parametrize("out", [None, []], ids=["another node's client", "own client"])
@@ -42,6 +44,7 @@ def test_only_what_took_effect_is_noted_and_a_retry_once(out):
         wire.set_acl(b"/a", OPEN, 7),
         wire.multi([wire.delete(b"/a"), wire.check(b"/none", 0)]),
         wire.multi([wire.check(b"/a", 0), *several, wire.delete(b"/c")]),
+        wire.create(b"/a", flags=COUNTER_MODE, ttl_ms=99),
     ]
     assert noted("acls", *parts, out=out) == [("set_acl", b"/a")]
     assert noted("data", *parts, out=out) == [
@@ -51,6 +54,7 @@ def test_only_what_took_effect_is_noted_and_a_retry_once(out):
         ("set_data", b"/a"),
         ("create", b"/a/n-0000000000"),
         ("delete", b"/c"),
+        ("set_counter", b"/a"),
     ]
 
 
@@ -59,7 +63,7 @@ def test_a_record_names_the_client_and_a_snapshot_leaves_a_gap():
     tree, session = tree_with("data")
     tree.apply_frames(session, OWNER, wire.create(b"/a").frame(1), 5, None)
     tree.restore(list(tree.snapshot()))
-    record, gap = tree.take_records()
+    record, gap = take_records(tree)
     assert (record.session_id, record.node, record.date_ms) == (session, 2, 5)
     assert describe_identities(record.identities) == ["ip:10.0.0.7", "digest:bob"]
     assert (gap.operation, gap.zxid) == (GAP, record.zxid)

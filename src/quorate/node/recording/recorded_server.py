@@ -22,6 +22,7 @@ from quorate.protocol.extensions import SocketAddress
 from quorate.protocol.members_text import ServerLine
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.turn import SnapshotJob
+from quorate.service.audit_trail import AuditRecord
 from quorate.service.server import CoordinationServer, ServerTurn
 
 QUERIES: Final = (
@@ -193,6 +194,10 @@ class RecordedServer(CoordinationServer):
     def reconfig_done(self, token: int, code: ErrorCode | None, version: int = 0) -> None:
         self._call("reconfig_done", token, code, version)
         super().reconfig_done(token, code, version)
+
+    def take_audit_records(self) -> list[AuditRecord]:
+        self._call("take_audit_records")
+        return super().take_audit_records()
 
     def reset_counters(self, *, server: bool) -> None:
         self._call("reset_counters", server=server)
