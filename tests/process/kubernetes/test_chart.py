@@ -51,7 +51,7 @@ def test_the_chart_through_its_life(tmp_path: Path) -> None:
 
 @isolated
 def test_the_manifest_over_the_released_one(tmp_path: Path) -> None:
-    """Pods are replaced in turn; ids, data and sessions stay. Then it restores, scales, adds TLS."""
+    """Pods are replaced in turn; ids, data and sessions stay. Restore, scaling and TLS follow."""
     with running_site(tmp_path) as site:
         site.kubectl("apply", "-f", RELEASED)
         site.wait(lambda: sum(p.is_ready for p in site.kubelet.nodes().values()) == 3, "3 pods")

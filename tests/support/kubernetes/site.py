@@ -37,7 +37,6 @@ class Site:
     def wait(self, condition: Callable[[], Any], what: str) -> Any:
         def checked() -> Any:
             assert self.kubelet.is_alive()
-            time.sleep(0.2)
             return condition()
 
         found = wait_until(checked, 4 * PATIENCE, what)
