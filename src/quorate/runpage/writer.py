@@ -42,7 +42,7 @@ _ROLES = {"leader": "L", "candidate": "C", "pre_candidate": "P"}
 _UNKNOWN = MessageView("unknown", Purpose.ROUTINE, "A message that cannot be decoded")
 _CHANNELS: dict[int, MessageView] = {
     Channel.FORWARD: MessageView("forward", Purpose.DATA, "Client requests for the leader"),
-    Channel.NOTICE: MessageView("notice", Purpose.ROUTINE, "Live sessions or a clock reading"),
+    Channel.NOTICE: MessageView("notice", Purpose.ROUTINE, "Live sessions, clocks or a report"),
     Channel.DIGEST: MessageView("digest", Purpose.ROUTINE, "A digest of the state"),
 }
 _time_of = itemgetter(0)
