@@ -18,7 +18,6 @@ from typing import Final, NamedTuple
 from quorate.objects.host import Host
 from quorate.objects.wire import PARKED, RESULT, UNSURE
 from quorate.protocol.extensions import COUNTER_MODE
-from quorate.protocol.extensions import COUNTER_MODE
 from quorate.protocol.integers import header_at, int32_at
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import MULTI_HEADER, REPLY_HEADER, STAT, OpCode
@@ -171,8 +170,7 @@ def _changes(opcode: int, body: bytes, reply: bytes) -> list[tuple[str, bytes, b
     if opcode == OpCode.CREATE_TTL and read_create(Reader(body), opcode).flags == COUNTER_MODE:
         return [("raise_counter", Reader(reply).string(), b"")]
     if opcode in CREATES:
-        is_counter = read_create(Reader(body), opcode).flags == COUNTER_MODE
-        return [("set_counter" if is_counter else "create", Reader(reply).string(), b"")]
+        return [("create", Reader(reply).string(), b"")]
     if opcode == OpCode.MULTI:
         return _multi_changes(body, reply)
     if opcode == OpCode.CALL:

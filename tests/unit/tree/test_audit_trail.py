@@ -54,7 +54,7 @@ def test_only_what_took_effect_is_noted_and_a_retry_once(out):
         ("set_data", b"/a"),
         ("create", b"/a/n-0000000000"),
         ("delete", b"/c"),
-        ("set_counter", b"/a"),
+        ("raise_counter", b"/a"),
     ]
 
 
