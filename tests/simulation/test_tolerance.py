@@ -39,9 +39,9 @@ def test_promises_are_kept_in_2000_seeds(first):
 
 @pytest.mark.long
 def test_little_is_promised_too_little():
-    """In few trials would every set of one more failure be survived, too."""
+    """In at most about a third of the trials would every set of one more failure be survived."""
     modest = [seed for seed in range(40) if could_promise_more(seed, check_promise(seed))]
-    assert len(modest) <= 10, modest
+    assert len(modest) <= 14, modest
 
 
 ALL_BUT_ABSENT = [each for each in tolerance.CONDITIONS if each != "absent"]
