@@ -14,7 +14,7 @@ from support.harness import SOURCE
 from support.kubernetes.isolation import check_is_isolated
 
 _NETWORK = "192.0.2"  # for documentation (RFC 5737); no route leaves the test's namespace
-_NOT_SHARED = {"proc", "sys", "run", "var", "data", "secrets", "backups"}
+_NOT_SHARED = {"proc", "sys", "run", "data", "secrets", "backups"}
 
 
 def _shell(script: str) -> None:
@@ -109,13 +109,16 @@ class Sandbox:
         root = self.directory / "root"
         lines = [["mount", "-t", "tmpfs", "tmpfs", root], ["mkdir", root / "proc"]]
         lines.append(["mount", "-t", "proc", "proc", root / "proc"])
+        mounts = {}
         for entry in Path("/").iterdir():
             if entry.is_symlink():
                 lines.append(["ln", "-s", entry.readlink(), root / entry.name])
             elif entry.is_dir() and entry.name not in _NOT_SHARED:
-                lines.append(["mount", "--mkdir", "--rbind", entry, root / entry.name])
+                mounts[root / entry.name] = entry
         for path, source in self.mounts.items():
-            lines.append(["mount", "--mkdir", "--bind", source, f"{root}{path}"])
+            mounts[root / path.replace("/var/run/", "/run/", 1)[1:]] = source  # a symbolic link
+        lines.append(["mkdir", "-p", *mounts])
+        lines += [["mount", "--rbind", source, target] for target, source in mounts.items()]
         variables = [f"{name}={value}" for name, value in self.environ.items()]
         lines.append(["exec", "chroot", root, "env", "-i", *variables, *command])
         script = "\n".join(shlex.join(map(str, line)) for line in lines)
