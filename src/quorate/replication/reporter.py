@@ -192,7 +192,9 @@ class Reporter:
                 for each in (() if verdict is None else verdict.weaknesses)
             ],
             "assumed_sound": [node for node in voters if self._is_older(node)],
-            "missing": [node for node in voters if node not in (self._node_id, *own.linked)],
+            "missing": [
+                node for node in voters if node != self._node_id and node not in own.linked
+            ],
             "missing_reasons": {
                 str(node): reason for node, reason in own.reasons if node not in own.linked
             },

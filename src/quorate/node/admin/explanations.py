@@ -68,7 +68,9 @@ def _releases(status: Status) -> list[str]:
     parts = [f"{release} on {name_nodes(each)}" for release, each in nodes.items()]
     found = [f"releases differ: {'; '.join(parts)}"]
     if assumed := status.get("assumed_sound"):
-        found.append(f"assumed to work, for lack of reports: disk and links of {name_nodes(assumed)}")
+        found.append(
+            f"assumed to work, for lack of reports: disk and links of {name_nodes(assumed)}"
+        )
     return found
 
 
