@@ -220,6 +220,12 @@ CHANGE_REQUESTED = Event(
     "on the leader: who changed the members or the leader",
     key="details",
 )
+ADMIN_REQUEST_FAILED = Event(
+    "admin_request_failed",
+    ERROR,
+    "a request for {path} on the admin address failed: {error}",
+    "a bug in quorate; only that connection is closed. Report it",
+)
 AUDIT_LOG_FAILED = Event(
     "audit_log_failed",
     ERROR,

@@ -184,3 +184,25 @@ def test_idle_connections_make_room(sent: bytes, monkeypatch: pytest.MonkeyPatch
                 writer.close()
 
     run(story)
+
+
+def test_no_request_raises_in_the_event_loop() -> None:
+    """That would stop the node. Odd methods get 405, and a page's bug ends only its connection."""
+
+    async def later(_: AdminRequest) -> Answer:
+        raise KeyError
+
+    async def story() -> None:
+        raised = []
+        asyncio.get_running_loop().set_exception_handler(lambda _, what: raised.append(what))
+        pages = AdminPages(lambda: {}["status"], str, str)
+        pages.more |= {"/metrics/zookeeper": lambda _: (200, "text/plain", b"x"), "/cluster": later}
+        async with listening(pages.connect) as port:
+            assert (await ask(port, get("/metrics/zookeeper", "CONNECT")))[0] == 405
+            for path in ("/status", "/cluster"):
+                with pytest.raises((IndexError, ConnectionError)):  # no answer
+                    await ask(port, get(path))
+            assert (await ask(port, get("/live")))[0] == 200
+        assert not raised
+
+    run(story)

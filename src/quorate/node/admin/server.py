@@ -28,6 +28,7 @@ from quorate.node.admin.gate import Gate, host_of
 from quorate.node.admin.metrics import CONTENT_TYPE
 from quorate.node.admin.places import Places
 from quorate.node.admin.request import AdminRequest, Answer, Page, json_answer
+from quorate.node.events import ADMIN_REQUEST_FAILED
 from quorate.node.refusal_log import RefusalLog
 from quorate.node.tls.failures import NO_TLS_HERE, TLS_RECORD
 
@@ -152,6 +153,13 @@ class AdminConnection(asyncio.Protocol):
         except h11.RemoteProtocolError as error:
             hint = getattr(error, "error_status_hint", 400)
             self._answer(hint, "text/plain", f"{error}\n".encode())
+        except Exception as error:
+            self._fail(error)
+
+    def _fail(self, error: Exception) -> None:
+        """End only this connection: pages change no state by themselves, and anyone may call."""
+        ADMIN_REQUEST_FAILED.say(path=self._request.path[:200], error=f"{error!r:.500}")
+        self._transport.abort()
 
     def _is_answering(self) -> bool:
         return self._transport.is_closing() or self._task is not None
@@ -180,7 +188,9 @@ class AdminConnection(asyncio.Protocol):
         content_type = caller.headers.get("content-type", "")
         self._request = AdminRequest(method, target, str(caller), content_type)
         page = pages.find(self._request.path)
-        if page is None:
+        if method not in ("GET", "HEAD", "POST"):
+            self._page = lambda _: (405, "text/plain", b"only GET, HEAD and POST\n")
+        elif page is None:
             known = ", ".join((*_PAGES, *pages.more))
             self._page = lambda _: (404, "text/plain", f"not found; try {known}\n".encode())
         elif refusal := check(pages.gate.policy, caller, kind_of(self._request.path)):
@@ -205,9 +215,12 @@ class AdminConnection(asyncio.Protocol):
         self._task = loop.create_task(self._wait_for(answer))
 
     async def _wait_for(self, coming: Awaitable[Answer]) -> None:
-        answer = await coming
-        if not self._transport.is_closing():
-            self._answer(*answer)
+        try:
+            answer = await coming
+            if not self._transport.is_closing():
+                self._answer(*answer)
+        except Exception as error:
+            self._fail(error)
 
     def _answer(self, code: int, content_type: str, body: bytes) -> None:
         import h11  # noqa: PLC0415 - see the module's docstring
