@@ -82,9 +82,9 @@ def growth_of(state: State, session: Session | None, frame: bytes) -> Growth:
             znode, entries = state.znodes.get(reader.string()), read_acl(reader)
             before = acl_bytes(znode.acl) if isinstance(znode, Znode) else 0
             # Operators may have to shut out the client that fills the tree.
-            growth.count(_entries_bytes(entries) - before, WHOLE_RESERVE)
+            growth.count(_entries_bytes(entries, session) - before, WHOLE_RESERVE)
         else:
-            _count_parts(growth, state, _read_parts(reader, opcode))
+            _count_parts(growth, state, session, _read_parts(reader, opcode))
     except (struct_error, RemoteProtocolError):
         return Growth()  # apply reports the error
     return growth
@@ -107,7 +107,7 @@ def _read_parts(reader: Reader, opcode: int) -> list[Part]:
     return []
 
 
-def _count_parts(growth: Growth, state: State, parts: list[Part]) -> None:
+def _count_parts(growth: Growth, state: State, session: Session | None, parts: list[Part]) -> None:
     sizes: dict[bytes, int] = {}  # as the earlier parts leave them
     for part in parts:
         path = part.path
@@ -120,7 +120,7 @@ def _count_parts(growth: Growth, state: State, parts: list[Part]) -> None:
                 path, before = path + bytes(_SEQUENCE_BYTES), 0
             if part.flags in _TRANSIENT_MODES and size <= LOCK_DATA_BYTES_MAX:
                 reserve_percent = WHOLE_RESERVE
-            after = plain_bytes(len(path), size) + _entries_bytes(part.acl)
+            after = plain_bytes(len(path), size) + _entries_bytes(part.acl, session)
         elif isinstance(part, SetData):
             size = len(part.data or b"")
             if znode is None:  # its create may be on the way
@@ -136,10 +136,22 @@ def _count_parts(growth: Growth, state: State, parts: list[Part]) -> None:
         growth.count(after - before, reserve_percent)
 
 
-def _entries_bytes(acl: Acl | tuple[Entry, ...] | None) -> int:
+def _entries_bytes(acl: Acl | tuple[Entry, ...] | None, session: Session | None) -> int:
     if isinstance(acl, Acl):
         return acl_bytes(acl)
-    return acl_bytes(Acl(acl)) if acl else 0
+    if not acl:
+        return 0
+    return acl_bytes(Acl(acl)) + _expansion_bytes(
+        len([e for e in acl if e.scheme == "auth"]), session
+    )
+
+
+def _expansion_bytes(auth_entries: int, session: Session | None) -> int:
+    """Apply replaces each ``auth`` entry by one for each identity of the session."""
+    if not auth_entries or session is None or not session.identities:
+        return 0
+    entries = tuple([Entry(0, scheme, name) for scheme, name in session.identities])
+    return auth_entries * acl_bytes(Acl(entries))
 
 
 def _count_call(growth: Growth, state: State, path: bytes, frame: bytes, at: int) -> None:

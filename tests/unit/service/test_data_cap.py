@@ -15,6 +15,7 @@ from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.replication.log_state import LEVEL_MAX
 from quorate.replication.member_caps import MemberCaps
 from quorate.service.data_cap import DataCap
+from quorate.service.growth import growth_of
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
 from support.object_replicas import OWNER, Replicas
@@ -234,6 +235,17 @@ def test_the_events_alternate():
     assert (events(), events()) == (["data_full"], [])
     trio.send(wire.delete(b"/big"))
     assert (events(), events()) == (["data_has_space"], [])
+
+
+def test_an_auth_entry_counts_with_the_identities_that_replace_it():
+    """A request of a few bytes can store a large ACL."""
+    tree = Tree()
+    session = tree.open_session(bytes(16), 10_000, OWNER, (("digest", "x" * 1_000 + ":h"),))
+    acl = wire.encode_acl((1, "auth", ""), (2, "auth", ""))
+    for part in (wire.create(b"/a", acl=acl), wire.set_acl(b"/", acl)):
+        before, added = tree.state.size_bytes, growth_of(tree.state, session, part.frame(1))
+        tree.apply_frames(session.session_id, OWNER, part.frame(1), 0, None)
+        assert 8_000 < tree.state.size_bytes - before <= added.added_bytes
 
 
 def test_no_request_makes_the_estimate_raise():
