@@ -25,9 +25,11 @@ from quorate.node.events import AUDIT_LOG_FAILED
 from quorate.platforms import sync
 from quorate.protocol.zookeeper import Permission
 from quorate.service.audit_trail import GAP, AuditRecord, describe_identities
+from quorate.tree.footprint import acl_bytes
 
 WAITING_BYTES_MAX = 64 << 20
-_RECORD_BYTES = 256  # in memory, without the path
+_RECORD_BYTES = 256  # in memory, without the path and the ACL
+_WRITE_BYTES = 1 << 20
 _TAIL_BYTES = 4 << 20  # holds a whole line, unless its ACL is of megabytes
 _RETRY_SECONDS = 1.0
 _LETTERS = {
@@ -58,12 +60,15 @@ class AuditLog:
         self._cluster = cluster_id[:8]
         try:
             self._file = _open(path)
-            self._known = _last_zxid(path, self._cluster) if _is_regular(self._file) else 0
+            self._known = _last_zxid(path, self._cluster) if _is_regular(self._file) else -1
         except OSError as error:
             raise SettingsError(f"--audit-log {path}: {error.strerror}") from None
         self._zxid = max(zxid, self._known)  # the thread has written everything up to it
         self._loaded = zxid
         self._waiting: list[AuditRecord | Line] = [{"operation": "opened"}]
+        if 0 <= self._known < zxid:
+            reason = "the file was not closed, and the node's snapshot is newer"
+            self._waiting.insert(0, {"operation": GAP, "zxid": zxid, "reason": reason})
         self._waiting_bytes = 0
         self._is_stopping = False
         self._changed = threading.Condition()
@@ -81,6 +86,7 @@ class AuditLog:
                     continue
                 if self._waiting_bytes < WAITING_BYTES_MAX:
                     self._waiting_bytes += _RECORD_BYTES + len(record.path)
+                    self._waiting_bytes += 0 if record.acl is None else acl_bytes(record.acl)
                     self._waiting.append(record)
                 else:
                     self._drop(record.zxid)
@@ -96,9 +102,10 @@ class AuditLog:
                 self._drop(0)
             self._changed.notify()
 
-    def stop(self, seconds: float) -> None:
-        """Write what waits, for at most this long."""
+    def stop(self, zxid: int, seconds: float) -> None:
+        """Write what waits, for at most this long, and that nothing is missing up to ``zxid``."""
         with self._changed:
+            self._waiting.append({"operation": "closed", "zxid": zxid})
             self._is_stopping = True
             self._changed.notify()
         if self._thread.is_alive():
@@ -124,9 +131,13 @@ class AuditLog:
             if not waiting:
                 return
             self._follow_rotation()
-            for at in range(0, len(waiting), 1_000):
-                if not self._write(waiting[at : at + 1_000]):
-                    return
+            text = bytearray()
+            for count, item in enumerate(waiting, 1):
+                text += self._format(item).encode()
+                if len(text) >= _WRITE_BYTES or count == len(waiting):
+                    if not self._write(bytes(text)):
+                        return
+                    text.clear()
             with self._changed:
                 self._waiting_bytes -= size
 
@@ -141,9 +152,9 @@ class AuditLog:
         except OSError as error:
             AUDIT_LOG_FAILED.say(path=self._path, error=f"{error.strerror}; the old file is used")
 
-    def _write(self, items: list[AuditRecord | Line]) -> bool:
+    def _write(self, text: bytes) -> bool:
         """Append and sync, trying until it works; False if the node stops first."""
-        left = memoryview("".join(map(self._format, items)).encode())
+        left = memoryview(text)
         while True:
             try:
                 while left:
@@ -206,7 +217,7 @@ def _is_regular(file: int) -> bool:
 
 
 def _last_zxid(path: Path, cluster: str) -> int:
-    """The zxid of this cluster's last whole line; a line that a crash has torn is ended."""
+    """The zxid of this cluster's last whole line, or -1; a line that a crash has torn is ended."""
     with path.open("a+b") as file:  # a file may be append-only
         file.seek(max(0, file.seek(0, os.SEEK_END) - _TAIL_BYTES))
         *lines, torn = file.read().split(b"\n")
@@ -219,4 +230,4 @@ def _last_zxid(path: Path, cluster: str) -> int:
                 return int(line["zxid"])
         except (ValueError, KeyError, TypeError):
             continue
-    return 0
+    return -1

@@ -674,7 +674,7 @@ class Node:
             self._recorder.stop(self.why_stopped, seconds)
         if self._audit_log is not None:
             self._audit_log.add(self._server.take_audit_records())
-            self._audit_log.stop(seconds)
+            self._audit_log.stop(self._server.service.tree.zxid, seconds)
         self._manager.close()
 
 

@@ -34,6 +34,7 @@ GAP: Final = "gap"
 
 _BODY_AT: Final = 12  # behind frame length, xid and opcode
 _SERIALS_BYTES: Final = 16  # of an exactly-once request, before the opcode of its write
+_NAME_CHARACTERS_MAX: Final = 256
 _SET_ACL: Final = int(OpCode.SET_ACL)
 _NAMES: Final = {
     int(OpCode.SET_DATA): "set_data",
@@ -68,11 +69,11 @@ class AuditRecord(NamedTuple):
 
 
 def describe_identities(identities: Identities) -> list[str]:
-    """Identities as ``scheme:name``, without the hash of a password."""
+    """Identities as ``scheme:name``, shortened, and without the hash of a password."""
     names = [
         (scheme, name.split(":")[0] if scheme == "digest" else name) for scheme, name in identities
     ]
-    return [f"{scheme}:{name}" if name else scheme for scheme, name in names]
+    return [f"{scheme}:{name[:_NAME_CHARACTERS_MAX]}" if name else scheme for scheme, name in names]
 
 
 class AuditingTree(Tree):
