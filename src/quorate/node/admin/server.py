@@ -22,6 +22,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
+from quorate.errors import InvariantBroken
 from quorate.node.admin.access import Kind, check, kind_of
 from quorate.node.admin.cluster import OPERATIONS, ClusterPages
 from quorate.node.admin.gate import Gate, host_of
@@ -157,7 +158,9 @@ class AdminConnection(asyncio.Protocol):
             self._fail(error)
 
     def _fail(self, error: Exception) -> None:
-        """End only this connection: pages change no state by themselves, and anyone may call."""
+        """End only this connection, since anyone may call. A broken invariant stops the node."""
+        if isinstance(error, InvariantBroken):
+            raise error
         ADMIN_REQUEST_FAILED.say(path=self._request.path[:200], error=f"{error!r:.500}")
         self._transport.abort()
 
