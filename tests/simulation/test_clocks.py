@@ -186,7 +186,11 @@ def test_after_that_an_older_release_refuses_to_start(with_snapshot):
 
 def test_a_level_that_one_member_cannot_apply_stops_it(monkeypatch):
     """Why all are asked: without that rule the upgrade above fails."""
-    monkeypatch.setattr(timekeeper, "min", lambda levels, default: max(levels), raising=False)
+
+    def highest_of_levels(*values, **default):
+        return max(*values) if default else min(values)
+
+    monkeypatch.setattr(timekeeper, "min", highest_of_levels, raising=False)
     ensemble = started(3, level=0)
     with pytest.raises(ReleaseTooOld):
         change_release(ensemble, 1, 1)
