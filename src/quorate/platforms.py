@@ -21,10 +21,10 @@ _NO_FULL_SYNC = (errno.ENOTSUP, errno.EINVAL, errno.ENOTTY)
 """How file systems of macOS say that they lack ``F_FULLFSYNC``."""
 
 
-def require_posix(what: str) -> None:
-    """Raise ``UsageError`` on Windows."""
+def require_posix(what: str, systems: str = "Linux or macOS") -> None:
+    """Raise ``UsageError`` on Windows, naming the systems on which it works."""
     if not IS_POSIX:
-        raise UsageError(f"{what} needs Linux or macOS; on Windows, run it in WSL or a container")
+        raise UsageError(f"{what} needs {systems}; on Windows, run it in WSL or a container")
 
 
 class NoMember:

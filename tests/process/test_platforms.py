@@ -231,7 +231,8 @@ def test_the_rest_says_in_one_line_that_it_needs_another_system(windows: System)
     for name in cli.list_commands(None):
         code, text = windows.python("-m", "quorate", name, "--help")
         if code:
-            assert (code, text) == (2, f"quorate: `quorate {name}` {NEEDS}\n")
+            needs = NEEDS.replace(" or macOS", "") if name in ("lock", "lead") else NEEDS
+            assert (code, text) == (2, f"quorate: `quorate {name}` {needs}\n")
             refused.add(name)
     assert refused.isdisjoint({"status", "cluster", "shell", "check", "simulate", "learn"})
     recover = "cluster recover . --to new --id 1 --cluster 1=127.0.0.1:1 --force --yes"

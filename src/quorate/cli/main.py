@@ -63,7 +63,8 @@ _COMMANDS = {
     ),
     "learn": ("quorate.cli.learn.command", "Learn how consensus works, from narrated runs."),
 }
-_NEED_POSIX = ("up", "serve", "lock", "lead", "import", "snapshot", "log", "compile", "replay")
+_NEED_POSIX = ("up", "serve", "import", "snapshot", "log", "compile", "replay")
+_NEED_LINUX = ("lock", "lead")
 
 
 class _LazyGroup(click.Group):
@@ -77,6 +78,8 @@ class _LazyGroup(click.Group):
             return None
         if cmd_name in _NEED_POSIX:
             require_posix(f"`quorate {cmd_name}`")
+        elif cmd_name in _NEED_LINUX:
+            require_posix(f"`quorate {cmd_name}`", "Linux")
         module, _, attribute = _COMMANDS[cmd_name][0].partition(":")
         command = getattr(importlib.import_module(module), attribute or "command")
         assert isinstance(command, click.Command)
