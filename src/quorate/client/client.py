@@ -29,6 +29,7 @@ from quorate.client.errors import (
     SessionExpired,
     TimedOut,
     as_unknown,
+    shown_path,
 )
 from quorate.client.naming import keyed, noted
 from quorate.client.recipes.barrier import Barrier
@@ -436,7 +437,7 @@ class Client:
             if not (missing_ok or has_begun):
                 raise
         except DidNotHappen as error:
-            reason = f"a part of {path} may have been deleted"
+            reason = f"a part of {shown_path(path)} may have been deleted"
             if has_begun and isinstance(error, (TimedOut, SessionExpired)):
                 raise as_unknown(error, reason) from error
             if has_begun:  # the type stays, since programs catch it

@@ -7,6 +7,7 @@ import json
 from collections.abc import Callable
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
+from quorate.client.errors import shown_path
 from quorate.client.log import work_logger
 from quorate.client.values import Znode
 from quorate.errors import UsageError
@@ -32,7 +33,7 @@ class Decoding(Generic[T]):
         self, path: str, kind: object, decode: Callable[[bytes], T] | None, default: T
     ) -> None:
         if (kind is None) == (decode is None):
-            raise UsageError(f"to decode {path}, give follow either a type or decode=")
+            raise UsageError(f"to decode {shown_path(path)}, give follow either a type or decode=")
         given: object = decode
         if kind is None and (not callable(given) or inspect.iscoroutinefunction(given)):
             raise UsageError(f"decode is a plain function that takes bytes, not {decode!r}")

@@ -49,6 +49,7 @@ from quorate.errors import (
     Refused,
     UsageError,
 )
+from quorate.printable import printable
 from quorate.protocol.zookeeper import ErrorCode
 
 if TYPE_CHECKING:
@@ -241,10 +242,10 @@ def as_unknown(error: QuorateError, reason: str) -> OutcomeUnknown:
 
 
 def shown_path(path: str) -> str:
-    """A path for a message; a long one without its middle."""
+    """A path for a message; escaped, and a long one without its middle."""
     if len(path) <= _SHOWN_CHARS_MAX:
-        return path
-    return f"{path[:100]}...{path[-50:]} ({len(path):,} characters)"
+        return printable(path)
+    return printable(f"{path[:100]}...{path[-50:]} ({len(path):,} characters)")
 
 
 def error_of(code: int, name: str, path: str, part: int | None = None) -> QuorateError:

@@ -172,3 +172,12 @@ def test_a_host_that_cannot_be_a_name_is_named_in_the_trouble():
             await starting
 
     asyncio.run(story())
+
+
+@pytest.mark.parametrize("tail", ["", "x" * 400])
+def test_a_message_escapes_the_path_and_the_attribute_keeps_it(tail):
+    """Other clients choose names, and messages end up in logs and terminals."""
+    path = f"/a\u202eb\u2028{tail}"
+    error = error_of(ErrorCode.NODE_EXISTS, "create", path)
+    assert str(error).startswith(r"create /a\u202eb\u2028")
+    assert error.path == path

@@ -150,7 +150,7 @@ class Traffic:
             if request.deadline_ms > now_ms:
                 return
             timeout = f"no answer within {self._settings.request_timeout_ms} ms"
-            reason = f"{request.name} {request.path}: {timeout}; {last_failure}"
+            reason = f"{request.name} {shown_path(request.path)}: {timeout}; {last_failure}"
             is_unknown = request.kind is _WRITE and request.sendings
             self.finish(request, None, (ConnectionLost if is_unknown else Unreachable)(reason))
 
@@ -158,7 +158,7 @@ class Traffic:
         """Fail a request because its caller's own timeout has passed."""
         if request.is_settled:
             return
-        reason = f"{request.name} {request.path}: no answer within timeout_ms"
+        reason = f"{request.name} {shown_path(request.path)}: no answer within timeout_ms"
         if request.kind is _WRITE and request.sendings:
             self.finish(request, None, TimedOutMeanwhile(f"{reason}; it may still happen"))
         else:
@@ -266,7 +266,7 @@ class Traffic:
         try:
             value, refusal = request.read(error, frame)
         except MALFORMED:
-            reason = f"{request.name} {request.path}: the answer cannot be read"
+            reason = f"{request.name} {shown_path(request.path)}: the answer cannot be read"
             self.finish(request, None, OutcomeUnknown(reason))
             raise
         if request.kind is _WRITE and refusal is None:
@@ -318,7 +318,9 @@ class Traffic:
             if must_fail or request.sendings or request.is_bound or request.is_ephemeral:
                 must_fail |= request.reply_to is None
                 expired = ExpiredMeanwhile if request.sendings else ExpiredBefore
-                error = expired(f"{request.name} {request.path}: the session has expired")
+                error = expired(
+                    f"{request.name} {shown_path(request.path)}: the session has expired"
+                )
                 self.finish(request, None, error)
 
     def end(self, failure: QuorateError | None) -> None:
@@ -334,5 +336,5 @@ class Traffic:
 
 
 def _lost(request: Request[Any], last_failure: str) -> ConnectionLost:
-    what = f"{request.name} {request.path}".rstrip()
+    what = f"{request.name} {shown_path(request.path)}".rstrip()
     return ConnectionLost(f"{what}: it may or may not have happened; {last_failure}")

@@ -14,7 +14,7 @@ from quorate.client.core.agenda import Missed
 from quorate.client.core.job import JobCore
 from quorate.client.core.participant import Stage
 from quorate.client.engine import Engine
-from quorate.client.errors import ClientClosed, QuotaExceeded
+from quorate.client.errors import ClientClosed, QuotaExceeded, shown_path
 from quorate.client.job_work import Work, check_work
 from quorate.client.job_worker import JobWorker, to_the_end
 from quorate.client.naming import own_note
@@ -65,7 +65,9 @@ class Job:
             raise ClientClosed("this client is closed")
         former = _WORKERS.get((self._engine, self.path))
         if former is not None and not former.is_inherited and not former.job.wants_out:
-            raise UsageError(f"the job {self.path} is open already; give each job its own path")
+            raise UsageError(
+                f"the job {shown_path(self.path)} is open already; give each job its own path"
+            )
         job = self._new_core(note=own_note(self._note))
         await self._engine.until(job, lambda: False, due(0))  # raises unless the client is usable
         self._worker = JobWorker(self._engine, job, self._work)

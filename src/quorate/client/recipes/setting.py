@@ -13,7 +13,7 @@ from quorate.client.clock import due, left
 from quorate.client.core.session import SessionCore
 from quorate.client.decoding import Decoding, Reading
 from quorate.client.engine import Engine
-from quorate.client.errors import ClientClosed, TimedOut, Unreachable
+from quorate.client.errors import ClientClosed, TimedOut, Unreachable, shown_path
 from quorate.client.recipes.follow import Changes, get_or_none
 from quorate.client.values import Event, State
 from quorate.client.watch import Watch
@@ -74,7 +74,7 @@ class Setting(Changes[T]):
         """
         copy, state = self._copy, self._client.state
         if self._is_closed:
-            raise ClientClosed(f"the setting {self.path} is closed")
+            raise ClientClosed(f"the setting {shown_path(self.path)} is closed")
         due_ms = due(REFRESH_TIMEOUT_MS if copy and timeout_ms is None else timeout_ms)
         watch = None
         if copy and copy.core is self._engine.core and state is not State.CLOSED:

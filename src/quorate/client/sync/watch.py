@@ -9,7 +9,7 @@ from typing import Self
 
 from quorate.client.clock import due
 from quorate.client.core.watching import Inbox, WatchInbox
-from quorate.client.errors import ClientClosed
+from quorate.client.errors import ClientClosed, shown_path
 from quorate.client.sync.engine import Engine
 from quorate.client.values import Event, State
 
@@ -45,7 +45,7 @@ class Watch:
         self._open(due_ms)
         event = self._engine.next(self._inbox, due_ms)
         if event is None:
-            raise ClientClosed(f"the watch on {self.path} or its client is closed")
+            raise ClientClosed(f"the watch on {shown_path(self.path)} or its client is closed")
         return event
 
     def skip(self, *, timeout_ms: float | None = None) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from quorate.client.errors import HoldLost, HoldLostMeanwhile
+from quorate.client.errors import HoldLost, HoldLostMeanwhile, shown_path
 from quorate.client.pairing import Pairing
 from quorate.client.sync.caller import Interruption, current
 from quorate.client.sync.recipes.hold import Hold
@@ -32,7 +32,9 @@ class Blocks:
     def refuse_nesting(self) -> None:
         """Raise if the caller would wait for itself."""
         if self._pairing.is_inside(current()):
-            raise UsageError(f"the caller already holds {self._path}; locks are not reentrant")
+            raise UsageError(
+                f"the caller already holds {shown_path(self._path)}; locks are not reentrant"
+            )
 
     def begin(self, hold: Hold | None) -> None:
         """Record a block, which has no hold if the lock was not free."""
@@ -47,7 +49,7 @@ class Blocks:
             _release(block)
         # The release has checked the lease once more.
         if lost := next((block.lost for block in possible if block and block.lost), ""):
-            reason = f"the hold on {self._path} was lost during its block: {lost}"
+            reason = f"the hold on {shown_path(self._path)} was lost during its block: {lost}"
             if error is None or any(interrupted):
                 raise HoldLostMeanwhile(reason) from error
             if not isinstance(error, HoldLost):

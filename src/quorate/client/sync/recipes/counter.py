@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from quorate.client.errors import shown_path
 from quorate.client.sync.recipes.follow import get_or_none
 from quorate.client.values import AclEntry
 from quorate.errors import UsageError
@@ -43,4 +44,4 @@ class Counter:
             return int(data or b"0")
         except ValueError:
             reason = f"its data begins with {(data or b'')[:40]!r}; use another path"
-            raise UsageError(f"{self.path} is not a counter: {reason}") from None
+            raise UsageError(f"{shown_path(self.path)} is not a counter: {reason}") from None

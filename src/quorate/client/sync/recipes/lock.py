@@ -19,6 +19,7 @@ from quorate.client.errors import (
     TimedOutBefore,
     TimedOutUnreachable,
     Unreachable,
+    shown_path,
 )
 from quorate.client.pairing import WORKS_FOR
 from quorate.client.sync.caller import check_decorated, checked_work, current
@@ -128,7 +129,9 @@ class Lock:
         """Return the hold, or the contender that did not get one."""
         term = WORKS_FOR.get()
         if term and term.is_at_work and (term.core, term.parent) == (self._engine.core, self.path):
-            raise UsageError(f"the job {self.path} holds its path; give the lock another one")
+            raise UsageError(
+                f"the job {shown_path(self.path)} holds its path; give the lock another one"
+            )
         due_ms = due(timeout_ms)
         if due_ms is None and not wait:  # the search after an unanswered create has no limit
             due_ms = now_ms() + 2 * self._engine.core.settings.request_timeout_ms
@@ -164,7 +167,9 @@ class Lock:
         if not (holders or contender.was_blocked):
             return self._unanswered()
         notes = ", ".join(repr(each.note[:100].decode(errors="replace")) for each in holders)
-        return LockBusy(f"{self.path} is not free" + (notes and f": held by {notes}"), holders)
+        return LockBusy(
+            f"{shown_path(self.path)} is not free" + (notes and f": held by {notes}"), holders
+        )
 
     def _holders(self, contender: ContenderCore) -> list[Contender]:
         """Those that hold and exclude this contender; a long queue is not read."""
@@ -188,7 +193,7 @@ class Lock:
 
     def _unanswered(self) -> TimedOutUnreachable:
         reason = f"the node {self._client.server} did not answer within timeout_ms"
-        return TimedOutUnreachable(f"{self.path}: {reason}; the lock may be free")
+        return TimedOutUnreachable(f"{shown_path(self.path)}: {reason}; the lock may be free")
 
 
 class IfFree:

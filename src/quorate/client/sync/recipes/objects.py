@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, T
 from quorate.client.address import encode_path
 from quorate.client.clock import due, left, now_ms
 from quorate.client.core import calls, requests
-from quorate.client.errors import NoNode, TimedOutBefore, Unsupported
+from quorate.client.errors import NoNode, TimedOutBefore, Unsupported, shown_path
 from quorate.client.sync.engine import Engine
 from quorate.client.values import OPEN_ACL, AclEntry
 from quorate.errors import CallFailed, DidNotHappen, OutcomeUnknown, QuorateError, UsageError
@@ -104,7 +104,9 @@ class ObjectLink:
                 pause_ms = self._wait_for_turn(name, answer, pause_ms, due_ms)
             elif tag == UNSURE:
                 engine.detach(calls.ParkedCall(self.path, token, b"", root=self._root))
-                raise OutcomeUnknown(f"call {self.path}: the node's copy is under repair")
+                raise OutcomeUnknown(
+                    f"call {shown_path(self.path)}: the node's copy is under repair"
+                )
             elif tag not in (calls.ANSWERS_FULL, WITHDRAWN):
                 return answer
 
@@ -115,7 +117,7 @@ class ObjectLink:
         if parked.refusal is not None and parked.answer[:1] in (WITHDRAWN, FAILED):
             raise parked.refusal
         if parked.answer == WITHDRAWN and left(due_ms) == 0:
-            raise TimedOutBefore(f"call {self.path}: still waiting after timeout_ms")
+            raise TimedOutBefore(f"call {shown_path(self.path)}: still waiting after timeout_ms")
         return parked.answer
 
     def query(self, name: bytes, asked: bytes) -> bytes:
@@ -149,7 +151,9 @@ class ObjectLink:
         self._engine.sleep(drawn_ms if left_ms is None else min(drawn_ms, left_ms))
         if left_ms is not None and (drawn_ms >= left_ms or left(due_ms) == 0):
             reason = answer[len(LATER) :].decode(errors="replace")
-            raise TimedOutBefore(f"call {self.path}: not run within timeout_ms: {reason}")
+            raise TimedOutBefore(
+                f"call {shown_path(self.path)}: not run within timeout_ms: {reason}"
+            )
         return next_ms
 
     def _wait_for_class(self, name: bytes, due_ms: int | None) -> None:
@@ -165,7 +169,7 @@ class ObjectLink:
     def _check_service(self) -> None:
         if self._engine.core.is_foreign:  # ZooKeeper would close the connection
             raise Unsupported(
-                f"call {self.path}: this service has no replicated objects", self.path
+                f"call {shown_path(self.path)}: this service has no replicated objects", self.path
             )
 
 
