@@ -2,9 +2,10 @@
 
 Maps become dicts, vectors and lists tuples, sets frozensets, and ``nil`` None. Keywords (without
 the colon), symbols and characters become strings. Tags (``#jepsen.history.Op{...}``, ``#inst``) are
-dropped. Commas are whitespace, ``;`` starts a comment, ``#_`` discards the next value. Ratios,
-metadata and namespaced maps are not supported. No library is used, because the checker depends only
-on the standard library.
+dropped. Commas are whitespace, ``;`` starts a comment, ``#_`` discards the next value. What
+Clojure prints beyond EDN (objects, ratios, ``##Inf``, regular expressions, vars) is ``Opaque``.
+Metadata is not supported. No library is used, because the checker depends only on the standard
+library.
 
 Invariants:
     * the parser uses an explicit stack, and rejects nesting deeper than DEPTH_MAX
@@ -20,17 +21,19 @@ from sys import intern
 from typing import Any, Final, NoReturn
 
 from quorate.checking.pace import Pace
+from quorate.checking.pairing import Opaque
 from quorate.errors import BadInput
+from quorate.printable import printable
 
 DEPTH_MAX: Final = 64
 """Maximum nesting depth."""
 
 _TOKEN = re.compile(
-    r"""[\s,]+ | ;[^\n]* | \#(?![_\#])[^\s,;"\[\](){}\\]+  # skipped: blanks, comments, tags
+    r"""[\s,]+ | ;[^\n]* | \#(?![_\#'<]|object\[)[^\s,;"\[\](){}\\]+  # blanks, comments, tags
       | (?P<string>"(?:[^"\\]++|\\.)*+")
       | (?P<discard>\#_)
-      | (?P<symbolic>\#\#[A-Za-z]+)
-      | (?P<open>[\[({]|\#\{)
+      | (?P<opaque>\#[\#'][^\s,;"\[\](){}\\]+ | \#"(?:[^"\\]++|\\.)*+" | \#<[^>\n]*+>+)
+      | (?P<open>[\[({]|\#\{|\#object\[)
       | (?P<close>[\])}])
       | (?P<character>\\(?:[^\s,;"\[\](){}]+|.))
       | (?P<atom>[^\s,;"\[\](){}\\\#][^\s,;"\[\](){}\\]*)
@@ -39,6 +42,8 @@ _TOKEN = re.compile(
 )
 _INTEGER = re.compile(r"[+-]?[0-9]+N?\Z")
 _FLOAT = re.compile(r"[+-]?[0-9]+(?:\.[0-9]*)?(?:[eE][+-]?[0-9]+)?M?\Z")
+_HEX = re.compile(r"[+-]?0[xX][0-9a-fA-F]+N?\Z")
+_RATIO = re.compile(r"[+-]?[0-9]+/[0-9]+\Z")
 _NUMBER_DIGITS_MAX = 4000
 _WORDS: Final = {"nil": None, "true": True, "false": False}
 _ESCAPE = re.compile(r"\\(u[0-9A-Fa-f]{4}|.)", re.DOTALL)
@@ -46,8 +51,8 @@ _ESCAPES: Final = {
     "t": "\t", "r": "\r", "n": "\n", "b": "\b", "f": "\f", '"': '"', "\\": "\\",
 }  # fmt: skip
 _CHARACTERS: Final = {"newline": "\n", "return": "\r", "space": " ", "tab": "\t"}
-_CLOSES: Final = {"[": "]", "(": ")", "{": "}", "#{": "}"}
-_NAMES: Final = {"[": "vector", "(": "list", "{": "map", "#{": "set"}
+_CLOSES: Final = {"[": "]", "(": ")", "{": "}", "#{": "}", "#object[": "]"}
+_NAMES: Final = {"[": "vector", "(": "list", "{": "map", "#{": "set", "#object[": "object"}
 _SHOWN_CHARS = 40
 
 # Nearly every event is a map of simple values; matching it whole is several times faster.
@@ -162,7 +167,7 @@ class _EdnReader:
         elif kind == "character":
             self._add(_CHARACTERS.get(token[1:], token[1:]), offset)
         else:
-            self._refuse(offset, f"{token} is not a comparable number")
+            self._add(Opaque(printable(token[:_SHOWN_CHARS])), offset)
 
     def _add(self, value: Any, offset: int) -> None:
         level = self._levels[-1]
@@ -194,6 +199,8 @@ class _EdnReader:
             self._add(dict(zip(keys, level.items[1::2])), level.offset)  # noqa: B905
         elif level.opener == "#{":
             self._add(frozenset(map(_hashable, level.items)), level.offset)
+        elif level.opener == "#object[":  # has an address, so equal objects print differently
+            self._add(Opaque("#object[...]"), level.offset)
         else:
             if len(self._levels) == 1 and not self._levels[0].items:
                 self._inside = level
@@ -211,6 +218,10 @@ class _EdnReader:
                     return int(token.rstrip("N"))
                 if _FLOAT.match(token):
                     return float(token.rstrip("M"))
+                if _HEX.match(token) and len(token) <= _NUMBER_DIGITS_MAX // 2:  # longer in decimal
+                    return int(token.rstrip("N"), 16)
+                if _RATIO.match(token):
+                    return Opaque(token[:_SHOWN_CHARS])
             self._refuse(offset, f"{token[:_SHOWN_CHARS]!r} is not a number in a supported format")
         return token
 

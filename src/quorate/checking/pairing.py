@@ -27,6 +27,16 @@ DEPTH_MAX: Final = 64
 _TRUST_LINES: Final = "pass --order lines if the lines are chronological"
 
 
+class Opaque:
+    """A value that can be read but not compared; ``freeze`` refuses it."""
+
+    def __init__(self, text: str) -> None:
+        self._text = text
+
+    def __repr__(self) -> str:
+        return self._text
+
+
 class _Open(NamedTuple):
     place: int
     line: int
@@ -252,7 +262,7 @@ def freeze(value: Any, depth: int = 0) -> Any:
     """The value with lists as tuples, so that it is hashable and never changes.
 
     Raises:
-        ValueError: a map or a set, or nesting deeper than DEPTH_MAX.
+        ValueError: a map, a set, an ``Opaque``, or nesting deeper than DEPTH_MAX.
     """
     if isinstance(value, (list, tuple)):
         if depth >= DEPTH_MAX:
@@ -261,4 +271,6 @@ def freeze(value: Any, depth: int = 0) -> Any:
     if isinstance(value, (dict, set, frozenset)):
         name = "map" if isinstance(value, dict) else "set"
         raise ValueError(f"a {name} cannot be a value; write a list or a string")
+    if isinstance(value, Opaque):
+        raise ValueError(f"{value!r} cannot be compared; write a decimal number or a string")
     return value

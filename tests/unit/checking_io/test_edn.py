@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.checking.edn import DEPTH_MAX, read_edn
+from quorate.checking.knossos import read_knossos
 from quorate.errors import BadInput
 
 
@@ -50,13 +51,13 @@ def test_a_single_collection_is_opened_and_lines_are_known() -> None:
         ("{:a}", "key without value"),
         ('[1\n"abc', "h.edn:2: the string '\"abc'... is never closed"),
         (r'"\q"', "unknown escape"),
-        ("##NaN", "not a comparable number"),
+        ("#object[a 0x1", "inside the object"),
         ("[1 #_]", "nothing follows #_"),
         ("1 #_", "nothing follows #_"),
         ("12abc", "'12abc' is not a number"),
         ("9" * 5000, "is not a number"),
         (": 1", "keyword without a name"),
-        ('#"regex"', "not EDN"),
+        ('#"regex', "not EDN"),
     ],
 )
 def test_what_is_not_edn_is_refused_by_line(text: str, words: str) -> None:
@@ -92,3 +93,34 @@ def test_a_value_is_the_same_inside_a_map(value: str) -> None:
     """The shortcut for simple maps agrees with the general parser."""
     (expected,) = values(f"({value})")
     assert values(f"#_{{:a 1}} {{:a {value}, :b {value}}}") == [{"a": expected, "b": expected}]
+
+
+def test_numbers_as_clojure_prints_them() -> None:
+    """Hexadecimal numbers and both suffixes keep their values."""
+    assert values("0x1f -0XFF 0x10N 12N 1.5M 1E+3M") == [31, -255, 16, 12, 1.5, 1000]
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        '#object[java.net.SocketTimeoutException 0x1f2e3d4c "Read ] timed out"]',
+        '#object["[B" 0x7a "[B@7a"]',
+        "#object[clojure.lang.Atom 0x1 {:status :ready, :val #{-1/3}}]",
+        "#<SocketTimeoutException java.net.SocketTimeoutException: Read timed out>",
+        "-1/2",
+        "##-Inf",
+        "[##NaN]",
+        r'#"\d+\"]"',
+        "#'jepsen.core/run!",
+    ],
+)
+def test_what_clojure_prints_is_ignored_but_never_compared(value: str) -> None:
+    """It passes in errors and for the nemesis; a verdict never rests on it."""
+    call = "{:type :invoke, :f :write, :process 0, :value %s}\n"
+    rest = (
+        f"{{:type :info, :f :write, :process 0, :error {value}, :time 1}}\n"
+        f"{{:type :info, :f :bump, :process :nemesis, :value {{{value} {value}}}}}\n"
+    )
+    assert len(read_knossos(call % 1 + rest, "h").operations) == 1
+    with pytest.raises(BadInput, match=r"h:1: :value: .* cannot be compared"):
+        read_knossos(call % value + rest, "h")
