@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import tomllib
+from itertools import combinations
 from pathlib import Path
 
 import pytest
@@ -18,6 +19,7 @@ from quorate.cli.convert.properties import parse_properties
 from quorate.errors import UsageError
 from quorate.node.settings.node_settings import BY_KEY
 from quorate.node.settings.sources import load_settings
+from quorate.node.settings.units import parse_address
 from support import ROOT
 
 PAGE = (ROOT / "docs" / "moving-from-zookeeper.md").read_text(encoding="utf-8")
@@ -81,7 +83,7 @@ def test_properties_are_read_as_java_reads_them() -> None:
         ("server.1=a:1:2;127.0.0.1:2181", {"listen": "127.0.0.1:2181", "cluster": None}),
         ("clientPortAddress=::1 server.1=a:1:2;2181", {"listen": "[::1]:2181"}),
         ("server.1=A:1:2 standaloneEnabled=false", {"cluster": "1=a:1"}),
-        ("server.1=a:2381:2 server.2=a:2382:3", {"admin_listen": "127.0.0.1:2581"}),
+        ("server.1=a:2381:2 server.2=b:2381:2", {"admin_listen": "127.0.0.1:2581"}),
         ("admin.enableServer=false admin.serverPort=9", {"admin_listen": None}),
         ("admin.serverAddress=a", {"admin_listen": "a:8080"}),
         ("superUser=a -Dzookeeper.superUser.1=b X509AuthenticationProvider.superUser=CN=c",
@@ -184,6 +186,33 @@ def test_files_with_a_wildcard_for_their_own_server_get_one_list(
         untold = Conversion(parse_properties(BASE) | lines, {}, own)
         assert (untold.settings["cluster"] == expected) == is_inferred
         assert "--host" in untold.warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("own", "line"),
+    [
+        ("clientPort=2{n}81", "localhost:288{n}:388{n}"),
+        ("clientPort=2{n}81", "zk{n}:288{n}:388{n}"),
+        ("", "127.0.0.1:288{n}:388{n};127.0.0.1:2{n}81"),
+        ("", "10.0.0.{n}:2888:3888;2{n}81"),
+        ("clientPort=2181 clientPortAddress=127.0.0.{n}", "127.0.0.{n}:2888:3888"),
+        ("clientPort=2181 clientPortAddress=10.0.0.{n}", "10.0.0.{n}:2888:3888"),
+        ("clientPort=2181 clientPortAddress=127.0.0.{n}", ""),
+    ],
+)
+def test_servers_that_shared_a_machine_still_can(own: str, line: str) -> None:
+    """No two listeners collide, and the admin address stays on loopback."""
+    numbers = range(1, 6)
+    lines = {f"server.{n}": line.format(n=n) for n in numbers if line}
+    bound = []
+    for n in numbers:
+        text = "\n".join(["dataDir=/zk", *own.format(n=n).split()])
+        conversion = Conversion(parse_properties(text) | lines, {}, n)
+        assert conversion.warnings == []
+        bound += [parse_address(conversion.settings[key]) for key in ("listen", "admin_listen")]
+        assert bound[-1].is_loopback
+    for a, b in combinations(bound, 2):
+        assert a.port != b.port or not (a.host == b.host or a.is_wildcard or b.is_wildcard)
 
 
 def test_peers_that_needed_a_password_need_a_certificate() -> None:

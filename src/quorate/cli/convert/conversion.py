@@ -14,12 +14,14 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
+from quorate.cli.convert.admin_address import admin_address
 from quorate.cli.convert.counterparts import counterpart
-from quorate.cli.convert.servers import ANY, is_placeholder, likely_host, parse_server
+from quorate.cli.convert.servers import ANY, Server, is_placeholder, likely_host, parse_server
 from quorate.errors import SettingsError, UsageError
 from quorate.node.settings.node_settings import BY_KEY, cluster_text
 from quorate.node.settings.sources import gather
 from quorate.node.settings.units import Address, parse_address, parse_duration_ms
+from quorate.printable import printable
 from quorate.protocol.four_letter import WORDS
 
 _PREFIX: Final = "zookeeper."
@@ -28,7 +30,6 @@ _ONLY_WITH_D: Final = ("jute.maxbuffer", "readonlymode.enabled", "java.security.
 
 _TICK_MS: Final = 3000  # ZooKeeper's default
 _ID_OF_ZERO: Final = 256  # above ZooKeeper's usual ids, and the same whichever servers a file lists
-_ADMIN_PORT_OFFSET: Final = 200
 _NUMBERS: Final = (
     ("jute.maxbuffer", "request_max", "B"),
     ("maxCnxns", "connections_max", ""),
@@ -66,7 +67,6 @@ class Conversion:
         self.settings: dict[str, str] = {"id": str(node_id or 1)}
         self.notes: list[str] = []
         self.warnings: list[str] = []
-        self._ports: set[int] = set()  # of all servers, which may share a machine
         self._left = {key.removeprefix(_PREFIX): value for key, value in defined.items()}
         for key, value in zoo_cfg.items():
             if not key.startswith(_PREFIX) and key not in _ONLY_WITH_D:
@@ -76,7 +76,10 @@ class Conversion:
                     f"{key}: ZooKeeper ignores it in zoo.cfg; to convert it, pass -D{key}=VALUE"
                 )
         self._convert_data()
-        self._convert_admin(self._convert_listeners(self._convert_members(node_id, host)))
+        keys = [key for key in self._left if key.startswith("server.")]
+        servers = dict(parse_server(key, self._take(key)) for key in keys)
+        listeners = self._convert_listeners(self._convert_members(node_id, dict(servers), host))
+        self._convert_admin(admin_address(node_id, servers, listeners))
         self._convert_times()
         self._convert_limits()
         self._convert_access()
@@ -120,10 +123,10 @@ class Conversion:
         if log and log.rstrip("/") != snapshots.rstrip("/"):
             self.notes.append("dataLogDir: holds the snapshots too; it needs space for both")
 
-    def _convert_members(self, node_id: int, host: str) -> Address | None:
+    def _convert_members(
+        self, node_id: int, servers: dict[int, Server], host: str
+    ) -> Address | None:
         """Convert the ``server`` lines; return the client address in this server's line."""
-        keys = [key for key in self._left if key.startswith("server.")]
-        servers = dict(parse_server(key, self._take(key)) for key in keys)
         self._take("peerType")  # in ZooKeeper too, the role in the server line wins
         if not servers:
             return None
@@ -131,8 +134,6 @@ class Conversion:
             known = ", ".join(map(str, sorted(servers)))
             raise UsageError(f"there is no server.{node_id}; pass --id with one of {known:.200}")
         own = servers[node_id]
-        self._ports = {each.peer.port for each in servers.values()}
-        self._ports |= {each.client.port for each in servers.values() if each.client}
         if len(servers) == 1 and self._left.get("standaloneEnabled", "").lower() != "false":
             self.notes.append(f"server.{node_id}: a standalone server has no port for peers")
             return own.client
@@ -182,36 +183,31 @@ class Conversion:
             )
         return likely
 
-    def _convert_listeners(self, in_server_line: Address | None) -> int:
-        """Return a port for clients, by which servers on one machine differ."""
+    def _convert_listeners(self, in_server_line: Address | None) -> list[Address]:
+        """Convert the addresses for clients, and return them."""
         host = self._take("clientPortAddress").strip("[]")
         port = self._number("clientPort")
         if in_server_line:  # where either place names an interface, only that one is open
             host = host if host and in_server_line.is_wildcard else in_server_line.host
             port = port or in_server_line.port
             self.settings["client_address"] = "listen"
-        self.settings["listen"] = str(Address(host or ANY, port)) if port else "none"
+        plain = Address(host or ANY, port) if port else None
+        self.settings["listen"] = str(plain or "none")
         secure = self._address("secureClientPortAddress", "secureClientPort")
         if secure:
             self.settings["client_tls_listen"] = str(secure)
-            self._ports.add(secure.port)
-        self._ports.add(port)
-        return port or (secure.port if secure else 0)
+        return [each for each in (plain, secure) if each]
 
-    def _convert_admin(self, client_port: int) -> None:
+    def _convert_admin(self, default: Address) -> None:
         if "admin.serverAddress" in self._left:
             self._left.setdefault("admin.serverPort", "8080")
         address = self._address("admin.serverAddress", "admin.serverPort")
         if self._take("admin.enableServer").lower() == "false":
             self.notes.append("admin.enableServer: `quorate cluster` needs `admin_listen`")
             return
-        if address is None:
-            # Servers on one machine went on without the AdminServer's port; a node would not.
-            port = client_port + _ADMIN_PORT_OFFSET
-            while port in self._ports:
-                port += _ADMIN_PORT_OFFSET
-            address = Address("127.0.0.1", port if port < 1 << 16 else port - (1 << 15))
-        self.settings["admin_listen"] = str(address)
+        if address:
+            self.notes.append("admin_listen: unlike ZooKeeper, a node stops if this port is taken")
+        self.settings["admin_listen"] = str(address or default)
         # ZooKeeper's AdminServer gives nobody the data or the membership for being on loopback.
         self.settings["admin_changes"] = "never"
         self.notes.append(
@@ -328,11 +324,6 @@ class Conversion:
             self.warnings += [
                 f"a node refuses this: {each}" for each in gathered.problems or [error]
             ]
-
-
-def printable(text: str) -> str:
-    """One line for a comment or a terminal."""
-    return "".join(char if char.isprintable() else "?" for char in text)
 
 
 def _quoted(value: str) -> str:

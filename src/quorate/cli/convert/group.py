@@ -7,9 +7,10 @@ from pathlib import Path
 
 import click
 
-from quorate.cli.convert.conversion import Conversion, printable
+from quorate.cli.convert.conversion import Conversion
 from quorate.cli.convert.properties import parse_properties, read_text
 from quorate.errors import UsageError
+from quorate.printable import printable
 
 _HELP = """Print the settings that correspond to a zoo.cfg.
 

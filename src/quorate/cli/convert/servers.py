@@ -12,18 +12,19 @@ from quorate.node.settings.units import Address, parse_address
 ANY: Final = "::"
 
 _SERVER: Final = re.compile(
-    r"(?P<peer>(?:\[[^]]+]|[^:;|]+):\d+):\d+(?:\|[^;]*?)?(?::(?P<role>participant|observer))?"
-    r"(?:;(?P<client>[^;]+))?",
+    r"(?P<peer>(?:\[[^]]+]|[^:;|]+):\d+):(?P<election>\d{1,5})(?:\|[^;]*?)?"
+    r"(?::(?P<role>participant|observer))?(?:;(?P<client>[^;]+))?",
     re.IGNORECASE,
 )
 
 
 class Server(NamedTuple):
-    """One line, without its election port."""
+    """One line."""
 
     peer: Address
     is_observer: bool
     client: Address | None
+    election_port: int
 
 
 def parse_server(key: str, text: str) -> tuple[int, Server]:
@@ -44,6 +45,7 @@ def parse_server(key: str, text: str) -> tuple[int, Server]:
             parse_address(found["peer"].lower()),
             (found["role"] or "").lower() == "observer",
             parse_address(client if ":" in client else f"[{ANY}]:{client}") if client else None,
+            int(found["election"]),
         )
     except SettingsError as error:
         raise UsageError(f"{key}: {error}") from None
