@@ -177,6 +177,49 @@ def test_a_target_without_that_step_counts_up_or_fails(
         assert "/log: its sequence counter is 1,200,000,000 at the source and 0" in failed.stderr
 
 
+def test_a_wrapped_counter_is_carried_or_not_called_equal(
+    source: Ensemble, target: Ensemble
+) -> None:
+    """The source shows 1 for both counters, as it would for 2**31 + 1."""
+    place = f"/wrapped-{source.system}"
+    with quorate.connect_sync(source.hosts) as old, quorate.connect_sync(target.hosts) as new:
+        old.create("/recent/n--2147483648", make_parents=True)
+        assert import_once(source.hosts, target.hosts + place).stdout.startswith("equal")
+        assert new.create(f"{place}/recent/", sequential=True).endswith("/2147483649")
+        old.create("/old/n-3000000000", make_parents=True)
+    done = import_once(source.hosts, target.hosts + place, "--merge")
+    assert (done.returncode, done.stdout.split(":")[0]) == (0, "copied")
+    assert "may have wrapped at the source, such as that of /old" in done.stderr
+
+
+def test_read_only_znodes_need_no_superuser(source: Ensemble, target: Ensemble) -> None:
+    """Children and counters come before the ACL, and a second run opens nothing."""
+    place = f"{target.hosts}/read-only-{source.system}"
+    with quorate.connect_sync(source.hosts) as old:
+        old.create("/a/b/c", b"1", make_parents=True)
+        old.delete(old.create("/a/n", sequential=True))
+        for path in ("/a", "/a/b", "/a/b/c"):
+            old.set_acl(path, [AclEntry(Permission.READ, "world", "anyone")])
+        for options in ((), ("--merge",)):
+            done = import_once(source.hosts, place, *options)
+            assert (done.returncode, "warning" in done.stderr) == (0, False), done.stderr
+            with quorate.connect_sync(place) as new:
+                assert tree_of(new) == tree_of(old)
+                assert new.get("/a").stat.cversion == old.get("/a").stat.cversion
+
+
+def test_a_failed_import_says_what_is_still_open(target: Ensemble) -> None:
+    """An ACL that hides data is never postponed, so it stops an import without credentials."""
+    with quorate.connect_sync(target.hosts, auth=("bob", "secret")) as client:
+        client.ensure("/half/a")
+        client.create("/half/a/secret", acl=ACL[1:])
+        client.set_acl("/half/a", [AclEntry(Permission.READ, "world", "anyone")])
+    done = import_once(f"{target.hosts}/half", f"{target.hosts}/rest", "--from-auth", "bob:secret")
+    assert done.returncode == 1
+    assert "1 znodes that restrict writes are still open" in done.stderr
+    assert "--auth super:" in done.stderr
+
+
 def test_hidden_hashes_are_not_copied(source: Ensemble, target: Ensemble) -> None:
     """Without admin permission a client reads bob:x, which no password would match."""
     acl = (AclEntry(Permission.READ, "world", "anyone"), AclEntry.digest("bob", "secret"))

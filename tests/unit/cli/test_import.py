@@ -11,6 +11,7 @@ from click.testing import CliRunner
 
 from quorate.cli.importing import group
 from quorate.cli.importing.copier import Copier
+from quorate.cli.importing.wrapped import WRAP, whole_counter
 from quorate.client import (
     OPEN_ACL,
     Acl,
@@ -168,3 +169,36 @@ def test_the_fake_has_the_names_of_the_client():
     """So that these tests cannot outlive it."""
     names = [name for name in vars(Tree) if not name.startswith("_")]
     assert all(hasattr(Client, name) for name in names)
+
+
+@pytest.mark.parametrize(
+    ("names", "counter"),
+    [
+        ("n-2147483647", WRAP),
+        ("n-2147483640 n-2147483650", WRAP + 9),
+        ("n-0000000001 n-2999999000 config", 3_000_000_000),
+        ("5000000000", 5_000_000_001),
+        ("n-10000000005", 10_000_000_006),
+        ("n--2147483648", WRAP + 1),
+        ("n-2147483000", WRAP + 700),
+        ("n--000000002", 2 * WRAP + 3),
+        ("", 7),
+        ("n-0000000006 n--0000000005 server10000000004", 7),
+        ("1700000000 at-1700000000 1700000000123 job-000000006 0000000007", 7),
+    ],
+)
+def test_names_show_what_a_stat_cannot(names, counter):
+    """Counters past 2**31, of both signs; times, ids and digits in prefixes raise nothing."""
+    assert whole_counter(counter % WRAP, names.split()) == counter
+
+
+def test_a_counter_that_stays_at_its_limit_goes_past_all_names():
+    """ZooKeeper gives out the last number again and again, and in bursts those after it."""
+    assert whole_counter(WRAP - 1, ["n-2147483647"]) == WRAP
+    assert whole_counter(WRAP - 1, ["n-2147483647", "n--2147483647"]) == WRAP + 2
+
+
+@pytest.mark.parametrize("name", ["n-3000000000", "n--1500000000"])
+def test_a_high_name_that_the_stat_does_not_confirm_decides_nothing(name):
+    """It is an id, or a very old child."""
+    assert whole_counter(7, [name]) is None

@@ -11,6 +11,7 @@ Invariants:
     * the copier deletes only znodes that it copied to the target
     * a comparison without differences has read every counter on both sides
     * a parent is written before its children, and deleted after them
+    * an ACL is postponed only if it lets everybody read, and only on a znode that is new or open
 """
 
 from __future__ import annotations
@@ -21,7 +22,18 @@ from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
 from quorate.cli.importing.counters import raise_counter, read_counter
-from quorate.client import AclEntry, Client, NoAuth, NodeExists, NoNode, NotEmpty
+from quorate.cli.importing.wrapped import whole_counter
+from quorate.client import (
+    OPEN_ACL,
+    AclEntry,
+    Client,
+    NoAuth,
+    NodeExists,
+    NoNode,
+    NotEmpty,
+    Permission,
+)
+from quorate.client.errors import shown_path
 from quorate.errors import UsageError
 
 CONCURRENCY_MAX: Final = 128
@@ -44,6 +56,7 @@ class Tally:
     size_bytes: int = 0
     ephemeral: int = 0  # skipped
     counters_ahead: int = 0  # higher at the target
+    counters_unknown: int = 0  # may have wrapped at the source
 
     @property
     def differences(self) -> int:
@@ -59,6 +72,10 @@ class Copier:
         source: what is copied.
         target: where to.
         excluded: a path that is not copied, with all below it.
+        postpones_acls: keep znodes with restricting ``world`` ACLs open until ``finish``; a target
+            client without credentials could not write below them, or open them again.
+        postponed: the ACLs that ``finish`` sets, by path.
+        unknown_counter: a path that counts in ``tally.counters_unknown``.
         hash_lengths: for each length of hash in digest ACLs, the first path that has one.
         copied: paths that this object wrote, or found equal.
         tally: since the last ``compare`` began.
@@ -67,6 +84,9 @@ class Copier:
     source: Client
     target: Client
     excluded: str = SYSTEM
+    postpones_acls: bool = False
+    postponed: dict[str, tuple[AclEntry, ...]] = field(default_factory=dict)
+    unknown_counter: str = ""
     hash_lengths: dict[int, str] = field(default_factory=dict)
     copied: set[str] = field(default_factory=set)
     tally: Tally = field(default_factory=Tally)
@@ -106,6 +126,15 @@ class Copier:
             below = [each for each in self.copied if each.startswith(f"{path}/")]
             for each in (*sorted(below, key=len, reverse=True), path):
                 await self._delete(each)
+
+    async def finish(self) -> None:
+        """Set the postponed ACLs, after the last comparison."""
+
+        async def restrict(path: str) -> None:
+            await self.target.set_acl(path, self.postponed[path])
+            del self.postponed[path]
+
+        await _concurrently(list(self.postponed), restrict)
 
     # ---- one znode -----------------------------------------------------------------------------
 
@@ -147,25 +176,38 @@ class Copier:
         """Refuse an ACL with hidden hashes: its copy would lock its users out."""
         for hashed in (each.id.rpartition(":")[2] for each in entries if each.scheme == "digest"):
             if hashed == _HIDDEN_HASH:
-                raise NoAuth(f"{path}: reading the hashes in its ACL needs admin permission", path)
+                raise NoAuth(
+                    f"{shown_path(path)}: reading the hashes in its ACL needs admin permission",
+                    path,
+                )
             self.hash_lengths.setdefault(len(hashed), path)
 
     async def _write(self, path: str, data: bytes, entries: tuple[AclEntry, ...]) -> None:
         """Create or change one znode at the target."""
+        may_wait = self.postpones_acls and _restricts_only_writes(entries)
         if path not in self.copied and path != "/":
             try:
-                await self.target.create(path, data, acl=entries)
+                await self.target.create(path, data, acl=OPEN_ACL if may_wait else entries)
             except NodeExists:
                 pass
+            except NoAuth:  # comes before NodeExists, if an earlier run has closed the parent
+                if await self.target.exists(path) is None:
+                    raise
             else:
                 self.tally.created += 1
+                if may_wait:
+                    self.postponed[path] = entries
                 return
         there = await self.target.get(path)
         if there.data != data:
             await self.target.set(path, data)
         acl = await self.target.get_acl(path)
-        if acl.entries != entries:
-            await self.target.set_acl(path, entries)
+        if may_wait and acl.entries == OPEN_ACL:
+            self.postponed[path], entries = entries, acl.entries
+        else:
+            if acl.entries != entries:
+                await self.target.set_acl(path, entries)
+            self.postponed.pop(path, None)
         self.tally.changed += there.data != data or acl.entries != entries
 
     async def _delete(self, path: str) -> bool:
@@ -175,13 +217,19 @@ class Copier:
         except NotEmpty:
             return False
         self.copied.discard(path)
+        self.postponed.pop(path, None)
         self.tally.deleted += 1
         return True
 
     async def _copy_counter(self, path: str) -> None:
         """Raise the target's sequence counter to the source's; a counter is never lowered."""
         try:
-            wanted = await read_counter(self.source, path)
+            names = await self.source.children(path)
+            shown = await read_counter(self.source, path)
+            wanted = whole_counter(shown, names)
+            if wanted is None:
+                self.tally.counters_unknown += 1
+                self.unknown_counter, wanted = path, shown
             present = await read_counter(self.target, path)
             if present < wanted:
                 await raise_counter(self.target, path, present, wanted)
@@ -190,6 +238,15 @@ class Copier:
         else:
             self.tally.changed += present < wanted
             self.tally.counters_ahead += present > wanted
+
+
+def _restricts_only_writes(entries: tuple[AclEntry, ...]) -> bool:
+    """Whether everybody has the same permissions: to read, but not all."""
+    return (
+        all(each.scheme == "world" for each in entries)
+        and any(each.permissions & Permission.READ for each in entries)
+        and all(each.permissions != Permission.ALL for each in entries)
+    )
 
 
 def _join(path: str, name: str) -> str:

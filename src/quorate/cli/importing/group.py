@@ -21,6 +21,7 @@ from quorate.cli.client_options import check_servers, client_tls, read_user
 from quorate.cli.importing.copier import SYSTEM, Copier, Tally
 from quorate.cli.tls_options import tls_options
 from quorate.client import EventKind, NoAuth, Unsupported, Watch, connect
+from quorate.client.errors import shown_path
 from quorate.client.hosts import read_hosts
 from quorate.client.settings import DEFAULT_SERVERS
 from quorate.errors import QuorateError, UsageError
@@ -45,7 +46,8 @@ is only read, so a trial run is safe.
 A path after the addresses (zk1:2181/app) is the root of the source or target subtree. Options that
 begin with --from are for the source, --auth and --tls-... for the target.
 
-Exit codes: 0 both were equal at the end, 1 something failed, 2 usage error.
+Exit codes: 0 both were equal at the end, except for counters that it warns of, 1 something failed,
+2 usage error.
 """
 
 
@@ -107,20 +109,35 @@ def command(
         connect(target, auth=auth, tls=tls),
     )
     are_parts = all(read_hosts(hosts).root for hosts in (source, target))
-    copier = Copier(*clients, excluded="" if are_parts else SYSTEM)
+    copier = Copier(*clients, excluded="" if are_parts else SYSTEM, postpones_acls=auth is None)
     try:
         tally = asyncio.run(_import(copier, once=once, merge=merge))
     except (QuorateError, BaseExceptionGroup) as error:  # a TaskGroup raises a group
         raise _user_error(error) from None
+    finally:
+        if copier.postponed:
+            _say(f"warning: {_still_open(copier)}; run the import again with --merge")
+    if tally.counters_unknown:
+        _say(
+            f"warning: {tally.counters_unknown:,} sequence counters may have wrapped at the "
+            f"source, such as that of {shown_path(copier.unknown_counter)}. If the long "
+            "numbers in its children's names are sequence numbers, create a sequential child "
+            "there and import again with --merge"
+        )
     if tally.counters_ahead:
         _say(f"{tally.counters_ahead:,} sequence counters are higher at the target, and stay so")
     if as_json:
         click.echo(json.dumps(asdict(tally)))
     else:
+        outcome = "copied" if tally.counters_unknown else "equal"
         click.echo(
-            f"equal: {tally.seen:,} znodes, {tally.size_bytes:,} bytes; {tally.ephemeral:,} "
+            f"{outcome}: {tally.seen:,} znodes, {tally.size_bytes:,} bytes; {tally.ephemeral:,} "
             "ephemeral ones were skipped"
         )
+
+
+def _still_open(copier: Copier) -> str:
+    return f"{len(copier.postponed):,} znodes that restrict writes are still open at the target"
 
 
 def _user_error(error: BaseException) -> BaseException:
@@ -153,9 +170,12 @@ async def _import(copier: Copier, *, once: bool, merge: bool) -> Tally:
         finally:  # the wrong algorithm may be why the target refused something
             _warn_of_hashes(copier)
         if not once:
+            if copier.postponed:
+                _say(f"{_still_open(copier)}; their ACLs are set when the import ends")
             await _follow(copier, watch)
         while (await _compare_with_progress(copier, "comparing")).differences:
             pass  # the source may have changed again during this comparison
+        await copier.finish()
         return copier.tally
 
 
@@ -163,8 +183,8 @@ def _warn_of_hashes(copier: Copier) -> None:
     for length, path in copier.hash_lengths.items():
         if name := _OTHER_HASHES.get(length):
             _say(
-                f"warning: the ACL of {path} has a hash as long as {name}; its users are locked "
-                "out unless the target's digest_algorithm equals the source's digestAlg"
+                f"warning: the ACL of {shown_path(path)} has a hash as long as {name}; its users "
+                "are locked out unless the target's digest_algorithm equals the source's digestAlg"
             )
 
 
