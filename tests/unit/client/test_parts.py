@@ -254,6 +254,7 @@ print(*sorted({name.split(".")[1] for name in sys.modules if name.startswith("qu
         "client",
         "errors",
         "objects",
+        "printable",
         "protocol",
         "sources",
         "stop_signals",
