@@ -11,7 +11,7 @@ from click.testing import CliRunner
 import quorate
 from quorate.cli.main import cli
 from quorate.protocol.job_record import Failure, JobRecord, Occurrence, encode
-from support.harness import PATIENCE, run_quorate
+from support.harness import PATIENCE, run_quorate, wait_until
 from support.local_cluster import logged_server
 
 pytestmark = pytest.mark.process
@@ -111,3 +111,24 @@ def test_the_table_has_local_times_and_no_control_characters(hosts, client):
         "/old: occurrences missed so far: 2",
     ]
     assert (done.returncode, done.stderr) == (1, "")
+
+
+def test_a_process_that_cannot_record_an_end_has_not_died(server, request, caplog):
+    """It keeps the job while a quota or the cap on data refuses its record, and then goes on."""
+    path, started, may_end = f"/{request.node.name}", threading.Semaphore(0), threading.Event()
+
+    def work(_run):
+        started.release()
+        may_end.wait(PATIENCE)
+
+    with quorate.connect_sync(server.hosts) as client, client.job(path, work, every_ms=50):
+        assert started.acquire(timeout=PATIENCE)
+        for name, data in (("limits", b"count=-1,bytes=-1;byteHardLimit=1"), ("stats", b"")):
+            client.update(f"/zookeeper/quota{path}/zookeeper_{name}", lambda _, data=data: data)
+        may_end.set()
+        wait_until(lambda: "keeps trying" in caplog.text, PATIENCE, "the complaint")
+        client.sync()
+        _, states, found = jobs(server.hosts, path)
+        client.delete(f"/zookeeper/quota{path}", recursive=True)
+        assert (states, found["jobs"][0]["processes"]) == ({path: "running"}, 1)
+        assert started.acquire(timeout=PATIENCE)

@@ -27,7 +27,10 @@ class Trio:
     """
 
     def __init__(
-        self, watch: Callable[[Turn], None] = lambda _: None, incarnation: int = 1
+        self,
+        watch: Callable[[Turn], None] = lambda _: None,
+        incarnation: int = 1,
+        settings: ServerSettings | None = None,
     ) -> None:
         configuration = Configuration.of((1, 2, 3))
         self.servers = {
@@ -37,7 +40,7 @@ class Trio:
                 configuration=configuration,
                 recovered=Recovered(),
                 restore=lambda _: (),
-                settings=ServerSettings(),
+                settings=settings or ServerSettings(),
                 draw=lambda n: n // 2 if n > 1 else 0,
                 random_bytes=lambda n: b"p" * n,
                 now_ms=0,

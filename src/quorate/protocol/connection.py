@@ -55,6 +55,7 @@ class FrameKind(IntEnum):
     DENIED = 13  # needs authentication first; set by the service, never here
     NEGOTIATE = 14  # from quorate's own client
     NO_SPACE = 15  # a write over the cap on data; set by the service, never here
+    UNDECIDED = 16  # writes that may be over that cap, and wait; likewise
 
 
 Pieces: TypeAlias = list[tuple[FrameKind, bytes]]

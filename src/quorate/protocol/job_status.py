@@ -57,10 +57,10 @@ def describe(path: str, data: bytes | None, fences: Collection[int], now_ms: int
 def _judge(record: JobRecord, fences: Collection[int], now_ms: int) -> tuple[str, str]:
     outcome = record.last.outcome if record.last else OK
     if record.last and outcome == RUNNING and record.last.fence not in fences:
-        return DIED, "the process of its last run died, or lost its hold, before the run ended"
+        return DIED, "the process of its last run died, or lost its hold, before it recorded an end"
     if _is_overdue(record, now_ms):
         cause = "no process has started it" if fences else "no process is there to run it"
-        cause = "the last run is still going" if outcome == RUNNING else cause
+        cause = "the last run has recorded no end" if outcome == RUNNING else cause
         return OVERDUE, f"its next run is late: {cause}"
     if outcome == OK and not fences:
         return UNATTENDED, "no process is there to run it, as is normal with --once-per"

@@ -50,6 +50,9 @@ LEVEL_WITH_AUDITS: Final = 2
 LEVEL_WITH_FLOORS: Final = 2
 """From this level on, every member can apply a zxid floor (``zxid_floor.py``)."""
 
+LEVEL_WITH_REFUSALS: Final = 2
+"""From this level on, an exactly-once write over the cap on data is logged as ``OVER_CAP``."""
+
 GAPS_MAX: Final = 16
 FREEZE_MS_MAX: Final = 60_000
 RELEASE_BYTES_MAX: Final = 20

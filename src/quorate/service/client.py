@@ -7,7 +7,8 @@ Otherwise requests wait in two queues:
     pending    admitted: writes on their way to the log, syncs that wait for a read point (a read
                barrier), and reads queued behind them
     held       not admitted yet: writes behind a sync (their reply must not overtake it, nor their
-               effect show in earlier reads), and all later requests
+               effect show in earlier reads), writes that ``DataCap`` has not decided on, and all
+               later requests
 
 A linearizable read (``is_fresh``) waits in ``pending`` for a read point requested after it arrived.
 Unlike a sync it does not block the client's later writes. If such a write is applied first, the
@@ -38,7 +39,7 @@ from collections import deque
 from enum import IntEnum
 from typing import Final, Protocol, TypeAlias
 
-from quorate.protocol.connection import ClientConnection, FrameKind
+from quorate.protocol.connection import ClientConnection, FrameKind, Pieces
 from quorate.protocol.extensions import SocketAddress
 from quorate.service.authenticator import Credentials
 from quorate.service.counters import Traffic
@@ -66,7 +67,10 @@ _FRESH: Final = Due.FRESH
 _SYNC: Final = FrameKind.SYNC
 _RECONFIG: Final = FrameKind.RECONFIG
 _READ: Final = FrameKind.READ
-_LOGGED: Final = frozenset({FrameKind.WRITES, FrameKind.CLOSE, FrameKind.AUTH})
+_UNDECIDED: Final = FrameKind.UNDECIDED
+_LOGGED: Final = frozenset(
+    {FrameKind.WRITES, FrameKind.CLOSE, FrameKind.AUTH, FrameKind.REFUSED, FrameKind.NO_SPACE}
+)
 
 
 class RequestHandler(Protocol):
@@ -118,6 +122,8 @@ class Client:
         held: see the module.
         reads: how many reads are in ``pending``.
         syncs: how many syncs there still wait for their read point.
+        refused_serial: of its last unconfirmed refusal outside the log (``refusals.py``); or 0.
+        overtaking: the writes that came too soon after that; the connection ends at them.
         full: too much output to answer more reads.
         congested: the transport's output buffer is over its limit.
         paused: the driver was told to read no more from it.
@@ -144,11 +150,13 @@ class Client:
         "out",
         "out_bytes",
         "outstanding_bytes",
+        "overtaking",
         "paused",
         "pending",
         "port",
         "read_token",
         "reads",
+        "refused_serial",
         "session",
         "since_ms",
         "syncs",
@@ -193,6 +201,8 @@ class Client:
         self.held: deque[tuple[FrameKind, bytes]] = deque()
         self.reads = 0
         self.syncs = 0
+        self.refused_serial = 0
+        self.overtaking: bytes | None = None
         self.full = False
         self.congested = False
         self.paused = False
@@ -227,6 +237,19 @@ class Client:
         self.outstanding_bytes += len(frames)
         if self.held or not self._admit(kind, frames, handler):
             self.held.append((kind, frames))
+
+    @property
+    def is_answered(self) -> bool:
+        """Whether it waits for nothing but ``DataCap``."""
+        return not self.pending and (not self.held or self.held[0][0] is _UNDECIDED)
+
+    def replace_held(self, pieces: Pieces, handler: RequestHandler) -> None:
+        """Put these in place of the first held request, and go on."""
+        self.outstanding_bytes -= len(self.held.popleft()[1])
+        for piece in reversed(pieces):
+            self.outstanding_bytes += len(piece[1])
+            self.held.appendleft(piece)
+        self.advance(handler)
 
     @property
     def may_wait(self) -> bool:
@@ -325,6 +348,8 @@ class Client:
             if handler.submit(self, kind, frames):
                 self.pending.append((_APPLY, kind, frames, handler.now_ms))
                 return True
+        elif kind is _UNDECIDED:
+            return False
         elif (kind is _SYNC or kind is _RECONFIG) and not self.is_read_only:
             self.pending.append((Due.SYNC, kind, frames, handler.ask_read_point(self)))
             self.syncs += 1 if kind is _SYNC else 2

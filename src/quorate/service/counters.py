@@ -26,6 +26,7 @@ REASONS = (
     *("the disk is full", "too many sessions", "too many unfinished requests"),
     "its request does not end",
     "authentication is required",
+    "it must confirm a refusal first",
 )
 """Close reasons (metric labels). Each starts at 0: a late series would hide its first increment."""
 

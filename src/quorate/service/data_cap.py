@@ -1,8 +1,11 @@
 """The cap on total data: refuses writes that would take the tree past it (docs/limits.md).
 
 Replicas hold the same data, so without a cap they run out of memory together, and again at every
-restart. The client's node refuses before the log, so replicas need not agree on the cap or on the
+restart. The client's node decides before the log, so replicas need not agree on the cap or on the
 size. It counts its own writes that are on their way, but cannot see those of other nodes.
+
+What those writes will add, and what objects have grown by since their audits, are only guessed: an
+overwrite adds nothing. A write that only guesses keep out waits, and is checked again at each tick.
 
 Requests are parsed only if the bytes on their way could matter for the space that is left.
 
@@ -18,8 +21,11 @@ from typing import Final
 
 from quorate.protocol.connection import FrameKind, Pieces
 from quorate.protocol.integers import int32_at
+from quorate.replication.log_state import LEVEL_WITH_REFUSALS
+from quorate.service.client import Client, RequestHandler
 from quorate.service.growth import WHOLE_RESERVE, Growth, growth_of
-from quorate.tree.sessions import Session
+from quorate.tree import unaudited
+from quorate.tree.once import over_cap_form
 from quorate.tree.state import State
 
 NO_CAP: Final = 1 << 60
@@ -36,59 +42,129 @@ class DataCap:
     Attributes:
         bytes_max: the cap in force; ``NO_CAP`` if there is none.
         refused: how many writes were refused.
+        waiting: the clients that hold ``UNDECIDED`` writes, by connection.
     """
 
-    __slots__ = ("_admitted", "_growth_bytes", "_request_bytes", "_state", "bytes_max", "refused")
+    __slots__ = (
+        "_admitted",
+        "_growth_bytes",
+        "_request_bytes",
+        "_state",
+        "bytes_max",
+        "refused",
+        "waiting",
+    )
 
     def __init__(self, state: State) -> None:
         self.bytes_max = NO_CAP
         self.refused = 0
+        self.waiting: dict[int, Client] = {}
         self._state = state
-        self._admitted: deque[tuple[int, int]] = deque()  # size and growth, oldest first
+        self._admitted: deque[tuple[int, int, Client | None]] = deque()  # size and growth
         self._request_bytes = self._growth_bytes = 0  # their sums
 
-    def check(self, run: bytes, session: Session | None, unapplied_bytes: int) -> Pieces:
-        """Split the writes that do not fit out of a run, as ``NO_SPACE``.
+    def take_in(
+        self, client: Client, run: bytes, in_log_bytes: int, handler: RequestHandler
+    ) -> None:
+        """Hand a run of writes to its client's queue, split by whether they fit."""
+        if client.number in self.waiting:
+            client.take_in(FrameKind.UNDECIDED, run, handler)
+            return
+        unapplied_bytes = max(in_log_bytes, client.outstanding_bytes)
+        for kind, piece in self.check(run, client, unapplied_bytes):
+            if kind is FrameKind.UNDECIDED:
+                self.waiting[client.number] = client
+            client.take_in(kind, piece, handler)
+
+    def decide_waiting(self, in_log_bytes: int, handler: RequestHandler) -> None:
+        """Measure the objects, and check the writes that wait again."""
+        unaudited.measure(self._state)
+        self._forget_applied(in_log_bytes)
+        for client in list(self.waiting.values()):
+            held = client.held
+            while held and held[0][0] is FrameKind.UNDECIDED:
+                run = held[0][1]
+                pieces = self._split(run, client)
+                if pieces[0][0] is FrameKind.UNDECIDED:
+                    break
+                del self.waiting[client.number]  # the others go first at the next tick
+                self.waiting[client.number] = client
+                client.replace_held(pieces, handler)
+            if not any(kind is FrameKind.UNDECIDED for kind, _frames in held):
+                del self.waiting[client.number]
+
+    def check(self, run: bytes, client: Client | None, unapplied_bytes: int) -> Pieces:
+        """Split a run into ``WRITES`` for the log, ``NO_SPACE``, and an ``UNDECIDED`` rest.
 
         Args:
             run: whole write frames that a client has just sent.
-            session: of that client.
+            client: the sender.
             unapplied_bytes: earlier writes of this node that are on their way.
         """
+        self._forget_applied(unapplied_bytes)
+        return self._split(run, client)
+
+    def _forget_applied(self, unapplied_bytes: int) -> None:
         admitted = self._admitted
-        while admitted and self._request_bytes - admitted[0][0] >= unapplied_bytes:
-            request_bytes, growth_bytes = admitted.popleft()
+        while admitted:
+            request_bytes, growth_bytes, client = admitted[0]
+            # Unchecked writes of others may keep ``unapplied_bytes`` up for ever.
+            is_answered = client is not None and client.is_answered
+            if not is_answered and self._request_bytes - request_bytes < unapplied_bytes:
+                break
+            admitted.popleft()
             self._request_bytes -= request_bytes
             self._growth_bytes -= growth_bytes
-        checked: Pieces = []
-        before_bytes = self._growth_bytes
-        start = at = size = 0
-        while at < len(run):
-            stop = at + 4 + int32_at(run, at)
-            growth = growth_of(self._state, session, run[at:stop])
-            if self._fits(growth):
-                self._growth_bytes += growth.added_bytes
-                size += stop - at
-            else:
-                if start < at:
-                    checked.append((FrameKind.WRITES, run[start:at]))
-                checked.append((FrameKind.NO_SPACE, run[at:stop]))
-                self.refused += 1
-                start = stop
-            at = stop
-        if start < at:
-            checked.append((FrameKind.WRITES, run[start:]))
-        if size:
-            self._admitted.append((size, self._growth_bytes - before_bytes))
-            self._request_bytes += size
-        return checked
 
-    def _fits(self, growth: Growth) -> bool:
+    def _split(self, run: bytes, client: Client | None) -> Pieces:
+        session = client.session if client is not None else None
+        pieces: Pieces = []
+        logged: list[bytes] = []
+        before_bytes = self._growth_bytes
+        at = size = 0
+        while at < len(run):
+            frame = run[at : at + 4 + int32_at(run, at)]
+            growth = growth_of(self._state, session, frame)
+            excess_bytes = self._excess_bytes(growth)
+            if excess_bytes <= 0:
+                self._growth_bytes += growth.added_bytes
+                logged.append(frame)
+            elif excess_bytes <= self._growth_bytes + self._state.guessed_bytes:
+                break
+            else:
+                self.refused += 1
+                if self._state.level >= LEVEL_WITH_REFUSALS and (short := over_cap_form(frame)):
+                    logged.append(short)
+                else:
+                    size += _flush(logged, pieces)
+                    pieces.append((FrameKind.NO_SPACE, frame))
+            at += len(frame)
+        size += _flush(logged, pieces)
+        if at < len(run):
+            pieces.append((FrameKind.UNDECIDED, run[at:]))
+        if size:
+            self._admitted.append((size, self._growth_bytes - before_bytes, client))
+            self._request_bytes += size
+        return pieces
+
+    def _excess_bytes(self, growth: Growth) -> int:
+        """By how much a write would pass its limit, after those on their way."""
         added_bytes = growth.added_bytes
         if not added_bytes:
-            return True
+            return 0
         # What a multi frees is not credited: several that are on their way could free the same.
-        percent = WHOLE_RESERVE if growth.freed_bytes >= added_bytes else growth.reserve_percent
+        percent = growth.reserve_percent
+        if growth.freed_bytes >= added_bytes:
+            percent = max(percent, WHOLE_RESERVE)
         reserve_bytes = self.bytes_max // RESERVE_DIVISOR // WHOLE_RESERVE * percent
         expected_bytes = self._state.size_bytes + self._growth_bytes + added_bytes
-        return expected_bytes <= self.bytes_max + reserve_bytes
+        return expected_bytes - self.bytes_max - reserve_bytes
+
+
+def _flush(frames: list[bytes], pieces: Pieces) -> int:
+    """Move the frames to the pieces, as one run; return its size."""
+    run = b"".join(frames)
+    if run:
+        pieces.append((FrameKind.WRITES, run))
+        frames.clear()
+    return len(run)

@@ -12,6 +12,7 @@ from typing import Final
 
 from quorate.errors import RemoteProtocolError
 from quorate.objects.wire import FORGET, REQUEST_HEAD, WITHDRAW
+from quorate.protocol import job_record
 from quorate.protocol.extensions import RECIPE_MODE
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import OpCode
@@ -26,7 +27,7 @@ from quorate.tree.footprint import (
 from quorate.tree.multi import CREATES, Create, Delete, Part, SetData, read_create, read_multi
 from quorate.tree.sessions import Session
 from quorate.tree.state import State
-from quorate.tree.znode import Znode, data_size_of
+from quorate.tree.znode import ObjectZnode, Znode, data_size_of
 
 LOCK_DATA_BYTES_MAX: Final = 1 << 10
 """A transient znode with more data is not taken for a part of a lock."""
@@ -35,8 +36,25 @@ SHORT_CALL_BYTES_MAX: Final = 128
 NO_RESERVE: Final = 0
 HALF_RESERVE: Final = 50
 WHOLE_RESERVE: Final = 100
+JOB_RESERVE: Final = 150
+"""A job that holds its lock can record its runs, also when other locks have used their reserve."""
+
+DRAINING: Final = frozenset(
+    {
+        "quorate.objects.shipped.key_value.KeyValue.delete",
+        "quorate.objects.shipped.priority_lock.PriorityLock.acquire",
+        "quorate.objects.shipped.priority_lock.PriorityLock.release",
+        "quorate.objects.shipped.queue.Queue.ack",
+        "quorate.objects.shipped.queue.Queue.retry",
+        "quorate.objects.shipped.queue.Queue.take",
+        "quorate.objects.shipped.semaphore.Semaphore.release",
+        "quorate.objects.shipped.semaphore.Semaphore.renew",
+    }
+)
+"""Commands that add nothing to their objects, and that consumers need to empty them."""
 
 _OPCODE_AT: Final = 8
+_JOB_RECORD: Final = f"/{job_record.NAME}".encode()
 _TRANSIENT_MODES: Final = (1, 3, 4, RECIPE_MODE)  # ephemeral, also sequential; containers
 _SEQUENTIAL_MODES: Final = (2, 3, 6)
 _SEQUENCE_BYTES: Final = 10
@@ -56,7 +74,7 @@ class Growth:
 
     def __init__(self) -> None:
         self.added_bytes = self.freed_bytes = 0
-        self.reserve_percent = WHOLE_RESERVE
+        self.reserve_percent = JOB_RESERVE
 
     def count(self, change_bytes: int, reserve_percent: int = NO_RESERVE) -> None:
         """Add one part of the request."""
@@ -128,6 +146,8 @@ def _count_parts(growth: Growth, state: State, session: Session | None, parts: l
                 before = before or plain_bytes(len(path), 0)
             else:
                 after = present + data_factor(znode) * (size - data_size_of(znode))
+                if path.endswith(_JOB_RECORD) and size <= job_record.SIZE_MAX:
+                    reserve_percent = JOB_RESERVE
         elif isinstance(part, Delete):
             after = 0
         else:
@@ -163,11 +183,23 @@ def _count_call(growth: Growth, state: State, path: bytes, frame: bytes, at: int
     asked = frame[at + REQUEST_HEAD.size + name_bytes + acl_size :]
     if asked in (WITHDRAW, FORGET):
         return
-    arguments = asked.partition(b" ")[2]
+    method, _, arguments = asked.partition(b" ")
+    znode = state.objects.get(path)
+    if znode is not None and _is_draining(znode, method):
+        return
     size = OBJECT_FACTOR * len(arguments) + 1
-    if path not in state.objects:
+    if znode is None:
         growth.count(plain_bytes(len(path), size))
     elif arguments in _NO_ARGUMENTS:
         growth.count(size, WHOLE_RESERVE)
     else:
         growth.count(size, HALF_RESERVE if len(arguments) <= SHORT_CALL_BYTES_MAX else NO_RESERVE)
+
+
+def _is_draining(znode: ObjectZnode, name: bytes) -> bool:
+    """By the function, since a user's class may have the same names, or inherit the method."""
+    kind = znode.instance.active.kind
+    method = kind.interface.methods.get(name.decode(errors="replace")) if kind else None
+    if method is None:
+        return False
+    return f"{method.function.__module__}.{method.function.__qualname__}" in DRAINING

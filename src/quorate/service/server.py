@@ -571,8 +571,9 @@ class CoordinationServer:
     def _data(self) -> dict[str, Any]:
         """The size of the data, the cap in force (0: none), and the member whose cap that is."""
         cap_bytes, member = self.replica.timekeeper.caps.smallest(self.configuration())
+        state = self.service.tree.state
         return {
-            "data_used_bytes": self.service.tree.state.size_bytes,
+            "data_used_bytes": state.size_bytes - state.guessed_bytes,
             "data_max_bytes": cap_bytes,
             "data_max_member": member,
             "writes_over_data_max": self.service.data_cap.refused,

@@ -88,11 +88,13 @@ from quorate.service.inspector import ServiceInspector
 from quorate.service.lost_history import LostHistory
 from quorate.service.read_only_mode import ReadOnlyMode
 from quorate.service.reconfigurations import Reconfigurations
+from quorate.service.refusals import may_follow, note_refused
 from quorate.service.session_tracker import SessionTracker
 from quorate.service.settings import ServiceSettings
 from quorate.service.watch_requests import answer_watch_request, tell_withheld_events
 from quorate.tree.audits import Audit
 from quorate.tree.classes import Switch
+from quorate.tree.once import reply_to_refused
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Owner, Session
 from quorate.tree.watches import ClientWatches
@@ -110,6 +112,10 @@ _FRAMES_HEAD_BYTES: Final = FRAMES_HEAD.size
 _frames_head_at: Final = FRAMES_HEAD.unpack_from
 _BEFORE_SESSION: Final = frozenset({FrameKind.CONNECT, FrameKind.WORD, FrameKind.BROKEN})
 _NEEDS_QUORUM: Final = frozenset({FrameKind.WRITES, FrameKind.SYNC, FrameKind.RECONFIG})
+_OVER_LIMIT: Final = {
+    FrameKind.REFUSED: ErrorCode.BAD_ARGUMENTS,
+    FrameKind.NO_SPACE: ErrorCode.QUOTA_EXCEEDED,
+}
 # Enum member lookup is slow in Python 3.11, and every request uses these.
 _READ: Final = FrameKind.READ
 _PING: Final = FrameKind.PING
@@ -255,7 +261,7 @@ class ClientService(RequestHandler):
                 and (self._in_log_bytes + client.outstanding_bytes + len(piece)) * MARGIN_FACTOR
                 > self.data_cap.bytes_max - self._state.size_bytes
             ):
-                self._take_near_cap(client, piece)
+                self.data_cap.take_in(client, piece, self._in_log_bytes, self)
             elif kind in _BEFORE_SESSION:
                 self._take_opening(client, kind, piece)
             else:
@@ -266,11 +272,6 @@ class ClientService(RequestHandler):
             and self._admission.should_pause(client, self._in_log_bytes)
         ):
             self._pause(client)
-
-    def _take_near_cap(self, client: Client, run: bytes) -> None:
-        unapplied_bytes = max(self._in_log_bytes, client.outstanding_bytes)
-        for kind, piece in self.data_cap.check(run, client.session, unapplied_bytes):
-            client.take_in(kind, piece, self)
 
     def client_closed(self, connection: int, by_client: bool = False) -> None:
         """A connection is gone. Its session stays, unless the client has a hang-up timeout."""
@@ -303,6 +304,8 @@ class ClientService(RequestHandler):
             self._is_catching_up = self.tree.catch_up()
         if self.watches.unswept:
             self.watches.sweep()
+        if self.data_cap.waiting:
+            self.data_cap.decide_waiting(self._in_log_bytes, self)
         due = self._handshake_due_ms
         while due:
             connection = next(iter(due))
@@ -746,21 +749,27 @@ class ClientService(RequestHandler):
         """Append a request to this turn's log payload; False if it must be answered instead."""
         session = client.session
         assert session is not None
-        if self._refuses_writes and (
-            client.is_read_only or (self._is_disk_full and kind is _WRITES)
-        ):
-            return False
-        if kind is _AUTH:
-            identities = self.authenticator.prove(client.credentials, client.address, frames)
-            if not identities:
+        if kind is not _WRITES or self._refuses_writes or client.refused_serial:
+            if not self._may_log(client, kind, frames):
                 return False
-            self._submit_run(AddIdentities(session.session_id, client.number, identities))
-            return True
+            if kind is _AUTH:
+                identities = self.authenticator.prove(client.credentials, client.address, frames)
+                if identities:
+                    self._submit_run(AddIdentities(session.session_id, client.number, identities))
+                return bool(identities)
         size = len(frames)  # _submit_frames, inlined on the hot path
         self._parts.append((encode_frames_head(session.session_id, client.number, size), frames))
         self._in_log_bytes += size
         self._in_log_runs += 1
         return True
+
+    def _may_log(self, client: Client, kind: FrameKind, frames: bytes) -> bool:
+        if self._refuses_writes and client.is_read_only:
+            return False
+        if kind in _OVER_LIMIT or (self._is_disk_full and kind is _WRITES):
+            note_refused(client, frames)
+            return False
+        return not client.refused_serial or may_follow(client, frames)
 
     def ask_read_point(self, client: Client) -> int:
         """The read point of this turn; all syncs and reads of a turn share it."""
@@ -840,6 +849,8 @@ class ClientService(RequestHandler):
                 self._reply(client, xid, ErrorCode.MARSHALLING_ERROR)
             else:
                 self._reply(client, xid, _OK, frame[at:end])
+        elif frame is client.overtaking:
+            self._close(client, "it must confirm a refusal first")
         elif kind is _WRITES:
             count = self._refuse_writes(client, frame, ErrorCode.THROTTLED_OP)
             self._counters.writes_refused += count
@@ -851,10 +862,8 @@ class ClientService(RequestHandler):
             self._answer_auth(client, frame, session)
         elif kind is FrameKind.NEGOTIATE:
             self._negotiate(client, xid, frame)
-        elif kind is FrameKind.REFUSED:
-            self._reply(client, xid, ErrorCode.BAD_ARGUMENTS)
-        elif kind is FrameKind.NO_SPACE:
-            self._reply(client, xid, ErrorCode.QUOTA_EXCEEDED)
+        elif kind in _OVER_LIMIT:
+            client.notify(reply_to_refused(self._state, session, frame, _OVER_LIMIT[kind]))
         elif kind is FrameKind.DENIED:
             client.notify(encode_reply(xid, _NO_ZXID, ErrorCode.SESSION_CLOSED_REQUIRE_SASL_AUTH))
             self._close(client, "authentication is required")

@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 from quorate.objects.host import Marked
 from quorate.objects.running import Unusable
 from quorate.protocol.zookeeper import EventType
-from quorate.tree import objects
+from quorate.tree import objects, unaudited
 from quorate.tree.paths import parent_of
 from quorate.tree.restore import read_znode
 from quorate.tree.state import Frozen, State
@@ -119,6 +119,7 @@ def mark(state: State, watches: EventSink, paths: tuple[bytes, ...], date_ms: in
             steps += _convert(state, watches, path, znode, date_ms)
         if znode.instance.is_audited:
             objects.recount(state, path, znode, znode.instance.recount())
+            unaudited.settle(state, path, znode)
             host.replay_bytes += znode.instance.counted
             if znode.instance.is_lost:
                 host.doubts[path] = state.zxid

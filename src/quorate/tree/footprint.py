@@ -1,8 +1,8 @@
 """The memory that a znode is counted with, for the cap on data (``service/data_cap.py``).
 
 A znode counts the same whether it is packed or not, so that all nodes get the same sum, and a write
-that keeps the length of the data does not change it. The sum is not replicated state: nothing at
-apply may depend on it.
+that keeps the length of the data does not change it. Only objects count differently between their
+audits (``unaudited.py``). The sum is not replicated state: nothing at apply may depend on it.
 """
 
 from __future__ import annotations
@@ -44,4 +44,6 @@ def footprint_bytes(path: bytes, znode: Stored) -> int:
     if isinstance(znode, bytes):  # ``plain_bytes``, without decoding the record
         return _BESIDE_RECORD_BYTES + len(path) + len(znode)
     data_bytes = data_factor(znode) * len(znode.data or b"")
+    if isinstance(znode, ObjectZnode):
+        data_bytes += OBJECT_FACTOR * znode.grown_bytes
     return plain_bytes(len(path), data_bytes) + acl_bytes(znode.acl)

@@ -27,6 +27,7 @@ from quorate.objects.wire import (
 )
 from quorate.protocol.jute import INT, Reader
 from quorate.protocol.zookeeper import ErrorCode, Permission, encode_reply
+from quorate.tree import unaudited
 from quorate.tree.acl import OPEN_ACL, Acl, read_acl, resolve_acl
 from quorate.tree.objects import (
     SEED_SHIFT,
@@ -162,6 +163,10 @@ def _command(
         return PARKED + park(state, txn, path, znode, token, asked)
     data = counted_data(state, path, znode, parent is not None)
     changed(state, txn.watches, path, znode, data, txn.zxid, txn.time_ms)
+    if instance.is_audited or instance.history.calls:
+        unaudited.guess(state, path, len(asked))
+    else:  # at level 1 it has a new base
+        unaudited.settle(state, path, znode)
     if znode.children and (not instance.is_audited or instance.has_changed):
         wake(
             state, txn.watches, path, txn.zxid, txn.time_ms, steps, method_key(instance.name, asked)

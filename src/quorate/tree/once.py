@@ -13,6 +13,9 @@ that reply. This is decided at apply, so a command may be in the log many times.
     RESULTS_FULL     too many stored replies; the client must acknowledge some first
     UNIMPLEMENTED    the wrapped request is not a write; BAD_ARGUMENTS, MARSHALLING_ERROR: malformed
 
+A node that finds a write over the cap on data logs it with the opcode ``OVER_CAP``, and the
+command's checksum for a body. That stores QUOTA_EXCEEDED, unless a reply is stored already.
+
 ``tree.py`` refuses ended and moved sessions earlier, so a command is never executed for a session
 that cannot store its reply.
 """
@@ -24,11 +27,15 @@ from struct import Struct
 from typing import Final, TypeAlias
 
 from quorate.fast_zlib import crc32
-from quorate.protocol.zookeeper import ErrorCode
+from quorate.protocol.integers import header_at
+from quorate.protocol.zookeeper import ErrorCode, OpCode
+from quorate.replication.log_state import LEVEL_WITH_REFUSALS
 from quorate.tree.refused import Refused
 from quorate.tree.results import AUDITED, Result, Results
 from quorate.tree.sessions import Session
 from quorate.tree.state import State, Transaction
+
+OVER_CAP: Final = 0x71750005
 
 _HEAD: Final = Struct(">qqi")  # serial, first unanswered serial, opcode
 _HEAD_AT: Final = 12  # behind frame length, xid and opcode of the wrapping request
@@ -37,6 +44,7 @@ _COMMAND_AT: Final = _HEAD_AT + 16
 _ANSWER_AT: Final = 8  # behind frame length and xid
 _REPLY_PACK: Final = Struct(">ii").pack
 _REFUSAL_PACK: Final = Struct(">qi").pack  # zxid, error
+_OVER_CAP_FRAME: Final = Struct(">iiiqqiI")  # a request header, ``_HEAD``, a checksum
 
 Handler: TypeAlias = Callable[[State, Transaction, bytes, int, int, int, bool], bytes]
 """Applies a write; see ``requests.py`` for the arguments."""
@@ -60,10 +68,14 @@ def once_handler(handlers: Mapping[int, Handler]) -> Handler:
         serial, first_unanswered, opcode = _HEAD.unpack_from(frames, at + _HEAD_AT)
         write = handlers.get(opcode)
         if write is None:
-            raise Refused(ErrorCode.UNIMPLEMENTED)
+            is_over_cap = opcode == OVER_CAP and stop - at == _OVER_CAP_FRAME.size
+            if not is_over_cap or state.level < LEVEL_WITH_REFUSALS:
+                raise Refused(ErrorCode.UNIMPLEMENTED)
+            write, checksum = _refuse_over_cap, int.from_bytes(frames[stop - 4 : stop])
+        else:
+            checksum = crc32(frames[at + _COMMAND_AT : stop])
         if not 1 <= first_unanswered <= serial:
             raise Refused(ErrorCode.BAD_ARGUMENTS)
-        checksum = crc32(frames[at + _COMMAND_AT : stop])
         answer = find_answer(state, txn.session, serial, first_unanswered, checksum)
         if answer is None:
             inner = (frames, at + _INNER_AT, stop, xid)
@@ -76,6 +88,50 @@ def once_handler(handlers: Mapping[int, Handler]) -> Handler:
         return _REPLY_PACK(4 + len(answer), xid) + answer
 
     return apply_once
+
+
+def _refuse_over_cap(
+    _state: State, _txn: Transaction, _frames: bytes, _at: int, _stop: int, _xid: int, _reply: bool
+) -> bytes:
+    raise Refused(ErrorCode.QUOTA_EXCEEDED)
+
+
+def serials_of(frames: bytes, at: int = 0) -> tuple[int, int]:
+    """Serial and first unanswered serial of the frame at ``at``; zeros if it has none."""
+    length, _xid, opcode = header_at(frames, at)
+    if opcode != OpCode.ONCE or 4 + length < _HEAD_AT + _HEAD.size:
+        return 0, 0
+    serial, first_unanswered, _opcode = _HEAD.unpack_from(frames, at + _HEAD_AT)
+    return serial, first_unanswered
+
+
+def over_cap_form(frame: bytes) -> bytes:
+    """What to log in place of a write over the cap on data; empty if it has no serial."""
+    serial, first_unanswered = serials_of(frame)
+    if not serial:
+        return b""
+    head = (_OVER_CAP_FRAME.size - 4, header_at(frame, 0)[1], OpCode.ONCE)
+    checksum = crc32(frame[_COMMAND_AT:])
+    return _OVER_CAP_FRAME.pack(*head, serial, first_unanswered, OVER_CAP, checksum)
+
+
+def reply_to_refused(state: State, session: Session, frame: bytes, code: ErrorCode) -> bytes:
+    """The reply to a write that is kept out of the log: ``code``, unless a copy was applied.
+
+    Call it when the request's turn has come. Then the session's attachment and this connection's
+    earlier writes are applied, and copies from former connections can no longer be.
+    """
+    serial, results, answer = serials_of(frame)[0], session.results, b""
+    if serial > 0 and results is not None:
+        known = results.by_serial.get(serial)
+        if known is None:
+            code = ErrorCode.SERIAL_SETTLED if serial < results.first_unanswered else code
+        elif known.checksum != crc32(frame[_COMMAND_AT:]):
+            code = ErrorCode.SERIAL_REUSED
+        else:
+            answer = known.answer.removeprefix(AUDITED)
+    answer = answer or _REFUSAL_PACK(state.zxid, code)
+    return _REPLY_PACK(4 + len(answer), header_at(frame, 0)[1]) + answer
 
 
 def find_answer(

@@ -14,7 +14,7 @@ Invariants (``check_state`` verifies them in tests):
     5. a packed znode is plain: no children, open ACL, no owner, data that is not null;
     6. there are quotas while something is below ``QUOTA``, and their counts are correct;
     7. ``needs_accounting`` while there are quotas, containers or objects;
-    8. ``size_bytes`` is the sum of the znodes' footprints.
+    8. ``size_bytes`` is the sum of the znodes' footprints and the ``guesses``.
 """
 
 from __future__ import annotations
@@ -70,6 +70,7 @@ class State:
         zxid: number of the last applied transaction.
         znodes: by path, packed or not.
         size_bytes: the memory that they are counted with (``footprint.py``); not state.
+        guesses, guessed_bytes: the part of that which is guessed, by object and in all.
         sessions: by id.
         containers: paths of containers, of unwritten paths of recipes, and of znodes with a TTL.
         objects: the replicated objects among the znodes.
@@ -100,6 +101,8 @@ class State:
         "excesses",
         "exists_needs_read",
         "frozen",
+        "guessed_bytes",
+        "guesses",
         "host",
         "is_audited",
         "level",
@@ -139,7 +142,8 @@ class State:
     def reset(self) -> None:
         """Remove everything, including the system znodes, before a restore."""
         assert self.capture is None
-        self.zxid = self.size_bytes = 0
+        self.zxid = self.size_bytes = self.guessed_bytes = 0
+        self.guesses: dict[bytes, int] = {}
         self.znodes: dict[bytes, Stored] = {}
         self.sessions: dict[int, Session] = {}
         self.containers: dict[bytes, None] = {}
@@ -239,6 +243,7 @@ class State:
             elif owner < 0:
                 if isinstance(znode, ObjectZnode):
                     del self.objects[path]
+                    self.drop_guess(path)
                     self.replaced[path] = None
                 else:
                     del self.containers[path]
@@ -248,6 +253,12 @@ class State:
             if self.quotas.is_idle and not self.children_of(QUOTA):
                 self.quotas = None
                 self.update_accounting()
+
+    def drop_guess(self, path: bytes) -> None:
+        """Stop counting what an object was guessed to have grown by."""
+        guessed_bytes = self.guesses.pop(path, 0)
+        self.guessed_bytes -= guessed_bytes
+        self.size_bytes -= guessed_bytes
 
     def give_data(self, znode: Znode, data: bytes | None) -> None:
         """Replace the data of a znode in the tree; ``touch`` must have come first."""
@@ -388,4 +399,5 @@ def check_state(state: State) -> None:
     has_some = state.quotas is not None or bool(state.containers) or bool(state.objects)
     expect(state.needs_accounting == has_some, 7, "in total")
     size_bytes = sum(footprint_bytes(path, znode) for path, znode in state.znodes.items())
-    expect(state.size_bytes == size_bytes, 8, "in total")
+    expect(state.size_bytes == size_bytes + state.guessed_bytes, 8, "in total")
+    expect(state.guessed_bytes == sum(state.guesses.values()), 8, "of the guesses")

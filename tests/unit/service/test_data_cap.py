@@ -8,7 +8,8 @@ import pytest
 from quorate.client.core import calls
 from quorate.consensus.membership import Configuration
 from quorate.node.data_watch import DataWatch
-from quorate.objects.shipped import Queue
+from quorate.objects.classes import register
+from quorate.objects.shipped import KeyValue, Queue
 from quorate.objects.wire import WITHDRAW
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import ErrorCode, OpCode
@@ -18,64 +19,11 @@ from quorate.service.data_cap import DataCap
 from quorate.service.growth import growth_of
 from quorate.tree.state import check_state
 from quorate.tree.tree import Tree
+from support.capped_trio import CAP, FULL, Capped
 from support.object_replicas import OWNER, Replicas
-from support.server_trio import WALL_MS, Trio
+from support.server_trio import WALL_MS
 
-CAP = 1 << 20
-FULL = ErrorCode.QUOTA_EXCEEDED
 EPHEMERAL_SEQUENTIAL = 3
-
-
-class Capped(Trio):
-    """Three servers with these caps, and a client at each."""
-
-    def __init__(self, caps=(CAP, CAP, CAP), levels=(LEVEL_MAX,) * 3):
-        self.output = b""
-        super().__init__(self._collect)
-        for server, level, cap in zip(self.servers.values(), levels, caps, strict=True):
-            server.set_limits(level, cap)
-        self.now_ms = 1_000
-        self.pass_ms(200)
-        self.clients = dict(zip(self.servers, self.connect(3), strict=True))
-        self.pass_ms(40)
-
-    def _collect(self, turn):
-        self.output += b"".join(data for _, data in turn.writes)
-
-    def pass_ms(self, duration_ms):
-        for _ in range(duration_ms // 20):
-            self.now_ms += 20
-            for server in self.servers.values():
-                server.tick(self.now_ms, WALL_MS + self.now_ms)
-            self.settle()
-
-    def send(self, *parts, node=2, is_one_chunk=True):
-        """Pipeline requests; return the error code of each, after checking their order."""
-        server, connection = self.clients[node]
-        frames = [part.frame(xid) for xid, part in enumerate(parts, 1)]
-        self.output, replies = b"", []
-        for chunk in [b"".join(frames)] if is_one_chunk else frames:
-            server.client_received(connection, chunk)
-        while len(replies) < len(parts):
-            self.pass_ms(20)
-            while self.output:
-                size = 4 + int.from_bytes(self.output[:4])
-                replies.append(wire.decode_reply(self.output[:size]))
-                self.output = self.output[size:]
-        assert [reply.xid for reply in replies] == list(range(1, len(parts) + 1))
-        return [reply.error for reply in replies]
-
-    def fill(self):
-        assert self.send(wire.create(b"/big", bytes(CAP // 2)), wire.create(b"/locks")) == [0, 0]
-        assert self.send(*[wire.create(b"/%d" % n) for n in range(1_100)])[-1] == FULL
-        return self
-
-    def health(self, key):
-        return [server.health()[key] for server in self.servers.values()]
-
-    @property
-    def size(self):
-        return max(self.health("data_used_bytes"))
 
 
 @pytest.mark.parametrize("is_one_chunk", [True, False])
@@ -176,7 +124,7 @@ def test_one_member_holds_the_feature_level_back():
 
 
 def test_commands_of_objects_stop_by_the_size_of_their_arguments():
-    """First long ones and new objects, then short ones, then those without; never a withdrawal."""
+    """First long ones and new objects, then short ones, then those without; never a consumer's."""
     replicas = Replicas(Queue)
     empty_bytes = replicas.tree.state.size_bytes
     replicas.call("put", b"")
@@ -187,6 +135,8 @@ def test_commands_of_objects_stop_by_the_size_of_their_arguments():
     asked = [
         (b"/o", methods["put"].encode([bytes(200)], {})),
         (b"/new", methods["put"].encode([b""], {})),
+        (b"/o", methods["put"].encode([b""], {})),
+        (b"/o", b"other \x80"),
         (b"/o", methods["ack"].encode([(1, 1)], {})),
         (b"/o", methods["take"].encode([], {})),
         (b"/o", WITHDRAW),
@@ -200,6 +150,57 @@ def test_commands_of_objects_stop_by_the_size_of_their_arguments():
         cap.check(run, None, 0)
         refused.append(cap.refused)
     assert refused == [0, 2, 3, 4]
+
+
+def call(cls, path, name, *arguments):
+    asked = register(cls).interface.methods[name].encode(arguments, {})
+    request = calls.command(path, "", cls.__name__.encode(), asked, 1)
+    return wire.Part(request.opcode, request.body)
+
+
+def with_objects(cls, level):
+    trio = Capped(levels=(level,) * 3, classes=[cls])
+    trio.pass_ms(2_400)
+    return trio
+
+
+@pytest.mark.parametrize("level", [1, 2])
+def test_objects_count_between_audits_and_can_be_drained(level):
+    """A producer stops at the cap; consumers go on even far above it."""
+    trio, puts = with_objects(Queue, level), 0
+    while trio.send(call(Queue, b"/q", "put", bytes(5_000))) == [0]:
+        puts += 1
+    assert 0.9 * CAP < 12 * 5_000 * puts <= CAP
+    trio.servers[1].set_limits(level, CAP // 100)
+    trio.pass_ms(2_400)
+    assert trio.send(call(Queue, b"/q", "put", b"")) == [FULL]
+    for job in range(1, puts + 1):
+        assert trio.send(call(Queue, b"/q", "take"), call(Queue, b"/q", "ack", (job, 1))) == [0, 0]
+    state = trio.servers[2].service.tree.state
+    assert not state.objects[b"/q"].instance.living().jobs
+    assert trio.send(wire.delete(b"/q")) == [0]
+    check_state(state)
+
+
+@pytest.mark.parametrize("level", [1, 2])
+def test_overwrites_are_not_refused(level):
+    """Their bytes are many times the cap, one by one and in a pipeline, but they add nothing."""
+    trio = with_objects(KeyValue, level)
+    write = call(KeyValue, b"/kv", "set", "key", bytes(10_000))
+    assert [trio.send(write) for _ in range(30)] == [[0]] * 30
+    assert trio.send(*[write] * 50, is_one_chunk=False) == [0] * 50
+    assert trio.send(wire.create(b"/a"), *[wire.set_data(b"/a", bytes(99_000))] * 30) == [0] * 31
+    assert trio.size < CAP // 3
+
+
+def test_a_job_has_a_reserve_beyond_that_of_locks():
+    """Its record changes its length with every run."""
+    trio = Capped()
+    assert trio.send(wire.create(b"/job"), wire.create(b"/job/__job__", b"{}")) == [0, 0]
+    locks = [wire.create(b"/locks/", b"me", EPHEMERAL_SEQUENTIAL)] * 200
+    assert trio.fill().send(*locks)[-1] == FULL
+    record = wire.multi([wire.check(b"/job", 0), wire.set_data(b"/job/__job__", bytes(2_000))])
+    assert trio.send(record, wire.set_data(b"/job", bytes(2_000))) == [0, FULL]
 
 
 @pytest.mark.parametrize("flags", [0, 1])

@@ -31,7 +31,7 @@ from quorate.client.core.participant import (
     Steps,
     ask,
 )
-from quorate.client.errors import BadVersion, NodeExists, NoNode
+from quorate.client.errors import BadVersion, NodeExists, NoNode, QuotaExceeded
 from quorate.client.schedule import Schedule
 from quorate.client.values import OPEN_ACL, AclEntry, Znode, acl_for_contenders
 from quorate.errors import OutcomeUnknown, QuorateError
@@ -216,7 +216,8 @@ class JobCore(Participant):
             self._complained_ms = self.core.now_ms
             self._remark(f"cannot run, and keeps trying: {error}")
         self.refusal = error
-        self._resign()
+        if not isinstance(error, QuotaExceeded):  # which would refuse the others too
+            self._resign()
         due_ms = self.core.now_ms + REFUSED_RETRY_MS
         while not self.wants_out and self.core.now_ms < due_ms:
             yield due_ms
