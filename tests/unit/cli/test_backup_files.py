@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
+from click.testing import CliRunner
 
+from quorate.cli.main import cli
+from quorate.cli.snapshot import save as save_command
 from quorate.cli.snapshot.files import create, dated_name, prune
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import CorruptData, UsageError
@@ -130,3 +136,35 @@ def test_what_a_killed_run_left_goes_after_a_day(tmp_path: Path) -> None:
     young.touch()
     os.utime(old, (0, 0))
     assert left_after(tmp_path, saved, 1) == {saved[0], young}
+
+
+@pytest.mark.parametrize("keep", [1, 2])
+@pytest.mark.parametrize("indexes", [(7, 7, 7), (8, 7, 7), (7, 8, 8), (9, 8, 7)])
+def test_overlapping_runs_leave_the_newest(
+    tmp_path: Path, keep: int, indexes: tuple[int, ...]
+) -> None:
+    """All have saved before any prunes, in any order; an idle cluster gives all the same index."""
+    for number, order in enumerate(itertools.permutations(range(3))):
+        directory = tmp_path / str(number)
+        directory.mkdir()
+        runs = [save(directory, day, index) for day, index in enumerate(indexes, 1)]
+        for run in order:
+            list(prune(*runs[run], keep))
+        ranked = sorted((head.meta.index, file) for file, head in runs)
+        assert set(directory.iterdir()) == {file for _, file in ranked[-keep:]}
+
+
+def test_runs_that_begin_in_the_same_millisecond_both_save(tmp_path: Path) -> None:
+    """As timers on two machines may."""
+    page = {"index": 1, "epoch": 1, "configuration": "", "cluster_id": "cc" * 16, "node_id": 3}
+    node: Any = SimpleNamespace(wait_for=lambda *_: page, download=lambda *_: PIECES)
+    for _ in range(2):
+        save_command._fetch(node, 1, 0, tmp_path, datetime(2026, 3, 1, tzinfo=UTC), stale=False)
+    assert len(list(tmp_path.iterdir())) == 2
+
+
+def test_a_dash_is_refused() -> None:
+    """Whoever means standard output must not get a file of that name."""
+    done = CliRunner().invoke(cli, ["snapshot", "save", "-", "--admin", "127.0.0.1:1"])
+    assert isinstance(done.exception, UsageError)
+    assert "standard output" in str(done.exception)

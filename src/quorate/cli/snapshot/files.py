@@ -5,6 +5,8 @@ Invariants:
     * no file is overwritten
     * ``prune`` removes only files that ``dated_name`` named, of the cluster and the kind (fresh or
       stale) of the backup that was just saved
+    * all runs order backups alike, and each removes only those before its own, so the newest stay
+      however runs overlap
 """
 
 from __future__ import annotations
@@ -29,6 +31,10 @@ _PART = re.compile(rf"\.{_DATED.pattern}\.\w+\.part")
 _ABANDONED_SECONDS = 24 * 3600
 
 
+class NameTaken(UsageError):
+    """Another file has the name of a new backup."""
+
+
 def dated_name(head: BackupHead, now: datetime) -> str:
     """The name of a backup in a directory; names sort by date."""
     date = f"{now:%Y%m%dT%H%M%S}.{now.microsecond // 1000:03}Z"
@@ -42,7 +48,7 @@ def create(file: Path, head: BackupHead, pieces: Iterable[bytes]) -> int:
     Raises:
         OSError: it cannot be written.
         BadInput, CorruptData: what was written is not a whole backup.
-        UsageError: another file has taken its name.
+        NameTaken: another file has taken its name.
     """
     descriptor, name = tempfile.mkstemp(".part", f".{file.name}.", file.parent)
     part = Path(name)
@@ -56,7 +62,7 @@ def create(file: Path, head: BackupHead, pieces: Iterable[bytes]) -> int:
             os.link(part, file)  # unlike a rename, it fails if the name is taken
         except OSError:
             if os.path.lexists(file):
-                raise UsageError(f"{file} exists; name a new file") from None
+                raise NameTaken(f"{file} exists; name a new file") from None
             part.rename(file)  # a file system without hard links
     finally:
         part.unlink(missing_ok=True)
@@ -90,8 +96,8 @@ def with_data(pieces: Iterable[bytes], file: Path) -> Iterator[bytes]:
 def prune(saved: Path, head: BackupHead, keep: int) -> Iterator[str]:
     """Remove all but ``keep`` backups like ``saved``, which stays; yield what was done.
 
-    The position in the log decides which are newest, so a wrong clock costs no good backup. A
-    damaged file does not count as one of those kept.
+    The position in the log decides which are newest, so a wrong clock costs no good backup; the
+    name breaks ties. A damaged file does not count as one of those kept.
 
     Raises:
         OSError: a file cannot be removed.
@@ -114,9 +120,9 @@ def prune(saved: Path, head: BackupHead, keep: int) -> Iterator[str]:
         if kept < keep:
             if _is_whole(file):
                 kept += 1
-            else:
+            elif file.exists():  # else another run has removed it
                 yield f"{file} is damaged, and does not count for --keep"
-        elif index <= head.meta.index:
+        elif (index, file) < (head.meta.index, saved):
             file.unlink(missing_ok=True)
             yield f"removed {file}"
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import time
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import click
@@ -83,6 +83,11 @@ def command(file: Path, admin: str, keep: int | None, stale: bool, wait_seconds:
 
 
 def _check_target(file: Path, keep: int | None) -> None:
+    if str(file) == "-":
+        raise UsageError(
+            "a backup is not written to standard output, because it is read back and verified: "
+            "name a file instead of -, and copy or compress that"
+        )
     if keep is not None:
         if not file.is_dir():
             raise UsageError(f"--keep needs a directory that exists, and {file} is none")
@@ -119,6 +124,10 @@ def _fetch(
         file = target / files.dated_name(head, began) if target.is_dir() else target
         try:
             return file, head, files.create(file, head, node.download(meta, page))
+        except files.NameTaken:
+            if file == target:
+                raise
+            began += timedelta(milliseconds=1)  # another run began in the same millisecond
         except Replaced:
             tries += 1
             if tries == _TRIES:
