@@ -364,7 +364,8 @@ _WITHOUT_THIS_NODE = (
 )
 _OTHER_SOURCE = (
     "its data directory was made from another source: make the directories of all founders from "
-    "the same backup or surviving directory, or start all of them with empty ones"
+    "the same backup or surviving directory and with the same release, or start all of them with "
+    "empty ones"
 )
 
 

@@ -146,6 +146,7 @@ def run_once(settings: NodeSettings, owner: Owner) -> int:
 
 def _run(settings: NodeSettings, owner: Owner, disk: RealDisk, security: Security) -> int:
     from quorate.node.assemble import open_store  # noqa: PLC0415 - after logging works
+    from quorate.node.disk.floor_guard import lift_floor_guard  # noqa: PLC0415
 
     check_not_retired(disk)
     identity = load_identity(disk)
@@ -181,7 +182,10 @@ def _run(settings: NodeSettings, owner: Owner, disk: RealDisk, security: Securit
                 return await node.run()
 
         with _profiling(settings.profile):
-            return _run_loop(work)
+            code = _run_loop(work)
+        if code == EXIT_CLEAN:
+            lift_floor_guard(store)  # the snapshot may have come from the leader
+        return code
     except _Stopped:
         return EXIT_CLEAN
     finally:

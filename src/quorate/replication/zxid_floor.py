@@ -9,9 +9,10 @@ separately agree on it.
 
     floor = a sub-batch of node 0 with: kind u8 (3), microseconds u64
 
-The floor needs no feature level: all founders of a cluster run one release, and no later entry is
-a floor. Unlike a note it has a sub-batch's header, so earlier releases meet it only when they apply
-it; a snapshot right after it lets a cluster below level 2 go back to them.
+The floor needs no feature level: earlier releases cannot open a founder's directory until it has a
+snapshot from after the floor (``Identity.awaits_floor``), and no later entry is a floor. Unlike a
+note it has a sub-batch's header, so they would meet it only by applying it; a snapshot right after
+it lets a cluster below level 2 go back to them.
 
 The skipped zxids are a *gap*. A client that has seen one of them has seen a lost history.
 """

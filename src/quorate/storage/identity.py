@@ -38,6 +38,7 @@ VOTES_NAME = "founding.q"
 _MAGIC = b"QUORIDEN"
 _VERSION = 2
 _VERSION_WITH_FILES_ID = 3  # written only where files and cluster have different ids
+_VERSION_AWAITING_FLOOR = 4  # the same layout; earlier releases refuse it
 NOT_BEGUN = bytes(16)
 """Cluster id of a directory whose cluster does not exist yet."""
 FOUNDING_BYTES_MAX = 1 << 16
@@ -64,6 +65,8 @@ class Identity:
         files_id: 16 bytes in the header of every log segment and snapshot of this directory. The
             cluster id, unless the files are older than the cluster: then a digest of what the
             directory was made from, equal on all members that were made from the same.
+        awaits_floor: the directory was restored or recovered, and has no snapshot yet from after
+            the jump of the zxid. Releases that would not make the jump must not open it.
     """
 
     cluster_id: bytes
@@ -74,6 +77,7 @@ class Identity:
     peers: tuple[tuple[int, bytes], ...] = ()
     founding: str = ""
     files_id: bytes = b""
+    awaits_floor: bool = False
 
     def __post_init__(self) -> None:
         if not self.files_id:
@@ -163,11 +167,12 @@ class Identity:
     def encode(self) -> bytes:
         """Encode in a stable format, with a trailing CRC."""
         founding = self.founding.encode()
-        has_files_id = self.is_made or not self.is_founded
+        has_files_id = self.is_made or not self.is_founded or self.awaits_floor
+        version = _VERSION_WITH_FILES_ID if has_files_id else _VERSION
         parts = [
             _HEAD.pack(
                 _MAGIC,
-                _VERSION_WITH_FILES_ID if has_files_id else _VERSION,
+                _VERSION_AWAITING_FLOOR if self.awaits_floor else version,
                 self.cluster_id,
                 self.directory_id,
                 self.node_id,
@@ -202,12 +207,12 @@ class Identity:
         _, version, cluster, directory, node, incarnation, initialised, count = _HEAD.unpack_from(
             body
         )
-        if version not in (_VERSION, _VERSION_WITH_FILES_ID):
+        if not _VERSION <= version <= _VERSION_AWAITING_FLOOR:
             raise CorruptData(
                 name,
                 8,
-                f"format version {version} where this program knows {_VERSION} and "
-                f"{_VERSION_WITH_FILES_ID}; start the version of quorate that wrote it",
+                f"format version {version} where this program knows {_VERSION} to "
+                f"{_VERSION_AWAITING_FLOOR}; start the version of quorate that wrote it",
             )
         end = _HEAD.size + count * _PEER.size
         peers = tuple(_PEER.iter_unpack(body[_HEAD.size : end]))
@@ -215,12 +220,14 @@ class Identity:
         begin = end + _LENGTH.size
         end = begin + length
         founding, files_id = body[begin:end], b""
-        if version == _VERSION_WITH_FILES_ID:
+        if version >= _VERSION_WITH_FILES_ID:
             files_id = body[end:]
             end += 16
         assert len(body) == end
-        text = founding.decode()
-        return cls(cluster, node, directory, incarnation, initialised, peers, text, files_id)
+        text, awaits_floor = founding.decode(), version == _VERSION_AWAITING_FLOOR
+        return cls(
+            cluster, node, directory, incarnation, initialised, peers, text, files_id, awaits_floor
+        )
 
 
 class IdentityFound(NamedTuple):

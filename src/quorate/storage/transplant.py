@@ -11,6 +11,8 @@ of one cluster that end with the same entry have the same contents.
 Invariants:
     * the source is only read
     * a directory that already holds something is refused
+    * a release that would not raise the zxid (``replication/zxid_floor.py``) can neither open the
+      directory nor found a cluster with it
     * what is in the new directory is durable on return
 """
 
@@ -74,7 +76,8 @@ class Source:
         last = (0, 0) if snapshot is None else (snapshot.index, snapshot.epoch)
         if entries:
             last = max(last, (entries[-1].index, entries[-1].epoch))
-        text = f"quorate source 1\n{self.cluster_id.hex()} {last} {self.incarnation}\n"
+        # Earlier releases write "source 1", and their founders do not raise the zxid.
+        text = f"quorate source 2\n{self.cluster_id.hex()} {last} {self.incarnation}\n"
         return sha256(text.encode() + configuration).digest()[:16]
 
 
@@ -134,7 +137,8 @@ def transplant(disk: Disk, new: NewDirectory, source: Source) -> int:
     store.close()
     identity = load_identity(disk)
     assert identity is not None, "the store made one"
-    save_identity(disk, replace(identity, cluster_id=NOT_BEGUN, incarnation=source.incarnation))
+    identity = replace(identity, cluster_id=NOT_BEGUN, incarnation=source.incarnation)
+    save_identity(disk, replace(identity, awaits_floor=True))
     return last
 
 

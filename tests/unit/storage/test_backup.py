@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 from dataclasses import replace
+from hashlib import sha256
 
 import pytest
 
@@ -89,6 +90,14 @@ def test_a_directory_from_a_backup_opens_as_the_new_member_with_the_new_members(
     assert identity is not None
     assert identity.directory_id == NEW.directory_id
     assert identity.incarnation == (1 << 40) + 1
+    assert identity.awaits_floor
+
+
+def test_founders_that_an_earlier_release_restored_have_another_source():
+    """They would not raise the zxid, so no cluster is founded with them."""
+    earlier = f"quorate source 1\n{OLD.hex()} (42, 7) 0\n".encode() + NEW.configuration
+    digest = Source(OLD, HEAD.meta, PIECES).digest(NEW.configuration)
+    assert digest != sha256(earlier).digest()[:16]
 
 
 def test_entries_behind_the_snapshot_end_with_the_new_membership():

@@ -33,6 +33,7 @@ from typing import Any, Protocol
 from quorate.consensus.engine import LogRead, ReadLog, ReadSnapshot, SnapshotRead
 from quorate.errors import CorruptData, DiskFull
 from quorate.node.admin.measures import Measures
+from quorate.node.disk.floor_guard import lift_floor_guard
 from quorate.node.disk.log_thread import Post
 from quorate.node.events import SNAPSHOT_BEGUN, SNAPSHOT_GIVEN_UP, SNAPSHOT_TAKEN
 from quorate.replication.turn import SnapshotJob
@@ -240,6 +241,7 @@ class SnapshotThread:
             return
         if is_last:
             self._writer = None
+            lift_floor_guard(self._store)
             self._post_safely(self._report, job, size_bytes)
         else:
             self._post_safely(self._written, job)
