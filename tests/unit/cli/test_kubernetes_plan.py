@@ -144,6 +144,21 @@ def test_a_cluster_grows_after_its_rollout() -> None:
     assert next_step(nodes("unready " * 3, 5), "no pod is ready").action == "scale"
 
 
+@pytest.mark.parametrize("state", ["ready ", "old-ready "])
+@pytest.mark.parametrize(("wanted", "replicas"), [(4, 4), (5, 5), (7, 5)])
+def test_members_get_their_pods_back_first(state: str, wanted: int, replicas: int) -> None:
+    """A manifest with three replicas was applied over five members. New pods come later."""
+    leader = page(5, silent=(14, 15), weaknesses=weakness(14, 15))
+    step = next_step(nodes(state * 3, wanted), leader)
+    assert (step.action, step.replicas, step.hold_seconds) == ("scale", replicas, 0)
+
+
+def test_outdated_pods_without_a_quorum_get_the_missing_ones() -> None:
+    """The rollout needs that quorum. A mere election does not let the cluster grow before it."""
+    step = next_step(nodes("old-unready " * 3, 7), "no pod is ready")
+    assert (step.action, step.replicas, step.hold_seconds) == ("scale", 7, 5)
+
+
 def test_a_removed_pod_that_is_wanted_again_is_replaced_late() -> None:
     """Its node would wait for ever; a node that is about to join gets a minute."""
     found = nodes("ready ready ready unready")

@@ -113,7 +113,7 @@ class Controller:
         if step.pod is not None:
             self._stop(pods[step.pod.ordinal], is_eviction=step.action == "evict")
         elif step.action == "scale":
-            scale = {"metadata": _version(stateful), "spec": {"replicas": nodes.wanted}}
+            scale = {"metadata": _version(stateful), "spec": {"replicas": step.replicas}}
             self._api.call("PATCH", f"statefulsets/{self._name}/scale", scale)
         else:
             assert cluster is not None

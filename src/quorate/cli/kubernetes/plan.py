@@ -6,6 +6,7 @@ with ``OrderedReady`` it never restarts a lost majority; and it knows nothing of
 Invariants:
     * a running pod is stopped for a rollout only if all other pods are ready and in step
     * members are removed before their pods, and only if all that stay are ready and in step
+    * members that are wanted get their pods back before anything waits for them
     * members that are not pods of this StatefulSet are never removed
 """
 
@@ -81,6 +82,7 @@ class Step:
         pod: the one to evict or delete.
         members: the ids to remove.
         hold_seconds: take the step only when it has been the next one for this long.
+        replicas: the number of pods to scale to.
     """
 
     action: Literal["none", "evict", "delete", "remove", "scale"]
@@ -88,6 +90,7 @@ class Step:
     pod: Pod | None = None
     members: tuple[int, ...] = ()
     hold_seconds: int = 0
+    replicas: int = 0
 
 
 def waiting(reason: str) -> Step:
@@ -109,13 +112,15 @@ def next_step(nodes: Nodes, leader: Page | str) -> Step:
     for pod in nodes.pods:
         if not (pod.is_current or pod.is_running or pod.is_terminating):
             return Step("delete", f"replacing {nodes.name}-{pod.ordinal}, which does not run", pod)
+    is_current = all(pod.is_current for pod in nodes.pods)
     if isinstance(leader, str):
-        if nodes.replicas < nodes.wanted and all(pod.is_current for pod in nodes.pods):
-            return _scale(nodes)  # the missing pods may be the members that a quorum lacks
-        return waiting(leader)
-    steps = [step for rule in (_shrink, _roll, _rejoin) if (step := rule(nodes, leader))]
-    if nodes.replicas < nodes.wanted and all(pod.is_current for pod in nodes.pods):
-        steps.append(_scale(nodes))
+        if nodes.replicas >= nodes.wanted:
+            return waiting(leader)
+        # The missing pods may be the members that a quorum lacks. An election is no such sign.
+        return _scale(nodes, nodes.wanted, 0 if is_current else nodes.settle_seconds)
+    steps = [step for rule in (_revive, _shrink, _roll, _rejoin) if (step := rule(nodes, leader))]
+    if nodes.replicas < nodes.wanted and is_current:
+        steps.append(_scale(nodes, nodes.wanted))
     if steps:
         return next((step for step in steps if step.action != "none"), steps[0])
     if obstacle := _obstacle(nodes, leader):
@@ -123,15 +128,23 @@ def next_step(nodes: Nodes, leader: Page | str) -> Step:
     return Step("none", f"{nodes.replicas} pods are current and in step")
 
 
-def _scale(nodes: Nodes) -> Step:
-    return Step("scale", f"scaling from {nodes.replicas} to {nodes.wanted} pods")
+def _scale(nodes: Nodes, replicas: int, hold_seconds: int = 0) -> Step:
+    message = f"scaling from {nodes.replicas} to {replicas} pods"
+    return Step("scale", message, hold_seconds=hold_seconds, replicas=replicas)
+
+
+def _revive(nodes: Nodes, leader: Page) -> Step | None:
+    """Bring back the pods of members that a direct change of ``spec.replicas`` has stopped."""
+    members = {nodes.ordinal(member) for member in describe(leader).members}
+    stopped = [ordinal for ordinal in range(nodes.replicas, nodes.wanted) if ordinal in members]
+    return _scale(nodes, stopped[-1] + 1) if stopped else None
 
 
 def _shrink(nodes: Nodes, leader: Page) -> Step | None:
     surplus = range(nodes.wanted, SIZES.stop)
     leaving = tuple(m.node_id for m in describe(leader).members if nodes.ordinal(m) in surplus)
     if not leaving:
-        return _scale(nodes) if nodes.replicas > nodes.wanted else None
+        return _scale(nodes, nodes.wanted) if nodes.replicas > nodes.wanted else None
     if obstacle := _obstacle(nodes, leader, surplus):
         return waiting(obstacle)
     message = f"removing nodes {', '.join(map(str, leaving))}, to leave {nodes.wanted} pods"
