@@ -160,3 +160,28 @@ def test_a_new_id_at_the_address_of_a_dead_member_replaces_it(tmp_path: Path) ->
             three.node_id, three.cluster, three.join = new, "", address(one)
             start(three)
             assert settled(one, two, three) == [1, 2, new]
+
+
+@pytest.mark.parametrize("seat", [1, 2])
+def test_a_recovered_node_starts_with_the_same_settings(tmp_path: Path, seat: int) -> None:
+    """The steps in docs/kubernetes.md: it is node 1 at any founder's address, and the rest join."""
+    with pods(tmp_path, 3) as cluster:
+        nodes = list(cluster.nodes.values())
+        start(*nodes)
+        settled(*nodes)
+        with started(KazooClient(nodes[1].server)) as client:
+            client.create("/kept", b"yes")
+        cluster.kill_all()
+        old = [node.data.rename(node.directory / "old") for node in nodes]
+        first = cluster.nodes[seat]
+        member = "--to", str(first.data), "--id", "1", "--cluster", f"1={address(first)}"
+        done = run_quorate("cluster", "recover", str(old[1]), *member, "--force", "--yes")
+        assert done.returncode == 0, done.stderr
+        start(*nodes)
+        ids = settled(*nodes)
+        assert ids[seat - 1] == 1
+        cluster.kill_all()
+        start(*nodes)
+        assert settled(*nodes) == ids
+        with started(KazooClient(nodes[2].server)) as client:
+            assert client.get("/kept")[0] == b"yes"

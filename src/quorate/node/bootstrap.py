@@ -102,6 +102,8 @@ def founders_of(settings: NodeSettings, identity: Identity | None) -> dict[int, 
         if not settings.is_cluster_given:
             return made_for
         if set(made_for) != set(settings.cluster):
+            if settings.is_id_auto:  # all nodes keep one --cluster, whoever the members are
+                return made_for
             raise SettingsError(
                 f"{settings.data} was made for a new cluster of {identity.founding}, but --cluster "
                 f"names {cluster_text(settings.cluster)}: give the same node ids, or leave it out"
@@ -184,7 +186,10 @@ def _located(
     """Add listen, advertised and peer addresses; ``own``, the last known one, is the fallback."""
     listen = settings.peer_listen if settings.is_peer_listen_given else own
     listed = dict(settings.cluster) if settings.is_cluster_given else {}
-    named = [settings.peer_address, *_sorted(listen, listed.pop(settings.node_id, None))]
+    own_listed = listed.pop(settings.node_id, None)
+    if settings.is_id_auto:  # after a recovery, a founder's id may be at another address
+        own_listed = None
+    named = [settings.peer_address, *_sorted(listen, own_listed)]
     dialled = [each for each in dict.fromkeys(named) if each is not None and not each.is_wildcard]
     if listen is None:
         dialled = []

@@ -1,5 +1,7 @@
 """What a node starts from: what the settings say, what the directory remembers, and who wins."""
 
+from dataclasses import replace
+
 import pytest
 
 from quorate.consensus.membership import Configuration
@@ -51,6 +53,15 @@ def test_a_directory_that_was_made_for_members_founds_with_these() -> None:
     assert founders_of(settings(cluster=moved), made) == parse_cluster(moved)
     with pytest.raises(SettingsError, match="give the same node ids"):
         founders_of(settings(cluster="1=a:1,2=b:2"), made)
+
+
+def test_with_automatic_ids_a_recovered_directory_knows_its_founders() -> None:
+    """The settings still name those of the old cluster, and another address for its id."""
+    made = Identity(NOT_BEGUN, 1, b"d" * 16, founding="1=b:2", files_id=b"f" * 16)
+    auto = settings(id="auto", cluster="1=a:1,2=b:2,3=c:3", peer_listen="b:2")
+    assert founders_of(auto, made) == {1: Address("b", 2)}
+    begun = begin_again(replace(auto, node_id=1), made)
+    assert (begun.peer_address, begun.more_addresses) == (Address("b", 2), ())
 
 
 def test_a_later_start_believes_the_directory() -> None:
