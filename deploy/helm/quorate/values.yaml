@@ -12,7 +12,7 @@ image:
   pullSecrets: []
 
 # Settings of `quorate serve` by their TOML keys, such as {reads: linearizable}.
-# They take precedence over the chart's.
+# They take precedence over the chart's; null is the same as leaving one out.
 settings: {}
 
 # The volume of each pod. Kubernetes does not let you change these after the installation.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import json
 import re
 from typing import Any
 
@@ -13,7 +14,7 @@ from kubernetes_manifest import CHART, MANIFESTS, files, find_program, render
 
 from quorate import __version__
 from quorate.cli.kubernetes.plan import SIZES
-from quorate.node.settings.node_settings import NodeSettings
+from quorate.node.settings.node_settings import SETTINGS, NodeSettings
 from quorate.node.settings.sources import load_settings
 from quorate.node.tls.identity import certificate_error
 from support import ROOT
@@ -164,11 +165,38 @@ def test_settings_reach_the_node_as_they_were_written() -> None:
     assert pod(chart(OWN_CERTIFICATES)) == pod(chart(OWN_CERTIFICATES, "replicas=5"))
 
 
+def variables(given: dict[str, Any]) -> dict[str, str]:
+    """The nodes' environment with these settings."""
+    text = render(f"--set={OWN_CERTIFICATES}", f"--set-json=settings={json.dumps(given)}")
+    [container] = pod(parse(text))["spec"]["containers"]
+    return {each["name"]: each.get("value", "") for each in container["env"]}
+
+
+@needs_helm
+def test_lists_and_tables_mean_what_they_mean_in_toml() -> None:
+    """Each list has the separator of its setting; a semicolon in an item is escaped."""
+    lists = [setting for setting in SETTINGS if setting.separator]
+    found = variables({setting.key: ["a", "b"] for setting in lists})
+    assert [found[each.variable] for each in lists] == [f"a{each.separator}b" for each in lists]
+    found = variables(
+        {"admin-subjects": ["CN=a;b,O=c", r"CN=d\;e"], "cluster": {1: "a:1", 2: "b:2"}}
+    )
+    assert found["QUORATE_ADMIN_SUBJECTS"] == r"CN=a\;b,O=c;CN=d\;e"
+    assert found["QUORATE_CLUSTER"] == "1=a:1,2=b:2"
+
+
+@needs_helm
+def test_a_setting_that_is_null_is_not_given() -> None:
+    """The chart's own value stays, so nothing is opened by it."""
+    assert variables({"reads": None, "admin_public": None}) == variables({})
+
+
 @needs_helm
 @pytest.mark.parametrize(
     ("value", "reason"),
     [
         ("replicas=2", "replicas"),
+        ("settings.tls.ca=file", "settings.tls is a map"),
         ("replicaCount=5", "replicaCount"),
         ("admin.public={metrics}", "public"),
         ("tls.issuerRef.name=ca", "choose one"),

@@ -44,6 +44,31 @@
 {{- if or (not .Values.tls.enabled) .Values.tls.plaintextClients }}true{{ end -}}
 {{- end -}}
 
+{{/* The text that means what a value means in TOML. Arguments: the setting's key, and the value. */}}
+{{- define "quorate.settingText" -}}
+{{- $key := first . -}}
+{{- $value := last . -}}
+{{- $items := list -}}
+{{- if and (kindIs "slice" $value) (has $key (list "admin_subjects" "superusers")) -}}
+{{- /* These items contain commas. */ -}}
+{{- range $value }}{{ $items = append $items (toString . | replace "\\;" ";" | replace ";" "\\;") }}{{ end -}}
+{{- join ";" $items -}}
+{{- else if kindIs "slice" $value -}}
+{{- join "," $value -}}
+{{- else if and (kindIs "map" $value) (eq $key "cluster") -}}
+{{- range $id, $address := $value }}{{ $items = append $items (printf "%s=%v" $id $address) }}{{ end -}}
+{{- join "," $items -}}
+{{- else if kindIs "map" $value -}}
+{{- fail (printf "settings.%s is a map: write it as text, a number or a list" $key) -}}
+{{- else if kindIs "bool" $value -}}
+{{- ternary "on" "off" $value -}}
+{{- else if kindIs "string" $value -}}
+{{- $value -}}
+{{- else -}}
+{{- toJson $value -}}
+{{- end -}}
+{{- end -}}
+
 {{/* What all pods have in common. */}}
 {{- define "quorate.pod" -}}
 # Else Kubernetes sets QUORATE_PORT and others for the service of that name.

@@ -28,7 +28,9 @@
 ) -}}
 {{- if $clientCa }}{{ $_ := set $settings "client_tls_ca" "/secrets/client-ca/ca.crt" }}{{ end -}}
 {{- end -}}
-{{- range $key, $value := .Values.settings }}{{ $_ := set $settings (lower $key | replace "-" "_") $value }}{{ end -}}
+{{- range $key, $value := .Values.settings -}}
+{{- if not (kindIs "invalid" $value) }}{{ $_ := set $settings (lower $key | replace "-" "_") $value }}{{ end -}}
+{{- end -}}
 
 {{- /* Helm leaves the number of running pods as it is: members must leave before their pods. */ -}}
 {{- $replicas := int .Values.replicas -}}
@@ -95,10 +97,7 @@ spec:
             - name: QUORATE_REJOIN_TICKET
               valueFrom: {fieldRef: {fieldPath: metadata.uid}}
             {{- range $key, $value := $settings }}
-            {{- if kindIs "slice" $value }}{{ $value = join "," $value }}
-            {{- else if kindIs "bool" $value }}{{ $value = ternary "on" "off" $value }}
-            {{- else if not (kindIs "string" $value) }}{{ $value = toJson $value }}{{ end }}
-            - {name: QUORATE_{{ upper $key }}, value: {{ quote $value }}}
+            - {name: QUORATE_{{ upper $key }}, value: {{ include "quorate.settingText" (list $key $value) | quote }}}
             {{- end }}
             # For commands under kubectl exec.
             {{- if .Values.tls.enabled }}
