@@ -64,6 +64,21 @@ def test_bad_addresses(text: str) -> None:
         parse_address(text)
 
 
+@pytest.mark.parametrize(
+    ("text", "advice"),
+    [
+        ("http://127.0.0.1:2381", "write 127.0.0.1:2381, without http://$"),
+        ("https://me:secret@[::1]:2381/status", r"write \[::1\]:2381, without https://.*--tls-ca"),
+        ("http://node/", "write node:PORT, without"),
+    ],
+)
+def test_a_url_is_refused_with_what_to_write(text: str, advice: str) -> None:
+    """A password in it is not repeated."""
+    with pytest.raises(SettingsError, match=advice) as refused:
+        parse_address(text)
+    assert "secret" not in str(refused.value)
+
+
 @pytest.mark.parametrize("host", ["node..example.com", ".", "x" * 64, "a\0b", "a." * 127 + "a"])
 def test_names_that_no_machine_can_have(host: str) -> None:
     """Looking one up raises more than an OSError; in a configuration all nodes would do that."""

@@ -13,6 +13,7 @@ from quorate.errors import SettingsError
 from quorate.identity.addresses import is_loopback
 
 _NUMBER_AND_UNIT = re.compile(r"\s*(\d+(?:\.\d+)?)\s*([A-Za-z]*)\s*\Z")
+_URL = re.compile(r"\s*(?P<scheme>[A-Za-z][\w+.-]*)://(?:[^/?#]*@)?(?P<address>[^/?#\s]*)")
 _MILLISECONDS = {"ms": 1, "s": 1000, "m": 60_000, "min": 60_000, "h": 3_600_000}
 _BYTES = {"B": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30}
 _DIGITS_MAX = 19
@@ -91,9 +92,16 @@ def parse_address(text: str) -> Address:
     """Turn ``HOST:PORT`` or ``[IPv6]:PORT`` into an Address.
 
     Raises:
-        SettingsError: the port is missing or impossible, an IPv6 address has no brackets, or the
-            host name is invalid.
+        SettingsError: it is a URL, the port is missing or impossible, an IPv6 address has no
+            brackets, or the host name is invalid.
     """
+    if url := _URL.match(text):
+        scheme, address = url["scheme"], url["address"] or "HOST"
+        port = "" if address.rpartition(":")[2].isdecimal() else ":PORT"
+        tls = "; for TLS give --tls-ca" if scheme.lower() == "https" else ""
+        raise SettingsError(
+            f"a URL is not HOST:PORT; write {address:.300}{port}, without {scheme:.20}://{tls}"
+        )
     host, colon, port_text = map(str.strip, text.rpartition(":"))
     if not colon or not host:
         raise SettingsError(f"{text!r} is not HOST:PORT; write for example 127.0.0.1:2181")
