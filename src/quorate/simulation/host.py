@@ -378,7 +378,9 @@ class Host:
                 engine = self._wrap_engine(engine)
             for observer in self._world.observers:
                 engine = observer.wrap_engine(self, engine, recovered)
-            return self._checkers.engine.observe(self.node_id, engine, recovered, self.clock.now_ms)
+            return self._checkers.engine.observe(
+                self.node_id, engine, recovered, self.clock.now_ms, arguments["settings"]
+            )
 
         self._store = store
         if self.founder is not None:

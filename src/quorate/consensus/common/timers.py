@@ -36,6 +36,8 @@ def advance(state: EngineState, now_ms: int) -> bool:
 def on_timeout(state: EngineState, *, may_campaign: bool) -> bool:
     """The election timer expired: return whether to campaign now, or else restart it."""
     if not may_campaign:
+        # A node serves clients while it knows a leader, and no campaign will make this one forget.
+        state.set_leader(NO_LEADER)
         state.reset_election_timer()
         state.ignore("election timeout of a node that may not campaign")
         return False

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.consensus.engine import Engine
-from quorate.consensus.entry import Damage, Recovered
+from quorate.consensus.entry import Damage
 from quorate.replication.state_machine import StateMachine
 from quorate.simulation.judges.application import ApplicationJudge
 from quorate.simulation.judges.durability import DurabilityJudge
@@ -75,7 +75,7 @@ class Checkers:
 class _UnjudgedEngines(EngineJudge):
     """Leaves engines as they are."""
 
-    def observe(self, node_id: int, engine: Engine, recovered: Recovered, _: Any = None) -> Any:  # noqa: ARG002
+    def observe(self, node_id: int, engine: Engine, *_: Any, **__: Any) -> Any:  # noqa: ARG002
         """Pass through."""
         return engine
 

@@ -29,9 +29,11 @@ from quorate.consensus.engine import (
     ReadBarrier,
     Received,
     SnapshotSaved,
+    Tick,
 )
 from quorate.consensus.entry import Entry, EntryKind, Persist, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
+from quorate.consensus.settings import EngineSettings
 from quorate.simulation.ambush import ASKS, COMMITS, ELECTED, INSTALLS, PROMISES, SAVES
 from quorate.simulation.judges.logs import (
     UNKNOWN_EPOCH,
@@ -91,15 +93,19 @@ class EngineJudge:
         engine: Engine,
         recovered: Recovered,
         clock_ms: Callable[[], int] | None = None,
+        settings: EngineSettings | None = None,
     ) -> ObservedEngine:
-        """Wrap a node's engine (again after each restart); ``clock_ms`` is the node's clock."""
+        """Wrap a node's engine (again after each restart).
+
+        Leases are checked only with ``clock_ms``, the node's clock, and timers with ``settings``.
+        """
         if clock_ms is not None:
             self._clocks[node_id] = (engine, clock_ms)
         self.logs[node_id] = ShadowLog(recovered)
         if self.membership is not None:
             self.membership.on_start(node_id, recovered, engine.configuration())
         delivered = recovered.snapshot.index if recovered.snapshot is not None else 0
-        return ObservedEngine(node_id, engine, self, delivered)
+        return ObservedEngine(node_id, engine, self, delivered, settings)
 
     # ---- events ----------------------------------------------------------------------------------
 
@@ -263,6 +269,24 @@ class EngineJudge:
                 )
         return None
 
+    @safety("Raft §5.2")
+    def silent_leaders_are_forgotten(
+        self, node_id: int, leader: int, silent_ms: int, settings: EngineSettings
+    ) -> str | None:
+        """No node, whatever its role, names a leader that has been silent for long.
+
+        A node serves clients for as long as it names one. The bound is two of the longest election
+        timeouts, as the end of a repair restarts the timer, and one more for late ticks.
+        """
+        timeout_ms = settings.election_timeout_ms
+        longest_ms = timeout_ms + (settings.election_timeout_spread_ms or timeout_ms)
+        if silent_ms <= 2 * longest_ms + timeout_ms:
+            return None
+        return Finding(
+            f"node {node_id} follows node {leader}, which it has not heard for {silent_ms} ms",
+            nodes=[leader],
+        )
+
     @safety(FIG_3)
     def state_machine_safety(self, node_id: int, entry: Entry, previous: int) -> str | None:
         """All nodes deliver the same entry at an index, each index once and in order."""
@@ -354,11 +378,20 @@ def _with_epoch(table: dict[int, _T], epoch: int, value: _T) -> dict[int, _T]:
 class ObservedEngine:
     """An engine wrapper that reports events and effects to the judge."""
 
-    def __init__(self, node_id: int, engine: Engine, judge: EngineJudge, delivered: int) -> None:
+    def __init__(
+        self,
+        node_id: int,
+        engine: Engine,
+        judge: EngineJudge,
+        delivered: int,
+        settings: EngineSettings | None,
+    ) -> None:
         self.inner = engine
         self._node_id = node_id
         self._judge = judge
         self._delivered = delivered
+        self._settings = settings
+        self._follows = self._silent_ms = self._ticked_ms = 0
         self._leads = False
         self._established = False
         self._epoch = self._delivered_epoch = 0
@@ -370,6 +403,10 @@ class ObservedEngine:
     def step(self, event: Event) -> None:
         """Pass the event in."""
         judge = self._judge
+        if type(event) is Tick:
+            self._count_silence(event.now_ms)
+        elif type(event) is Received and event.sender == self._follows:
+            self._silent_ms = 0
         if self._established and type(event) is Propose:
             judge.on_propose(self._node_id, self._epoch, event.payload, self._delivered)
         elif type(event) is Received and getattr(event.message, "reports_data_loss", False):
@@ -383,12 +420,21 @@ class ObservedEngine:
             judge.on_moment(SAVES, self._node_id)
         self.inner.step(event)
 
+    def _count_silence(self, now_ms: int) -> None:
+        gap_ms, self._ticked_ms = now_ms - self._ticked_ms, now_ms
+        if self._follows and (settings := self._settings) is not None:
+            self._silent_ms += min(gap_ms, settings.heartbeat_ms)  # a paused node hears nothing
+            self._judge.silent_leaders_are_forgotten(
+                self._node_id, self._follows, self._silent_ms, settings
+            )
+
     def take(self) -> Effects:
         """Check the effects, then return them."""
         effects = self.inner.take()
         judge, node_id, news = self._judge, self._node_id, effects.leadership
         if news is not None:
             self._leads = news.leader == node_id
+            self._follows, self._silent_ms = 0 if self._leads else news.leader, 0
         epoch = self._epoch if news is None else news.epoch
         if effects.persist is not None:
             judge.on_persist(node_id, effects.persist, epoch, leads=self._leads)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from quorate.consensus import change as steps
-from quorate.consensus.common import transfer
+from quorate.consensus.common import timers, transfer
+from quorate.consensus.common.state import EngineState
 from quorate.consensus.membership import Configuration
 from quorate.consensus.quorum import Quorum
 from quorate.consensus.raft import membership
@@ -119,3 +120,15 @@ def forgets_its_predecessors_change(patches: Patches) -> None:
         state.change.is_open = False
 
     take_over = patches.put(membership, "take_over", forget)
+
+
+@GROUP.mutant("Raft §5.2; dissertation §4.2.1")
+def follows_a_silent_leader(patches: Patches) -> None:
+    """A member that may not campaign forgets a silent leader too."""
+
+    def wait(state: EngineState, *, may_campaign: bool) -> bool:
+        if not may_campaign:
+            state.reset_election_timer()
+        return may_campaign and bool(on_timeout(state, may_campaign=True))
+
+    on_timeout = patches.put(timers, "on_timeout", wait)
