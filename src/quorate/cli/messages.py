@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 
 def tolerance(left: int) -> str:
@@ -19,7 +20,35 @@ def verdict(leader: str, voters: int, left: int) -> str:
     return f"{leader} leads {voters} voters; {tolerance(left)}"
 
 
+class Leaderless(NamedTuple):
+    """A node that answers and knows no leader.
+
+    Attributes:
+        cluster_id: of its cluster.
+        node_id: its id.
+        voters: the voters that it knows; during a change, the new and the old ones.
+    """
+
+    cluster_id: str
+    node_id: int
+    voters: list[list[int]]
+
+
+def no_quorum(nodes: Sequence[Leaderless]) -> str:
+    """The status without a leader: of the cluster, only if the other voters are no majority."""
+    ids = {node.node_id for node in nodes}
+    groups = [set(group) for node in nodes for group in node.voters if group]
+    is_one_cluster = len({node.cluster_id for node in nodes}) == 1
+    if is_one_cluster and groups and all(2 * len(group - ids) <= len(group) for group in groups):
+        return NO_QUORUM
+    return NO_QUORUM_REACHED
+
+
 NO_QUORUM = "no quorum: writes and new sessions wait"
+NO_QUORUM_REACHED = (
+    "no quorum is reached by the nodes that answer; the others may be working: "
+    "ask them before `quorate cluster recover`"
+)
 OLDER_LEADER = (
     "the leader runs an older release: it counts who answers, not links between followers or lag"
 )

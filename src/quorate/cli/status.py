@@ -94,6 +94,7 @@ def command(
     status = _ask_all(_parse_servers(servers), context)
     if as_json:
         shown = {**asdict(status), "quorum": status.has_quorum, "verdict": status.verdict}
+        del shown["why_no_leader"]  # it is the verdict
         click.echo(json.dumps(shown, indent=2))
     else:
         _show(status)

@@ -50,6 +50,7 @@ class ClusterStatus:
     ``leader``: its address, or "node 2" if it was not asked. ``failures_tolerated``: after any so
     many failures, writes go on; None without a leader. ``voters`` likewise. ``notes``: warnings.
     ``tolerated_when_whole``: how many are tolerated when all is well.
+    ``why_no_leader``: the verdict without a leader.
     """
 
     servers: list[ServerStatus]
@@ -58,6 +59,7 @@ class ClusterStatus:
     failures_tolerated: int | None
     notes: list[str] = field(default_factory=list)
     tolerated_when_whole: int = 0
+    why_no_leader: str = ""
 
     @property
     def has_quorum(self) -> bool:
@@ -76,11 +78,7 @@ class ClusterStatus:
     def verdict(self) -> str:
         """The status in one sentence."""
         if self.leader is None:
-            if all(server.state == "no answer" for server in self.servers):
-                return "none of these servers answers, so nothing is known of the cluster"
-            if any(server.state in _FOLLOWING for server in self.servers):
-                return "these servers only follow, and do not tell of their leader: ask it too"
-            return f"{messages.NO_QUORUM}; none of these servers leads"
+            return self.why_no_leader
         assert self.voters is not None
         assert self.failures_tolerated is not None
         return messages.verdict(self.leader, self.voters, self.failures_tolerated)
@@ -112,7 +110,8 @@ def summarise(
     # A follower repeats what its leader said last, so the leader's own answer comes first.
     informed = [(server, found) for server, found in told if _TOLERATES in found]
     if not leading and not informed:
-        return ClusterStatus(servers, None, None, None, notes + _notes(told))
+        notes += _notes(told)
+        return ClusterStatus(servers, None, None, None, notes, why_no_leader=_why_no_leader(told))
     server, found = (leading or informed)[0]
     told = [each for each in told if each[0].cluster_id == server.cluster_id]
     voters = _number(found, "zk_quorate_voters") or _number(found, "zk_learners") + 1
@@ -125,6 +124,24 @@ def summarise(
     notes += _notes([(server, found), *told])
     notes += _objects(leader, found)
     return ClusterStatus(servers, leader, voters, tolerated, notes, whole)
+
+
+def _why_no_leader(told: list[tuple[ServerStatus, Metrics]]) -> str:
+    if all(server.state == "no answer" for server, _ in told):
+        return "none of these servers answers, so nothing is known of the cluster"
+    if any(server.state in _FOLLOWING for server, _ in told):
+        return "these servers only follow, and do not tell of their leader: ask it too"
+    nodes = [
+        messages.Leaderless(
+            server.cluster_id,
+            _number(found, "zk_quorate_leaderless_id"),
+            [_ids(found, "zk_quorate_voter_ids"), _ids(found, "zk_quorate_outgoing_ids")],
+        )
+        for server, found in told
+        if "zk_quorate_leaderless_id" in found
+    ]
+    reason = messages.no_quorum(nodes)
+    return f"{reason}; none of these servers leads" if reason == messages.NO_QUORUM else reason
 
 
 def _notes(told: list[tuple[ServerStatus, Metrics]]) -> list[str]:
@@ -200,3 +217,7 @@ def _server_status(
 def _number(found: Metrics, name: str) -> int:
     text = found.get(name, "")
     return int(text) if text.isdecimal() else 0
+
+
+def _ids(found: Metrics, name: str) -> list[int]:
+    return [int(text) for text in found.get(name, "").split(",") if text.isdecimal()]

@@ -85,6 +85,7 @@ def test_kill_nodes_and_watch(browser, tmp_path):
 
         first.kill()
         shows(browser, "verdict", f"Node {second.node_id} knows no leader.")
+        shows(browser, "notes", "this node reaches no quorum; the others may be working")
         shows(browser, "notes", f"no link to node {first.node_id} at {HOST}:{first.peer_port}")
         second.kill()
         shows(browser, "verdict", f"Node {second.node_id} does not answer.")

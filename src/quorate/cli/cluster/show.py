@@ -11,7 +11,7 @@ from quorate.cli.cluster.api import Cluster, admin_option, json_option
 from quorate.cli.cluster.nodes import complete, second_hand
 from quorate.cli.cluster.view import CONDITIONS, ClusterView, Page, describe
 from quorate.cli.columns import Painted, print_table
-from quorate.cli.messages import NO_QUORUM
+from quorate.cli.messages import Leaderless, no_quorum
 from quorate.cli.strict import EXIT_AT_RISK, strict_option
 from quorate.errors import NoQuorum
 from quorate.node.admin.explanations import missing_links, missing_voters
@@ -90,27 +90,42 @@ def _show_table(view: ClusterView, *, addresses: bool) -> None:
 def _show_without_leader(pages: dict[str, Page | None], reason: str, *, as_json: bool) -> None:
     """Print each node's own status when there is no leader."""
     nodes = [{"admin": address, **_summary(page)} for address, page in pages.items()]
+    answers = [page for page in pages.values() if page]
+    verdict = f"no address gives a status, so no quorum is known: {reason}"
+    if answers:
+        verdict = no_quorum([_leaderless(page) for page in answers if _is_leaderless(page)])
     if as_json:
-        click.echo(json.dumps({"quorum": False, "reason": reason, "nodes": nodes}, indent=2))
+        shown = {"quorum": False, "verdict": verdict, "reason": reason, "nodes": nodes}
+        click.echo(json.dumps(shown, indent=2))
         return
-    if not any(pages.values()):
-        click.echo(f"no address gives a status, so no quorum is known: {reason}")
+    click.echo(verdict)
+    if not answers:
         return
-    click.echo(NO_QUORUM)
     for node, page in zip(nodes, pages.values(), strict=True):
         click.echo(f"  {node['admin']}: {node['words']}")
         for link in missing_links(page) if page else []:
             click.echo(f"    {link}")
 
 
+def _is_leaderless(page: Page) -> bool:
+    """A node that waits to found or join a cluster knows nothing of it."""
+    return not page["leader"] and "voters" in page
+
+
+def _leaderless(page: Page) -> Leaderless:
+    voters = [page["voters"], page.get("outgoing", [])]
+    return Leaderless(page.get("cluster_id", ""), page["node_id"], voters)
+
+
 def _summary(page: dict[str, Any] | None) -> dict[str, Any]:
     if page is None:
         return {"words": "no answer"}
     known = f"epoch {page['epoch']}, {page['applied_index']:,} entries applied"
+    name = f"node {page['node_id']}" if page["node_id"] else "a node without an id"
     return {
         "node_id": page["node_id"],
         "missing": missing_voters(page),
-        "words": f"node {page['node_id']} is {page['role']} and knows no leader ({known})"
+        "words": f"{name} is {page['role']} and knows no leader ({known})"
         if not page["leader"]
-        else f"node {page['node_id']} follows node {page['leader']} ({known})",
+        else f"{name} follows node {page['leader']} ({known})",
     }

@@ -19,7 +19,6 @@ const FAULTS = { // by kind of weakness
   disk_stalled: "disk stalled",
   repairing: "repairing",
   lagging: "behind",
-  behind_witness: "behind",
   behind_witness: "behind the witness",
   unreported: "no report",
   link: "link missing",
@@ -108,7 +107,11 @@ function showSummary(own, leader) {
   const missing = own.missing.map((id) => (
     [`no link to node ${id} at ${own.cluster[id] ?? "an unknown address"}`, own.missing_reasons[id]].filter(Boolean).join(": ")));
   const verdict = own.leader ? `Waiting for the leader, node ${own.leader}.` : `Node ${own.node_id} knows no leader. Its writes wait.`;
-  showVerdict("failed", verdict, details, [...missing, ...own.warnings]);
+  // One node cannot tell a cluster that is down from being cut off.
+  const isCutOff = !own.leader && [own.voters, own.outgoing].some((voters) => (
+    voters.length && 2 * voters.filter((id) => own.missing.includes(id)).length >= voters.length));
+  const advice = isCutOff ? ["this node reaches no quorum; the others may be working: ask them before `quorate cluster recover`"] : [];
+  showVerdict("failed", verdict, details, [...advice, ...missing, ...own.warnings]);
 }
 
 // The members as the leader sees them, or as this node does if there is no leader.

@@ -91,6 +91,10 @@ def _state(status: dict[str, Any], cluster_id: str) -> dict[str, str]:
         state["quorate.voters"] = str(len(status["voters"]))
         state["quorate.tolerates"] = str(status["tolerates"])
         state["quorate.tolerates.whole"] = str(status["failures_tolerated_when_whole"])
+    if not status["leader"]:
+        state["quorate.leaderless.id"] = str(status["node_id"])
+        state["quorate.voter.ids"] = ",".join(map(str, status["voters"]))
+        state["quorate.outgoing.ids"] = ",".join(map(str, status["outgoing"]))
     if notes := _notes(status):
         state["quorate.notes"] = "\t".join(" ".join(note.split()) for note in notes)
     if waiting := [each["name"] for each in status["objects"] if each["waiting"]]:

@@ -220,7 +220,7 @@ class MembershipApi:
     async def _pass_on(self, leader: int, request: Request, hops: int) -> Request:
         if not leader:
             return _response(
-                503, "no leader is known here: no quorum, or an election is in progress"
+                503, "no leader is known here: no quorum is reached, or an election is in progress"
             )
         address = self._linked_at(leader) or self.addresses().get(leader)
         if address is None or hops >= _HOPS_MAX:
