@@ -1,5 +1,6 @@
 """``data_max`` and ``feature_level_max`` on real nodes."""
 
+import asyncio
 import shutil
 import signal
 from itertools import count
@@ -10,6 +11,7 @@ import pytest
 import quorate
 from quorate.replication.log_state import LEVEL_MAX
 from support.harness import PATIENCE, SteadyCluster, wait_until
+from support.local_cluster import logged_server
 
 pytestmark = pytest.mark.process
 MIB = 1 << 20
@@ -69,3 +71,20 @@ def test_both_limits_are_reloaded(tmp_path: Path) -> None:
         assert held.terminate() == 0
         cluster.start()
         wait_status(cluster, "feature_level", LEVEL_MAX)
+
+
+def test_a_pipeline_of_refusals_gets_through_below_level_2(tmp_path: Path) -> None:
+    """Each refusal costs the connection there, so the client must come back without backing off."""
+
+    async def write(hosts: str) -> None:
+        async with quorate.connect(hosts) as client:
+            await client.create("/x", b"")
+            await client.create("/junk", bytes(MIB - 20_000))
+            values = [b"%d" % n if n % 2 else bytes(30_000) for n in range(80)]
+            writes = [client.set("/x", value) for value in values]
+            outcomes = await asyncio.gather(*writes, return_exceptions=True)
+            assert [type(each) for each in outcomes] == [quorate.QuotaExceeded, quorate.Stat] * 40
+            assert (await client.get("/x")).data == b"79"
+
+    with logged_server(tmp_path, data_max="1MiB", feature_level_max=1) as server:
+        asyncio.run(write(server.hosts))

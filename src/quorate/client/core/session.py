@@ -356,7 +356,9 @@ class SessionCore:
         """Clean up after a lost connection and schedule the next attempt."""
         if self._phase is Phase.HANDSHAKING:
             self._failed_handshakes += 1
-        elif self._phase is Phase.READY and self.now_ms - self._ready_ms >= STEADY_MS:
+        elif self._phase is Phase.READY and (
+            self.traffic.met_cap or self.now_ms - self._ready_ms >= STEADY_MS
+        ):
             self._hosts.succeeded()
         self.last_failure = f"{self.endpoint}: {reason}"
         self._phase = Phase.BACKOFF

@@ -49,6 +49,7 @@ MALFORMED: Final = (RemoteProtocolError, struct.error, ValueError, LookupError)
 _XID_MAX: Final = 2**31 - 1
 _HEADER: Final = REPLY_HEADER.unpack_from
 _WRITE, _AUTH = Kind.WRITE, Kind.AUTH
+_QUOTA_EXCEEDED: Final = int(ErrorCode.QUOTA_EXCEEDED)
 _PING: Final = encode_request(Xid.PING, OpCode.PING)
 
 
@@ -73,6 +74,8 @@ class Traffic:
         credentials: bodies of the auth requests to send on every connection.
         numbering: serial numbers of the writes.
         is_congested: the connection's send buffer is full.
+        met_cap: a write on this connection was over a quota or the cap on data. The node may then
+            close it to have that reply confirmed, which is no failure.
         request_bytes_max: the limit of the current or latest node.
         lease: renewed by every successful write.
         out: frames to send.
@@ -83,7 +86,7 @@ class Traffic:
         self.last_zxid = 0
         self.credentials = [wire.auth(*claim).body for claim in settings.credentials]
         self.numbering = Numbering(settings.exactly_once)
-        self.is_congested = False
+        self.is_congested = self.met_cap = False
         self.out: list[bytes] = []
         self.finished: list[tuple[Request[Any], Any, QuorateError | None]] = []
         self.request_bytes_max = settings.request_bytes_max
@@ -271,6 +274,9 @@ class Traffic:
             raise
         if request.kind is _WRITE and refusal is None:
             self.lease.prove(request.sent_ms, now_ms)
+        elif error == _QUOTA_EXCEEDED and request.kind is _WRITE:
+            self.met_cap = True
+            self.lease.note(request.sent_ms, now_ms)
         elif error == ErrorCode.THROTTLED_OP and request.kind is _WRITE and request.sendings > 1:
             # A node with a full disk refuses without looking for the result of an earlier sending.
             refusal = _lost(request, "the service refused it when it was sent again")
@@ -287,7 +293,7 @@ class Traffic:
         """Requeue the unanswered requests of a lost connection, ahead of the queued ones."""
         self.out.clear()
         self._pings = 0
-        self.is_congested = False
+        self.is_congested = self.met_cap = False
         self.numbering.interrupted(self._sent, self._queue)
         # Internal requests are dropped; the next connection creates its own.
         unanswered = (each for each in chain(self._auths, self._sent) if each.then is None)
