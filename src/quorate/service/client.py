@@ -238,11 +238,6 @@ class Client:
         if self.held or not self._admit(kind, frames, handler):
             self.held.append((kind, frames))
 
-    @property
-    def is_answered(self) -> bool:
-        """Whether it waits for nothing but ``DataCap``."""
-        return not self.pending and (not self.held or self.held[0][0] is _UNDECIDED)
-
     def replace_held(self, pieces: Pieces, handler: RequestHandler) -> None:
         """Put these in place of the first held request, and go on."""
         self.outstanding_bytes -= len(self.held.popleft()[1])

@@ -6,6 +6,7 @@ size. It counts its own writes that are on their way, but cannot see those of ot
 
 What those writes will add, and what objects have grown by since their audits, are only guessed: an
 overwrite adds nothing. A write that only guesses keep out waits, and is checked again at each tick.
+Later writes then wait behind it, so that those on their way come to an end.
 
 Requests are parsed only if the bytes on their way could matter for the space that is left.
 
@@ -41,6 +42,7 @@ class DataCap:
 
     Attributes:
         bytes_max: the cap in force; ``NO_CAP`` if there is none.
+        is_draining: a write waits for those on their way, and no other may pass it.
         refused: how many writes were refused.
         waiting: the clients that hold ``UNDECIDED`` writes, by connection.
     """
@@ -51,23 +53,26 @@ class DataCap:
         "_request_bytes",
         "_state",
         "bytes_max",
+        "is_draining",
         "refused",
         "waiting",
     )
 
     def __init__(self, state: State) -> None:
         self.bytes_max = NO_CAP
+        self.is_draining = False
         self.refused = 0
         self.waiting: dict[int, Client] = {}
         self._state = state
-        self._admitted: deque[tuple[int, int, Client | None]] = deque()  # size and growth
+        self._admitted: deque[tuple[int, int]] = deque()  # size and growth, oldest first
         self._request_bytes = self._growth_bytes = 0  # their sums
 
     def take_in(
         self, client: Client, run: bytes, in_log_bytes: int, handler: RequestHandler
     ) -> None:
         """Hand a run of writes to its client's queue, split by whether they fit."""
-        if client.number in self.waiting:
+        if self.is_draining or client.number in self.waiting:
+            self.waiting[client.number] = client
             client.take_in(FrameKind.UNDECIDED, run, handler)
             return
         unapplied_bytes = max(in_log_bytes, client.outstanding_bytes)
@@ -80,12 +85,16 @@ class DataCap:
         """Measure the objects, and check the writes that wait again."""
         unaudited.measure(self._state)
         self._forget_applied(in_log_bytes)
+        self.is_draining = False
         for client in list(self.waiting.values()):
             held = client.held
             while held and held[0][0] is FrameKind.UNDECIDED:
                 run = held[0][1]
                 pieces = self._split(run, client)
                 if pieces[0][0] is FrameKind.UNDECIDED:
+                    if self._growth_bytes:
+                        self.is_draining = True
+                        return
                     break
                 del self.waiting[client.number]  # the others go first at the next tick
                 self.waiting[client.number] = client
@@ -106,13 +115,8 @@ class DataCap:
 
     def _forget_applied(self, unapplied_bytes: int) -> None:
         admitted = self._admitted
-        while admitted:
-            request_bytes, growth_bytes, client = admitted[0]
-            # Unchecked writes of others may keep ``unapplied_bytes`` up for ever.
-            is_answered = client is not None and client.is_answered
-            if not is_answered and self._request_bytes - request_bytes < unapplied_bytes:
-                break
-            admitted.popleft()
+        while admitted and self._request_bytes - admitted[0][0] >= unapplied_bytes:
+            request_bytes, growth_bytes = admitted.popleft()
             self._request_bytes -= request_bytes
             self._growth_bytes -= growth_bytes
 
@@ -143,7 +147,7 @@ class DataCap:
         if at < len(run):
             pieces.append((FrameKind.UNDECIDED, run[at:]))
         if size:
-            self._admitted.append((size, self._growth_bytes - before_bytes, client))
+            self._admitted.append((size, self._growth_bytes - before_bytes))
             self._request_bytes += size
         return pieces
 

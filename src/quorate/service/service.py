@@ -256,9 +256,9 @@ class ClientService(RequestHandler):
                 self.answer(client, kind, piece)
             elif kind is _READ and client.may_wait:
                 client.wait_for(piece, self.join_read_point(client))
-            elif (
-                kind is _WRITES
-                and (self._in_log_bytes + client.outstanding_bytes + len(piece)) * MARGIN_FACTOR
+            elif kind is _WRITES and (
+                self.data_cap.is_draining
+                or (self._in_log_bytes + client.outstanding_bytes + len(piece)) * MARGIN_FACTOR
                 > self.data_cap.bytes_max - self._state.size_bytes
             ):
                 self.data_cap.take_in(client, piece, self._in_log_bytes, self)

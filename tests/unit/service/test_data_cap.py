@@ -263,3 +263,30 @@ def test_no_request_makes_the_estimate_raise():
         body[at : at + 4] = draw.choice([b"\xff" * 4, bytes(4), draw.randbytes(4), b""])
         frame = wire.Part(part.opcode, bytes(body[: draw.randrange(2 * len(body))])).frame(1)
         assert [piece for _, piece in cap.check(frame, None, 0)] == [frame]
+
+
+def test_writes_of_clients_that_hang_up_still_count():
+    """They are on their way to the log all the same."""
+    trio = Capped()
+    clients = [each for each in trio.connect(12) if each[0] is trio.servers[2]]
+    trio.pass_ms(100)
+    for server, number in clients:
+        server.client_received(number, wire.create(b"/%d" % number, bytes(CAP * 4 // 5)).frame(1))
+        server.client_closed(number)
+    trio.pass_ms(200)
+    assert CAP // 2 < trio.size <= CAP
+
+
+def test_a_steady_writer_does_not_starve_a_write_that_waits():
+    """The writer always has a write on its way, so the node must make a pause to know its size."""
+    trio = Capped()
+    (server, steady), other = trio.clients[2], trio.connect(2)[1][1]
+    trio.pass_ms(100)
+    assert trio.send(wire.create(b"/x", b"0"), wire.create(b"/a", bytes(CAP * 2 // 5))) == [0, 0]
+    for tick in range(10):
+        server.client_received(steady, wire.set_data(b"/x", b"1").frame(tick + 3))
+        if not tick:
+            server.client_received(other, wire.create(b"/b", bytes(CAP * 2 // 5)).frame(1))
+        trio.pass_ms(20)
+    znodes = server.service.tree.znodes
+    assert (b"/b" in znodes, znodes[b"/x"].version) == (True, 10)
