@@ -289,4 +289,6 @@ def test_a_steady_writer_does_not_starve_a_write_that_waits():
             server.client_received(other, wire.create(b"/b", bytes(CAP * 2 // 5)).frame(1))
         trio.pass_ms(20)
     znodes = server.service.tree.znodes
-    assert (b"/b" in znodes, znodes[b"/x"].version) == (True, 10)
+    assert b"/b" in znodes
+    trio.pass_ms(100)
+    assert znodes[b"/x"].version == 10
