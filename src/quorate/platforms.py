@@ -53,3 +53,12 @@ def sync(descriptor: int, *, is_data_only: bool = False) -> None:
         os.fdatasync(descriptor)
     else:
         os.fsync(descriptor)
+
+
+def sync_path(path: os.PathLike[str]) -> None:
+    """Like ``sync``, for a file or a directory that is not open."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        sync(descriptor)
+    finally:
+        os.close(descriptor)

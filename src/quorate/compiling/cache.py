@@ -25,7 +25,7 @@ from pathlib import Path
 
 from quorate.compiling.build import RESULT_NAME, TOOLS, say
 from quorate.errors import QuorateError
-from quorate.platforms import sync
+from quorate.platforms import sync_path
 from quorate.sources import COMPILED, PACKAGE, VARIABLE, fits
 
 RESULT = Path(COMPILED)
@@ -111,21 +111,13 @@ def _compile(is_wanted: Callable[[], bool]) -> None:
             if code:
                 raise CannotCompile(f"{words} failed; see the messages above")
         for made in (*(place / RESULT_NAME).rglob("*"), place / RESULT_NAME):
-            _sync(made)
+            sync_path(made)
         if RESULT.exists():
             RESULT.rename(place / "old")
         (place / RESULT_NAME).rename(RESULT)
-        _sync(RESULT.parent)
+        sync_path(RESULT.parent)
     finally:
         shutil.rmtree(place, ignore_errors=True)
-
-
-def _sync(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        sync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def _run(

@@ -12,11 +12,10 @@ Invariant: a file is replaced atomically, and is durable when ``write`` returns.
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 from typing import Final
 
-from quorate.platforms import sync
+from quorate.platforms import sync_path
 from quorate.storage.real_disk import failing
 
 CODE_NAME: Final = "code"
@@ -57,11 +56,11 @@ class CodeFolder:
                 temporary.unlink(missing_ok=True)
                 temporary.touch(mode=0o600)
                 temporary.write_bytes(data)
-                _sync(temporary)
+                sync_path(temporary)
                 temporary.replace(self.path / name)
             # Also if it was there: its writer may have been killed before this.
             for each in (self.path / name, self.path, self.path.parent):
-                _sync(each)
+                sync_path(each)
 
     def remove(self, name: str) -> None:
         """Remove a file, if it is there."""
@@ -72,11 +71,3 @@ class CodeFolder:
         """Give another directory all files."""
         for name in self.names():
             other.write(name, self.read(name) or b"")
-
-
-def _sync(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        sync(descriptor)
-    finally:
-        os.close(descriptor)

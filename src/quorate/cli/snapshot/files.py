@@ -21,7 +21,7 @@ from datetime import datetime
 from pathlib import Path
 
 from quorate.errors import BadInput, UsageError
-from quorate.platforms import sync
+from quorate.platforms import sync, sync_path
 from quorate.replication.snapshots import split_header, split_withheld
 from quorate.storage.backup import STALE, BackupHead, read_backup, write_backup
 from quorate.tree.restore import verify_blocks
@@ -66,7 +66,7 @@ def create(file: Path, head: BackupHead, pieces: Iterable[bytes]) -> int:
             part.rename(file)  # a file system without hard links
     finally:
         part.unlink(missing_ok=True)
-    _sync_directory(file.parent)
+    sync_path(file.parent)
     return size
 
 
@@ -135,11 +135,3 @@ def _is_whole(file: Path) -> bool:
     except (OSError, BadInput):
         return False
     return True
-
-
-def _sync_directory(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        sync(descriptor)
-    finally:
-        os.close(descriptor)
