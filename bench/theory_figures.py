@@ -10,9 +10,9 @@ import statistics
 
 from results import quantile
 
-from quorate.simulation.theory.adversary import Adversary
-from quorate.simulation.theory.stabilisation import stabilise
-from quorate.simulation.theory.valence import BIVALENT, explore
+from quorate.learn.theory.adversary import Adversary
+from quorate.learn.theory.stabilisation import stabilise
+from quorate.learn.theory.valence import BIVALENT, explore
 
 
 def adversary(steps: int) -> None:

@@ -25,11 +25,11 @@ import pytest
 from quorate.errors import QuorateError, UsageError
 
 if TYPE_CHECKING:
-    from quorate.simulation.isolated import IsolatedRuns
+    from quorate.fuzzing.trial import Failure
     from quorate.simulation.run import Outcome
-    from quorate.simulation.trial import Failure
-    from quorate.simulation.workloads.machines import MachineTest
     from quorate.testing import QuorateServer
+    from quorate.testing.machines.isolated import IsolatedRuns
+    from quorate.testing.machines.workload import MachineTest
 
 SEEDS = 50
 SHRINK_TIME = "30s"
@@ -127,7 +127,7 @@ def quorate_cluster(request: pytest.FixtureRequest) -> QuorateCluster:
 
 
 def _jobs(config: pytest.Config) -> int:
-    from quorate.simulation.farm import cores  # noqa: PLC0415 - lazy, see the module head
+    from quorate.fuzzing.farm import cores  # noqa: PLC0415 - lazy, see the module head
 
     jobs: int | None = config.getoption("--quorate-jobs")
     if jobs is not None:
@@ -202,10 +202,10 @@ class QuorateCluster:
             The statistics of each run.
         """
         __tracebackhide__ = True
-        from quorate.simulation.isolated import IsolatedRuns  # noqa: PLC0415 - see the module head
-        from quorate.simulation.plan import ScenarioOptions, draw_scenario, parse_kinds  # noqa: PLC0415
-        from quorate.simulation.trial import Failure  # noqa: PLC0415
-        from quorate.simulation.workloads.machines import machine_test_of  # noqa: PLC0415
+        from quorate.fuzzing.trial import Failure  # noqa: PLC0415
+        from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario, parse_kinds  # noqa: PLC0415
+        from quorate.testing.machines.isolated import IsolatedRuns  # noqa: PLC0415 - see the module head
+        from quorate.testing.machines.workload import machine_test_of  # noqa: PLC0415
 
         with _usage_errors_are_short():
             tested = machine_test_of(machine, **test)
@@ -245,11 +245,11 @@ class QuorateCluster:
             **test: as for ``check``.
         """
         __tracebackhide__ = True
-        from quorate.simulation.isolated import IsolatedRuns  # noqa: PLC0415 - see check
-        from quorate.simulation.machines.report import report_replay  # noqa: PLC0415
+        from quorate.fuzzing.trial import Failure  # noqa: PLC0415
         from quorate.simulation.scenario import SCENARIO_BYTES_MAX, parse_scenario  # noqa: PLC0415
-        from quorate.simulation.trial import Failure  # noqa: PLC0415
-        from quorate.simulation.workloads.machines import machine_test_of  # noqa: PLC0415
+        from quorate.testing.machines.isolated import IsolatedRuns  # noqa: PLC0415 - see check
+        from quorate.testing.machines.report import report_replay  # noqa: PLC0415
+        from quorate.testing.machines.workload import machine_test_of  # noqa: PLC0415
         from quorate.user_files import read_small  # noqa: PLC0415
 
         with _usage_errors_are_short():
@@ -271,7 +271,7 @@ class QuorateCluster:
             yield from range(first_seed, first_seed + (self._seeds or seeds))
 
     def _fail(self, runs: IsolatedRuns, failure: Failure, shrink_s: float) -> NoReturn:
-        from quorate.simulation.machines.report import report  # noqa: PLC0415 - see check
+        from quorate.testing.machines.report import report  # noqa: PLC0415 - see check
 
         __tracebackhide__ = True
         again = f"pytest {_quoted(self._name)} --quorate-seed {failure.seed}"

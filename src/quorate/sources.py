@@ -37,10 +37,10 @@ CHECKSUMS = "checksums.txt"
 
 COMPILED_PARTS = (
     *("consensus", "protocol", "replication", "service", "storage", "tree"),
-    *("node/client_listener", "node/driver", "node/admin/measures"),
+    *("node/listeners/clients", "node/driver", "node/admin/measures"),
     *("node/disk/latency_watch", "node/disk/log_thread"),
     *("node/peers/link", "node/peers/network", "node/peers/write_now"),
-    *("node/recording/credentials", "node/recording/recorded_server", "node/recording/tape"),
+    *("recording/credentials", "recording/recorded_server", "recording/tape"),
 )
 """The packages and modules on the request path."""
 INTERPRETED_PARTS = (

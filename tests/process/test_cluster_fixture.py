@@ -10,9 +10,9 @@ from functools import partial
 
 import pytest
 
+from quorate.fuzzing.forks import in_fork, in_forks
 from quorate.pytest_plugin import QuorateCluster
-from quorate.simulation import isolated
-from quorate.simulation.forks import in_fork, in_forks
+from quorate.testing.machines import isolated
 from support.planted_machines import Jobs, command
 
 pytestmark = pytest.mark.process

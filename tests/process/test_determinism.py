@@ -18,7 +18,7 @@ pytestmark = pytest.mark.process
 
 
 CLUSTER = """
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import format_scenario
 from quorate.simulation.workloads.catalogue import workload_named

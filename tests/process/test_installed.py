@@ -460,7 +460,7 @@ COINS = """
 from dataclasses import dataclass
 
 import quorate
-from quorate.simulation.workloads.machines import MachineTest
+from quorate.testing.machines.workload import MachineTest
 
 
 @dataclass

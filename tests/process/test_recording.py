@@ -14,12 +14,12 @@ from click.testing import CliRunner
 import quorate
 from quorate.cli.replay import page
 from quorate.cli.replay.command import command
-from quorate.cli.replay.playback import Playback, ended_us, select
 from quorate.cli.replay.text import date
 from quorate.consensus.registry import ENGINES
 from quorate.errors import BadInput, SettingsError, UsageError
-from quorate.node.recording.ring import Ring, read_segments
 from quorate.objects.loading import load_classes
+from quorate.recording.playback import Playback, ended_us, select
+from quorate.recording.ring import Ring, read_segments
 from quorate.tree.tree import Tree
 from support.harness import (
     PATIENCE,

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.simulation.farm import Farm, FarmFailed, Job
-from quorate.simulation.plan import ScenarioOptions
-from quorate.simulation.trial import Failure, attempt
+from quorate.fuzzing.farm import Farm, FarmFailed, Job
+from quorate.fuzzing.trial import Failure, attempt
+from quorate.simulation.faults.plan import ScenarioOptions
 from quorate.simulation.workloads.catalogue import workload_named
 from support import ROOT
 from support.harness import PATIENCE, is_alive, wait_until

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.simulation.plan import ScenarioOptions
+from quorate.simulation.faults.plan import ScenarioOptions
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import FORMAT, parse_scenario
 from quorate.storage.identity import load_identity

@@ -13,8 +13,8 @@ from quorate.replication import timekeeper
 from quorate.replication.log_clock import LogClock
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
-from quorate.simulation.clocks import WALL_ORIGIN_MS
-from quorate.simulation.ensemble import SimulatedEnsemble
+from quorate.simulation.model.clocks import WALL_ORIGIN_MS
+from quorate.simulation.model.ensemble import SimulatedEnsemble
 from quorate.tree.tree import Tree
 from support.virtual_client import Client
 

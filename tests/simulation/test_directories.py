@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.simulation.mutants.catalogue import mutant_named
+from quorate.mutants.catalogue import mutant_named
 from quorate.simulation.properties import Violation
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import FORMAT, parse_scenario

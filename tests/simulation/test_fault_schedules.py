@@ -6,7 +6,7 @@ contract, durability, exactly-once and what clients saw. A failing seed is named
 
 import pytest
 
-from quorate.simulation.plan import ScenarioOptions
+from quorate.simulation.faults.plan import ScenarioOptions
 from support.seeded_runs import run_seed
 
 SEEDS = 120

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.simulation.actions import Action
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.faults.actions import Action
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
 

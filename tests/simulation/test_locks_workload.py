@@ -7,11 +7,11 @@ import pytest
 
 from quorate.client.core.participants import Participants
 from quorate.errors import BadInput
-from quorate.simulation.judges.locks import LockJudge
-from quorate.simulation.mutants.locks import GROUP, SCRIPTED
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.fuzzing.trial import Failure, attempt
+from quorate.mutants.locks import GROUP, SCRIPTED
+from quorate.simulation.checks.locks import LockJudge
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.scenario import format_scenario, parse_scenario
-from quorate.simulation.trial import Failure, attempt
 from quorate.simulation.workloads.catalogue import workload_named
 from support import ROOT
 from support.seeded_runs import run_seed

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.simulation.host import Host
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.model.host import Host
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.storage.record import RecordKind, Stamp

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.storage.store import Store

@@ -13,7 +13,7 @@ from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.protocol.zookeeper_client import Part, create, get
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
-from quorate.simulation.ensemble import SimulatedEnsemble
+from quorate.simulation.model.ensemble import SimulatedEnsemble
 from support.virtual_client import Client
 
 CONFIG = b"/zookeeper/config"

@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from quorate.consensus.change import Change
-from quorate.simulation.actions import Action
-from quorate.simulation.ensemble import SimulatedEnsemble
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.faults.actions import Action
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.model.ensemble import SimulatedEnsemble
 from quorate.simulation.properties import Violation
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named

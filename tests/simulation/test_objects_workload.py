@@ -6,10 +6,10 @@ from collections import Counter
 import pytest
 
 from quorate.errors import BadInput
-from quorate.simulation.mutants.objects import SCRIPTED
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.fuzzing.trial import Failure, attempt
+from quorate.mutants.objects import SCRIPTED
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.scenario import format_scenario, parse_scenario
-from quorate.simulation.trial import Failure, attempt
 from quorate.simulation.workloads.catalogue import workload_named
 
 OPTIONS = ScenarioOptions(workload="objects", duration_us=5_000_000)

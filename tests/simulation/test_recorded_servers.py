@@ -3,11 +3,11 @@
 import pytest
 
 from quorate.consensus.registry import ENGINES
-from quorate.node.recording.checkpoint import Source
-from quorate.node.recording.replay import Player
-from quorate.node.recording.tape import read_records
-from quorate.simulation.judges import tree_log
-from quorate.simulation.plan import ScenarioOptions
+from quorate.recording.checkpoint import Source
+from quorate.recording.replay import Player
+from quorate.recording.tape import read_records
+from quorate.simulation.checks import tree_log
+from quorate.simulation.faults.plan import ScenarioOptions
 from support.seeded_runs import run_seed
 
 TURNS_PER_SEGMENT = 150

@@ -11,6 +11,8 @@ from click.testing import CliRunner
 
 from quorate.cli.main import cli
 from quorate.consensus.inspection import Inspector
+from quorate.fuzzing.pages import ENDLESS, record, record_failure
+from quorate.fuzzing.trial import attempt, failure_of
 from quorate.protocol.zookeeper_client import create, once, set_data
 from quorate.runpage import writer
 from quorate.runpage.labels import describe_batch
@@ -18,11 +20,9 @@ from quorate.runpage.page import is_page, render
 from quorate.runpage.shiviz import shiviz_log
 from quorate.service.batch import Frames, Open, encode_run
 from quorate.simulation.properties import Violation, catalogue
-from quorate.simulation.recording import ENDLESS, record, record_failure
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.timeline import Timeline
-from quorate.simulation.trial import attempt, failure_of
 from support.recorded_runs import (
     LAGGING_CANDIDATE,
     OUTDATED_VOTES,

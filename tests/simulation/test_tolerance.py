@@ -9,9 +9,9 @@ from quorate.replication import reporter, tolerance
 from quorate.replication.report import REPORT
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
-from quorate.simulation.ensemble import SimulatedEnsemble
-from quorate.simulation.network import LinkQuality
-from quorate.simulation.tolerance import check_promise, could_promise_more
+from quorate.simulation.faults.tolerance import check_promise, could_promise_more
+from quorate.simulation.model.ensemble import SimulatedEnsemble
+from quorate.simulation.model.network import LinkQuality
 
 SOON_US = 100_000
 NOTICED_US = 5_000_000

@@ -17,8 +17,8 @@ from quorate.service import (
     watch_requests,
 )
 from quorate.service.batch import FRAMES
-from quorate.simulation.judges.sessions import SessionJudge
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.checks.sessions import SessionJudge
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named

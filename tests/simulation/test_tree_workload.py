@@ -7,7 +7,7 @@ against one account of the log, and the whole history against the checker.
 import pytest
 
 from quorate.errors import BadInput
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import format_scenario, parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named

@@ -13,8 +13,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from quorate.cli import dev_authority
 from quorate.cli.dev_authority import DevAuthority, Pair
-from quorate.node.tls.identity import node_name
-from quorate.node.tls.settings import Files
+from quorate.node.security.identity import node_name
+from quorate.node.security.settings import Files
 
 SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
 BOTH = (SERVER, CLIENT)

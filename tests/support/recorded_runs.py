@@ -5,10 +5,10 @@ import tempfile
 from dataclasses import replace
 from pathlib import Path
 
+from quorate.fuzzing.pages import record
+from quorate.mutants.catalogue import mutant_named
 from quorate.runpage.page import write_page
-from quorate.simulation.mutants.catalogue import mutant_named
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.recording import record
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
 from support import ROOT

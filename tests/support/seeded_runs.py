@@ -6,12 +6,12 @@ import re
 import traceback
 from pathlib import Path
 
+from quorate.fuzzing.pages import record
+from quorate.fuzzing.trial import Failure
 from quorate.runpage.page import write_page
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Violation
-from quorate.simulation.recording import record
 from quorate.simulation.run import Outcome, Run
-from quorate.simulation.trial import Failure
 from quorate.simulation.workloads.catalogue import workload_named, workload_names
 
 

@@ -20,7 +20,7 @@ from ipaddress import ip_address
 from pathlib import Path
 
 from quorate.errors import UsageError
-from quorate.node.tls.identity import node_name
+from quorate.node.security.identity import node_name
 
 try:
     from cryptography import x509

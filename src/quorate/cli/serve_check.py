@@ -1,6 +1,6 @@
 """``quorate serve --check``: print the effective settings and the results of the start-up checks.
 
-The checks are in ``node/start_check.py``; this module formats them as a table or JSON.
+The checks are in ``node/checks/start_check.py``; this module formats them as a table or JSON.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ import click
 
 from quorate.cli.columns import print_table
 from quorate.errors import SettingsError
+from quorate.node.checks.start_check import Finding, check_start
 from quorate.node.exit_codes import EXIT_SETTINGS
 from quorate.node.settings.node_settings import describe
 from quorate.node.settings.sources import DEFAULT, Gathered, gather, service_links
-from quorate.node.start_check import Finding, check_start
 
 
 def check_settings(

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 
 from quorate import __version__
 from quorate.build_info import short_commit
+from quorate.cluster.addresses import fingerprint
 from quorate.consensus.entry import Recovered
 from quorate.consensus.registry import DEFAULT_ENGINE
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import CorruptData, UnknownFormat
-from quorate.identity.addresses import fingerprint
 from quorate.node.admin.measures import Measures
 from quorate.node.admin.server_info import make_server_info
 from quorate.node.bootstrap import Bootstrap

@@ -1,6 +1,6 @@
 """Cluster founding: agrees on a cluster id with the other founders and stores it.
 
-Runs before the rest of the node. ``identity/founding.py`` has the protocol; this module adds disk,
+Runs before the rest of the node. ``cluster/founding.py`` has the protocol; this module adds disk,
 network and timeouts.
 
     several founders    all nodes in ``--cluster`` must answer
@@ -17,14 +17,14 @@ import asyncio
 import secrets
 from collections.abc import Iterable, Mapping
 
+from quorate.cluster.founding import Founding, Message, Votes
 from quorate.errors import QuorateError, WrongDirectory
-from quorate.identity.founding import Founding, Message, Votes
 from quorate.node.bootstrap import Bootstrap
-from quorate.node.early_listener import answering
 from quorate.node.events import ALONE_UNCHECKED, FOUNDED, FOUNDING_WAITS
+from quorate.node.listeners.early import answering
 from quorate.node.peers.requests import Request, Secured, ask
+from quorate.node.security.security import PeerSecurity
 from quorate.node.settings.units import Address
-from quorate.node.tls.security import PeerSecurity
 from quorate.protocol.peer import Hello
 from quorate.storage.disk import Disk
 from quorate.storage.identity import VOTES_NAME, Identity, save_identity

@@ -18,11 +18,11 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from quorate import __version__, build_info
+from quorate.cluster.founding import answer_founded
+from quorate.cluster.incarnations import start_of
+from quorate.cluster.peer_checks import OLD_COPY, PeerChecks
 from quorate.consensus.entry import Recovered
 from quorate.errors import ClassMissing, CorruptData, DiskFull, QuorateError
-from quorate.identity.founding import answer_founded
-from quorate.identity.incarnations import start_of
-from quorate.identity.peer_checks import OLD_COPY, PeerChecks
 from quorate.node import events, exit_codes
 from quorate.node.admin.cluster import ClusterPages
 from quorate.node.admin.explanations import warnings
@@ -39,7 +39,8 @@ from quorate.node.admin.zookeeper_pages import add_zookeeper_pages
 from quorate.node.assemble import keep_code, make_hello, make_server
 from quorate.node.audit_log import AuditLog
 from quorate.node.bootstrap import Bootstrap, located_by
-from quorate.node.client_listener import ClientBounds, ClientListener
+from quorate.node.checks.health import Watch
+from quorate.node.checks.object_watch import ObjectWatch
 from quorate.node.clock import clock_of
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.node.disk.log_thread import DiskThread
@@ -48,27 +49,26 @@ from quorate.node.disk.scrub_thread import ScrubThread
 from quorate.node.disk.snapshot_thread import SnapshotThread
 from quorate.node.disk.space_watch import SpaceWatch
 from quorate.node.driver import Driver
-from quorate.node.listening import BACKLOG, bind, serve
+from quorate.node.listeners.binding import BACKLOG, bind, serve
+from quorate.node.listeners.clients import ClientBounds, ClientListener
 from quorate.node.membership.address_updates import AddressUpdates
 from quorate.node.membership.api import MembershipApi
 from quorate.node.membership.joining import Joiner
 from quorate.node.membership.member_search import ASKED, MemberSearch, peer_addresses
 from quorate.node.membership.members import Members
 from quorate.node.membership.reconfig_relay import ReconfigRelay
-from quorate.node.object_watch import ObjectWatch
 from quorate.node.owner import Owner
 from quorate.node.peers.certificate_check import CertificateCheck
 from quorate.node.peers.log_gaps import LogGapServer
 from quorate.node.peers.network import PeerNetwork
 from quorate.node.peers.requests import Request
 from quorate.node.reloading import Reloader
+from quorate.node.security.security import Security
 from quorate.node.settings.compared_settings import compared_settings
 from quorate.node.settings.node_settings import NodeSettings, describe
 from quorate.node.settings.sources import service_links
 from quorate.node.settings.units import Address
-from quorate.node.tls.security import Security
 from quorate.node.turn_logger import TurnLogger
-from quorate.node.watch import Watch
 from quorate.protocol.peer import Hello
 from quorate.replication.eras import newest_in_log
 from quorate.service.server import CoordinationServer
@@ -76,7 +76,7 @@ from quorate.storage.notes import OLD_COPY_NAME, REMOVED_NAME
 from quorate.storage.store import Store
 
 if TYPE_CHECKING:
-    from quorate.node.recording.recorder import Recorder
+    from quorate.node.recorder import Recorder
 
 _RESERVED_DESCRIPTORS = 256  # WAL, snapshots, listeners, peer and admin connections
 _BURST_DESCRIPTORS = 2 * BACKLOG
@@ -681,7 +681,7 @@ class Node:
 def _make_recorder(settings: NodeSettings, bootstrap: Bootstrap) -> Recorder | None:
     if settings.record is None:
         return None
-    from quorate.node.recording.recorder import Recorder  # noqa: PLC0415 - rarely needed
+    from quorate.node.recorder import Recorder  # noqa: PLC0415 - rarely needed
 
     return Recorder(settings.record, settings.record_bytes, bootstrap.cluster_id.hex())
 

@@ -35,9 +35,9 @@ from quorate.node.events import DIRECTORY_FOREIGN, NODE_FAILED, PROFILED, SEAT_W
 from quorate.node.exit_codes import EXIT_CLEAN, EXIT_REMOVED, EXIT_SETTINGS, RESTART, exit_code
 from quorate.node.owner import Owner, ProcessOwner
 from quorate.node.removed_directory import REMOVED_WAITS, is_half_moved, is_wanted_again, set_aside
+from quorate.node.security.security import Security
 from quorate.node.service_manager import report_while_waiting
 from quorate.node.settings.node_settings import NodeSettings, cluster_text
-from quorate.node.tls.security import Security
 from quorate.stop_signals import hold_stop
 from quorate.storage.disk import Disk
 from quorate.storage.identity import (

@@ -14,9 +14,9 @@ from dataclasses import replace
 from quorate.errors import SettingsError
 from quorate.node import events
 from quorate.node.event_log import set_log_level
+from quorate.node.security.security import Security
+from quorate.node.security.settings import FILE_KEYS, TlsSettings
 from quorate.node.settings.node_settings import LOG_LEVELS, NodeSettings, describe
-from quorate.node.tls.security import Security
-from quorate.node.tls.settings import FILE_KEYS, TlsSettings
 
 
 class Reloader:

@@ -1,6 +1,6 @@
 """``--id auto``: gives an empty directory a cluster and an id, and notices a missed removal.
 
-``identity/seats.py`` has the rules; this module adds disk, network and time. It runs before the
+``cluster/seats.py`` has the rules; this module adds disk, network and time. It runs before the
 rest of the node, and waits for as long as it takes.
 """
 
@@ -11,13 +11,13 @@ import secrets
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from quorate.cluster.node_ids import settled_members
+from quorate.cluster.seats import ANY_ID, NO_ID, Choice, Step, choose_step, shows_removal
 from quorate.errors import DiskFailed, WrongDirectory
-from quorate.identity.node_ids import settled_members
-from quorate.identity.seats import ANY_ID, NO_ID, Choice, Step, choose_step, shows_removal
 from quorate.node.bootstrap import begin_again, check_may_begin
-from quorate.node.early_listener import answering
 from quorate.node.events import SEAT_WAITS
 from quorate.node.founding import CALL_SECONDS, asked, found
+from quorate.node.listeners.early import answering
 from quorate.node.membership.joining import (
     ask_any_member,
     begin_as_joiner,
@@ -26,9 +26,9 @@ from quorate.node.membership.joining import (
 )
 from quorate.node.peers.requests import Request
 from quorate.node.removed_directory import has_been_member, save_ticket
+from quorate.node.security.security import PeerSecurity
 from quorate.node.settings.node_settings import NodeSettings, cluster_text
 from quorate.node.settings.units import parse_address
-from quorate.node.tls.security import PeerSecurity
 from quorate.protocol.peer import Hello
 from quorate.storage.disk import Disk
 from quorate.storage.identity import Identity, load_identity, prepare_founder

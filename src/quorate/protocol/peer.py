@@ -84,7 +84,7 @@ class Hello(NamedTuple):
         version_min: the lowest.
         more_addresses: further peer addresses.
         level: the highest cluster feature level that it can apply; 0 for releases without levels.
-        began_with: fingerprint (``identity/addresses.py``) of its own address in its log at start,
+        began_with: fingerprint (``cluster/addresses.py``) of its own address in its log at start,
             or 0. Distinguishes an address change prepared in the log from a completed one.
         meant: the node that the sender expects at this address, or 0. Any other node must not
             accept the connection as its link.

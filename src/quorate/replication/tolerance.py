@@ -10,7 +10,7 @@ up. A set of failures is survived if both of these hold among the survivors:
 2. Every voter that may lead and reaches a quorum also reaches a quorum of sound voters, or would
    hand over. Otherwise it could be elected with the votes of full disks, commit nothing, and stay.
 
-The answer may be lower than the truth, never higher. ``simulation/tolerance.py`` checks that.
+The answer may be lower than the truth, never higher. The simulator checks that.
 """
 
 from __future__ import annotations

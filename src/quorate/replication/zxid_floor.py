@@ -1,7 +1,7 @@
 """The zxid floor: how a restored or recovered cluster gets above the zxids of the one before.
 
 The old cluster went on after the backup, and nobody knows how far. So the first entry with a batch
-in a new era (``identity/incarnations.py``) begins with a *floor*, the leader's clock in
+in a new era (``cluster/incarnations.py``) begins with a *floor*, the leader's clock in
 microseconds since 1970, and the zxid jumps to it. No cluster commits a million writes per second,
 so a zxid never overtakes the clock: the floor is above every zxid that was given before, also in
 another cluster made from the same backup. It goes through the log, so members that were restored

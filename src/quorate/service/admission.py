@@ -1,7 +1,7 @@
 """Admission control: limits on outstanding and partly received requests.
 
 This module finds the clients that exceed a limit of ``ServiceSettings``; ``ClientService`` pauses
-or disconnects them. The number of connections is limited earlier, in ``node/client_listener.py``.
+or disconnects them. The number of connections is limited earlier, in ``node/listeners/clients.py``.
 
 Outstanding bytes are bounded per connection and in total. An exact total would add work to every
 request, so each connection gets a share that shrinks as connections are added.

@@ -1,7 +1,7 @@
 """Settings of the client service: timeouts, limits and access control.
 
 Invariant: every limit that the service enforces is a field here, unless it is fixed.
-Limits on connections and their unread output are in ``node/client_listener.py``.
+Limits on connections and their unread output are in ``node/listeners/clients.py``.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from quorate.consensus.engine import Engine
     from quorate.consensus.entry import Recovered
-    from quorate.simulation.host import Host
+    from quorate.simulation.model.host import Host
     from quorate.simulation.scenario import Step
 
 

@@ -21,11 +21,11 @@ from typing import Any
 from quorate.consensus.engine import Engine
 from quorate.consensus.registry import check_steps
 from quorate.errors import BadInput
-from quorate.simulation.actions import Action, format_action, method_name
-from quorate.simulation.cluster import Costs, VirtualCluster
-from quorate.simulation.dialled_links import DialledLinks
-from quorate.simulation.host import Build, WrapEngine
-from quorate.simulation.judges.checkers import Checkers
+from quorate.simulation.checks.checkers import Checkers
+from quorate.simulation.faults.actions import Action, format_action, method_name
+from quorate.simulation.model.cluster import Costs, VirtualCluster
+from quorate.simulation.model.dialled_links import DialledLinks
+from quorate.simulation.model.host import Build, WrapEngine
 from quorate.simulation.observer import Observer
 from quorate.simulation.properties import Violation
 from quorate.simulation.scenario import Scenario, Step

@@ -31,7 +31,7 @@ from typing import Any, NamedTuple
 
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.errors import BadInput
-from quorate.simulation.actions import FOUNDED, Action, format_action, nodes_of, parse_action
+from quorate.simulation.faults.actions import FOUNDED, Action, format_action, nodes_of, parse_action
 from quorate.simulation.units import format_duration, parse_duration_us, parse_whole
 
 FORMAT = "quorate scenario 1"

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from quorate.consensus.engine import Effects, Engine
 from quorate.consensus.entry import Recovered
 from quorate.runpage.writer import watched
-from quorate.simulation.host import Host
+from quorate.simulation.model.host import Host
 from quorate.simulation.observer import Observer
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import Step

@@ -4,7 +4,7 @@ To peers it is a different directory: it has its own id, and an incarnation abov
 cluster used, because client batches are deduplicated by incarnation. It is written through
 ``Store``, so it has the normal format.
 
-It has no cluster id yet: the founders agree on one at their first start (``identity/founding.py``).
+It has no cluster id yet: the founders agree on one at their first start (``cluster/founding.py``).
 Its files permanently carry a digest of their source instead. By Log Matching, two sources
 of one cluster that end with the same entry have the same contents.
 

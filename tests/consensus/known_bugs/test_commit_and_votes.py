@@ -27,7 +27,7 @@ from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import DiskFailed, InvariantBroken
 from quorate.replication.replica import Replica
-from quorate.simulation.disk import VirtualDisk
+from quorate.simulation.model.disk import VirtualDisk
 from quorate.simulation.world import World
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store

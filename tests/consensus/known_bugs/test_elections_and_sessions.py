@@ -11,8 +11,8 @@ from quorate.consensus.raft.state import RaftState, Role
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import check, create, delete, get, multi, set_data
 from quorate.replication.origins import AppliedBatches
-from quorate.simulation.ensemble import SimulatedEnsemble
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.model.ensemble import SimulatedEnsemble
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.tree import multi as tree_multi

@@ -16,7 +16,7 @@ from quorate.consensus.settings import EngineSettings
 from quorate.errors import CorruptData, DiskFailed
 from quorate.replication.replica import Replica
 from quorate.replication.turn import Channel, ReplicaSettings
-from quorate.simulation.disk import VirtualDisk, VirtualFile
+from quorate.simulation.model.disk import VirtualDisk, VirtualFile
 from quorate.simulation.world import World
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store

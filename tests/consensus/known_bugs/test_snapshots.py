@@ -15,7 +15,7 @@ from quorate.consensus.raft.messages import Append, AppendReply, InstallChunk, I
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import DiskFailed
-from quorate.simulation.disk import VirtualDisk
+from quorate.simulation.model.disk import VirtualDisk
 from quorate.simulation.world import World
 from quorate.storage import store as store_module
 from quorate.storage.settings import StorageSettings

@@ -8,7 +8,7 @@ from quorate.consensus.paxos import recovery
 from quorate.consensus.paxos.engine import WINDOW
 from quorate.consensus.paxos.messages import Accept
 from quorate.consensus.paxos.synod import Proposal
-from quorate.simulation.mutants.catalogue import mutant_named
+from quorate.mutants.catalogue import mutant_named
 from support.study_cluster import kinds, led_by_1, propose_to, take_over
 
 

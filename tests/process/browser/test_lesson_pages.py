@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
+from quorate.learn.catalogue import STORIES
+from quorate.learn.story import tell
 from quorate.runpage.page import write_page
-from quorate.simulation.learn.catalogue import STORIES
-from quorate.simulation.learn.story import tell
 
 pytestmark = pytest.mark.process
 

@@ -3,9 +3,9 @@
 import pytest
 
 from quorate.consensus.raft.messages import VoteReply
+from quorate.fuzzing.pages import record
 from quorate.runpage import writer
 from quorate.runpage.page import write_page
-from quorate.simulation.recording import record
 from support.recorded_runs import partition, seeded, violation
 
 pytestmark = pytest.mark.process

@@ -14,9 +14,9 @@ from kubernetes_manifest import CHART, MANIFESTS, files, find_program, render
 
 from quorate import __version__
 from quorate.cli.kubernetes.plan import SIZES
+from quorate.node.security.identity import certificate_error
 from quorate.node.settings.node_settings import SETTINGS, NodeSettings
 from quorate.node.settings.sources import load_settings
-from quorate.node.tls.identity import certificate_error
 from support import ROOT
 
 needs_helm = pytest.mark.skipif(not find_program("helm"), reason="no helm here: make kubernetes")

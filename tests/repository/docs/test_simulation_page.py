@@ -6,9 +6,9 @@ import re
 import subprocess
 import sys
 
+from quorate.fuzzing.trial import Failure, attempt, workload_of_machine
 from quorate.simulation.scenario import parse_scenario
-from quorate.simulation.trial import Failure, attempt, workload_of_machine
-from quorate.simulation.workloads.machines import load_machine_test
+from quorate.testing.machines.workload import load_machine_test
 from support import ROOT
 
 PAGE = ROOT / "docs" / "simulation.md"

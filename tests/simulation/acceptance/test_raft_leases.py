@@ -35,9 +35,9 @@ from quorate.protocol.zookeeper_client import create, get, set_data
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
-from quorate.simulation.ensemble import SimulatedEnsemble
-from quorate.simulation.judges.engine import EngineJudge
-from quorate.simulation.links import LinkQuality
+from quorate.simulation.checks.engine import EngineJudge
+from quorate.simulation.model.ensemble import SimulatedEnsemble
+from quorate.simulation.model.links import LinkQuality
 from support.ensemble_stories import cut_off, others, settle
 from support.raft_cluster import Letter, RaftCluster, remove
 from support.virtual_client import Client

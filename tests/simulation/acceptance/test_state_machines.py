@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from quorate.protocol import zookeeper_client as wire
 from quorate.replication.state_machine import ApplyContext
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Violation
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named

@@ -1,7 +1,7 @@
 """Rules of locks that the simulator's judges do not reach: here the test plays the service.
 
 Each scenario passes as the code is, and fails with its mutant. The other mutants of locks are in
-``quorate.simulation.mutants.locks``.
+``quorate.mutants.locks``.
 """
 
 from itertools import product

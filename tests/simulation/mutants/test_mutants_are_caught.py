@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.simulation.mutants.catalogue import mutant_named, mutants
-from quorate.simulation.mutants.hunt import Caught, Survived, hunt
+from quorate.mutants.catalogue import mutant_named, mutants
+from quorate.mutants.hunt import Caught, Survived, hunt
 from quorate.simulation.properties import catalogue
 
 DURATION_US = 20_000_000

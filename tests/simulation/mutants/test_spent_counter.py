@@ -2,9 +2,9 @@
 
 import pytest
 
+from quorate.mutants.catalogue import mutant_named
+from quorate.mutants.hunt import Caught, Survived, hunt
 from quorate.protocol import recipe_layout as layout
-from quorate.simulation.mutants.catalogue import mutant_named
-from quorate.simulation.mutants.hunt import Caught, Survived, hunt
 from quorate.tree import requests
 
 WISHES = mutant_named("writes-beside-readers").wishes(20_000_000)

@@ -6,8 +6,8 @@ So the judges of the simulator are put before such a system, and must refuse it.
 
 import pytest
 
-from quorate.simulation.learn.experiments.judges import Workload42
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.learn.experiments.judges import Workload42
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Kind, Violation
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named

@@ -6,9 +6,9 @@ import pytest
 
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import InvariantBroken
-from quorate.simulation.theory.adversary import Adversary
-from quorate.simulation.theory.bare import BareCluster
-from quorate.simulation.theory.single_decree import (
+from quorate.learn.theory.adversary import Adversary
+from quorate.learn.theory.bare import BareCluster
+from quorate.learn.theory.single_decree import (
     Move,
     apply,
     canonical,
@@ -18,8 +18,8 @@ from quorate.simulation.theory.single_decree import (
     moves,
     run,
 )
-from quorate.simulation.theory.stabilisation import stabilise
-from quorate.simulation.theory.valence import BIVALENT, explore
+from quorate.learn.theory.stabilisation import stabilise
+from quorate.learn.theory.valence import BIVALENT, explore
 
 FAIR_LIMIT_MS = 3_000
 """Ten of the longest election timeouts."""
@@ -184,7 +184,7 @@ def test_valence_never_comes_back_th_3(graph):
 
 def test_acceptors_that_forget_their_promise_are_seen_th_3(monkeypatch):
     """Without promises the explorer finds two decisions: the judge can fail."""
-    from quorate.simulation.theory import single_decree
+    from quorate.learn.theory import single_decree
 
     def accept_anything(proposer, acceptor, number):
         return real(proposer, acceptor._replace(promised=0), number)

@@ -9,10 +9,10 @@ from click.testing import CliRunner
 from quorate.cli.learn import terminal
 from quorate.cli.main import cli
 from quorate.errors import InvariantBroken, UsageError
-from quorate.simulation.learn.catalogue import EXPERIMENTS, LESSONS, STORIES, lesson_named
-from quorate.simulation.learn.figures import Bar, Bars, draw
-from quorate.simulation.learn.scripted_run import ScriptedRun
-from quorate.simulation.learn.story import Step, narrate, tell
+from quorate.learn.catalogue import EXPERIMENTS, LESSONS, STORIES, lesson_named
+from quorate.learn.figures import Bar, Bars, draw
+from quorate.learn.scripted_run import ScriptedRun
+from quorate.learn.story import Step, narrate, tell
 from support import ROOT
 
 DOCS = ROOT / "docs"
@@ -76,7 +76,7 @@ def test_experiment_supports_its_conclusion(experiment, capsys):
 
 def test_an_experiment_fails_when_the_code_contradicts_it(monkeypatch):
     """If classes were no longer checked, the lesson on determinism would not claim it."""
-    monkeypatch.setattr("quorate.simulation.learn.experiments.state_machines.register", id)
+    monkeypatch.setattr("quorate.learn.experiments.state_machines.register", id)
     with pytest.raises(InvariantBroken, match="contradicts its conclusion"):
         lesson_named("determinism").run(lambda _: None)
 

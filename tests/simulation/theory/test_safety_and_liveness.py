@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from quorate.consensus.engine import Received
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Kind, Violation
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named

@@ -14,7 +14,7 @@ from support import ROOT
 
 PURE_PACKAGES = (
     *("consensus", "replication", "service", "tree"),
-    *("identity", "protocol", "checking"),
+    *("cluster", "protocol", "checking"),
 )
 """Packages in which everything that decides anything lives: no clock, I/O, randomness, threads."""
 

@@ -14,8 +14,8 @@ from quorate.cli.simulate import report
 from quorate.cli.simulate.progress import Bar, Line
 from quorate.errors import UsageError
 from quorate.replication import outbox
-from quorate.simulation.actions import ACTIONS
-from quorate.simulation.plan import KINDS, PLOT_KINDS
+from quorate.simulation.faults.actions import ACTIONS
+from quorate.simulation.faults.plan import KINDS, PLOT_KINDS
 from quorate.simulation.properties import catalogue
 from quorate.simulation.scenario import parse_scenario
 

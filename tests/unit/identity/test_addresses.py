@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.identity.addresses import (
+from quorate.cluster.addresses import (
     ADDRESSES_MAX,
     WORKED_MS_MIN,
     AddressBook,

@@ -7,8 +7,8 @@ import random
 
 import pytest
 
+from quorate.cluster.founding import Founded, Founding, Votes, answer_founded
 from quorate.errors import CorruptData, RemoteProtocolError
-from quorate.identity.founding import Founded, Founding, Votes, answer_founded
 from quorate.storage.identity import NOT_BEGUN, Identity
 
 ADDRESSES = {1: "a:1", 2: "b:1", 3: "c:1", 4: "d:1", 5: "e:1"}

@@ -6,8 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.errors import UsageError
-from quorate.identity.incarnations import (
+from quorate.cluster.incarnations import (
     ERA_MAX,
     INCARNATION_MAX,
     are_of_one_directory,
@@ -18,6 +17,7 @@ from quorate.identity.incarnations import (
     is_closing,
     start_of,
 )
+from quorate.errors import UsageError
 
 eras = st.integers(0, ERA_MAX)
 directories = st.binary(min_size=16, max_size=16)

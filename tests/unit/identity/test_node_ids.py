@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from quorate.cluster.incarnations import closing_incarnation, first_incarnation
+from quorate.cluster.node_ids import Claim, MemberRows, judge_claim
 from quorate.consensus import change as steps
 from quorate.consensus.change import Change, NewMember
 from quorate.consensus.membership import Configuration
-from quorate.identity.incarnations import closing_incarnation, first_incarnation
-from quorate.identity.node_ids import Claim, MemberRows, judge_claim
 
 ERA = 2
 OWN = first_incarnation(ERA, b"\1" * 16)

@@ -2,9 +2,9 @@
 
 import pytest
 
+from quorate.cluster.incarnations import closing_incarnation
+from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal
 from quorate.errors import WrongDirectory
-from quorate.identity.incarnations import closing_incarnation
-from quorate.identity.peer_checks import DialOutcome, PeerChecks, Refusal
 from quorate.protocol.peer import Hello
 
 OWN = Hello("cluster", 1, "11" * 16, incarnation=5, boot_nonce=1)

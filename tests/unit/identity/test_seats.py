@@ -7,9 +7,7 @@ from typing import Any
 
 import pytest
 
-from quorate.consensus.change import Change, MemberRole, NewMember, first_step, requested
-from quorate.consensus.membership import Configuration
-from quorate.identity.seats import (
+from quorate.cluster.seats import (
     NO_ID,
     Choice,
     Seat,
@@ -19,6 +17,8 @@ from quorate.identity.seats import (
     fresh_id,
     shows_removal,
 )
+from quorate.consensus.change import Change, MemberRole, NewMember, first_step, requested
+from quorate.consensus.membership import Configuration
 
 FOUNDERS = ("a:1", "b:1", "c:1")
 ADDRESSES = dict(enumerate(FOUNDERS, 1))

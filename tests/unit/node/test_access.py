@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from quorate.errors import SettingsError
+from quorate.node.security.sasl_users import UsersFile, read_users
 from quorate.node.settings.node_settings import describe
 from quorate.node.settings.sources import load_settings
-from quorate.node.tls.sasl_users import UsersFile, read_users
 from quorate.protocol.sasl import secrets_of
 
 FLAGS = {"id": "1", "data": "/data"}

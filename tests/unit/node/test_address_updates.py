@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from quorate.cluster.addresses import WORKED_MS_MIN, fingerprint
 from quorate.consensus.membership import Configuration
-from quorate.identity.addresses import WORKED_MS_MIN, fingerprint
 from quorate.node.membership.address_updates import AddressUpdates
 from quorate.node.peers.requests import Request
 from quorate.node.settings.units import Address

@@ -6,7 +6,7 @@ import struct
 
 import pytest
 
-from quorate.node.client_listener import ClientBounds, ClientListener
+from quorate.node.listeners.clients import ClientBounds, ClientListener
 from quorate.protocol.zookeeper import encode_request
 
 from .fakes import FakeServer, dialled, eventually, listening, run

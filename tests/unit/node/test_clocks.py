@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from quorate.node.checks.clock_watch import ClockWatch, describe_span
 from quorate.node.clock import CLOCK_VARIABLE, Clock, clock_of
-from quorate.node.clock_watch import ClockWatch, describe_span
 
 DAY_MS = 86_400_000
 

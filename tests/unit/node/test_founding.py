@@ -2,12 +2,12 @@
 
 import asyncio
 
-from quorate.identity.founding import Founding
+from quorate.cluster.founding import Founding
 from quorate.node.founding import CALL_SECONDS, _Founder
 from quorate.node.peers import link
+from quorate.node.security.security import PeerSecurity
 from quorate.node.settings.units import Address
-from quorate.node.tls.security import PeerSecurity
-from quorate.simulation.disk import VirtualDisk
+from quorate.simulation.model.disk import VirtualDisk
 from quorate.storage.identity import NOT_BEGUN, Identity
 
 FOUNDERS = {node: Address(f"node-{node}", 2281) for node in (1, 2, 3)}

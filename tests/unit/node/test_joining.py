@@ -8,10 +8,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from quorate.cluster.incarnations import INCARNATION_MAX
 from quorate.consensus.change import planned
 from quorate.consensus.membership import Configuration
 from quorate.errors import SettingsError
-from quorate.identity.incarnations import INCARNATION_MAX
 from quorate.node.bootstrap import JOINED
 from quorate.node.membership import joining
 from quorate.node.membership.joining import Permission, ask_permission

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from quorate.node import listening
-from quorate.node.listening import bind, serve
+from quorate.node.listeners import binding as listening
+from quorate.node.listeners.binding import bind, serve
 
 LATE_NAME = socket.gaierror(socket.EAI_AGAIN, "try again")
 LATE_ADDRESS = OSError(errno.EADDRNOTAVAIL, "cannot assign requested address")

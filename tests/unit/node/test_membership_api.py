@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from quorate.cluster.incarnations import closing_incarnation, era_of, first_incarnation
 from quorate.consensus.change import Change
 from quorate.consensus.engine import ChangeOutcome, MembershipAnswer
 from quorate.consensus.membership import Configuration
 from quorate.errors import SettingsError
-from quorate.identity.incarnations import closing_incarnation, era_of, first_incarnation
 from quorate.node.membership import api as cluster_desk
 from quorate.node.membership.api import MembershipApi
 from quorate.node.membership.change_json import parse_change

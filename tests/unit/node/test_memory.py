@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from quorate.node import memory
-from quorate.node.client_listener import ClientBounds, ClientListener
+from quorate.node.listeners.clients import ClientBounds, ClientListener
 from quorate.node.memory import LOT, LOTS, begin_loading, begin_serving, loading
 from support.no_cycles import leaving_no_cycles
 

@@ -10,17 +10,17 @@ from typing import Any
 
 import pytest
 
-from quorate.errors import NoQuorum, RemoteProtocolError, WrongDirectory
-from quorate.identity.peer_checks import (
+from quorate.cluster.peer_checks import (
     PeerChecks,
     Refusal,
     decode_verdict,
     encode_verdict,
 )
+from quorate.errors import NoQuorum, RemoteProtocolError, WrongDirectory
 from quorate.node.peers.network import PeerNetwork
 from quorate.node.peers.requests import REQUEST_CHANNEL, Request, ask
+from quorate.node.security.security import PeerSecurity
 from quorate.node.settings.units import Address
-from quorate.node.tls.security import PeerSecurity
 from quorate.protocol.peer import HELLO_CHANNEL, PEER_PROTOCOL_VERSION, Hello, encode_frame
 from support.ports import free_ports
 

@@ -10,9 +10,9 @@ import pytest
 
 from quorate.cli.dev_authority import DevAuthority
 from quorate.node.reloading import Reloader
+from quorate.node.security.security import Security
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.settings.sources import load_settings
-from quorate.node.tls.security import Security
 
 LOGGER = logging.getLogger("quorate")
 

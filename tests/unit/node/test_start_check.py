@@ -17,9 +17,9 @@ from quorate.consensus.common.codec import encode_hard_state
 from quorate.consensus.entry import Persist
 from quorate.errors import DiskFailed
 from quorate.node import data_directory
+from quorate.node.checks.start_check import lock_holder
 from quorate.node.data_directory import check_access
 from quorate.node.removed_directory import save_ticket
-from quorate.node.start_check import lock_holder
 from quorate.storage.identity import Identity, save_identity
 from quorate.storage.notes import REMOVED_NAME, retire
 from quorate.storage.real_disk import RealDisk

@@ -2,7 +2,7 @@
 
 import pytest
 
-from quorate.node.tls.identity import certificate_error, node_name
+from quorate.node.security.identity import certificate_error, node_name
 
 
 def certificate(*names: tuple[str, str]) -> dict[str, object]:

@@ -12,9 +12,9 @@ from cryptography.hazmat.primitives import serialization
 from quorate.cli.dev_authority import DevAuthority, Pair
 from quorate.client.tls import tls_context
 from quorate.errors import SettingsError
-from quorate.node.tls import certificates
-from quorate.node.tls.certificates import load_peer_material, load_server_material, signatures
-from quorate.node.tls.settings import Files
+from quorate.node.security import certificates
+from quorate.node.security.certificates import load_peer_material, load_server_material, signatures
+from quorate.node.security.settings import Files
 from support.certificates import CLIENT, SERVER, expired, files, intermediate, node_files, stranger
 
 

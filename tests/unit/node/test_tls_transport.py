@@ -13,12 +13,12 @@ import pytest
 
 from quorate.cli.dev_authority import DevAuthority, Pair
 from quorate.node.admin.server import AdminPages
-from quorate.node.client_listener import ClientBounds, ClientListener
-from quorate.node.tls import transport as tls_transport
-from quorate.node.tls.certificates import load_server_material
-from quorate.node.tls.failures import why
-from quorate.node.tls.security import ListenerSecurity
-from quorate.node.tls.transport import Pacer
+from quorate.node.listeners.clients import ClientBounds, ClientListener
+from quorate.node.security import transport as tls_transport
+from quorate.node.security.certificates import load_server_material
+from quorate.node.security.failures import why
+from quorate.node.security.security import ListenerSecurity
+from quorate.node.security.transport import Pacer
 from support.certificates import SERVER, client_context, expired, files, stranger
 
 from .fakes import PATIENCE_SECONDS, FakeServer, eventually, listening, run, settle
@@ -305,7 +305,7 @@ def test_a_slow_handshake_ends_and_blocks_nobody(
     authority: DevAuthority, words: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Half a handshake, then silence: others are served meanwhile, and the slow one is let go."""
-    limit = "quorate.node.tls.security._LISTENER_HANDSHAKE_SECONDS"
+    limit = "quorate.node.security.security._LISTENER_HANDSHAKE_SECONDS"
     context = client_context(authority, authority.client())
 
     async def begin_handshake(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
@@ -339,7 +339,7 @@ def test_a_silent_or_leaving_stranger_costs_no_word(
     authority: DevAuthority, words: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Probes that only connect are ended and not complained about: they come every second."""
-    monkeypatch.setattr("quorate.node.tls.security._LISTENER_HANDSHAKE_SECONDS", 0.05)
+    monkeypatch.setattr("quorate.node.security.security._LISTENER_HANDSHAKE_SECONDS", 0.05)
 
     async def story() -> None:
         door = Door(authority)

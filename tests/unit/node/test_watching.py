@@ -16,13 +16,13 @@ from quorate.errors import DiskFailed
 from quorate.node import events
 from quorate.node.admin.measures import BatchTimer, Histogram, Measures
 from quorate.node.admin.readiness import BEHIND_ENTRIES_MAX, why_not_ready
+from quorate.node.checks.health import Watch, describe
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.node.disk.log_thread import DiskThread
 from quorate.node.disk.space_watch import SpaceWatch
 from quorate.node.membership.member_watch import LAG_ENTRIES, MemberWatch
 from quorate.node.service_manager import ServiceManager
 from quorate.node.turn_logger import TurnLogger
-from quorate.node.watch import Watch, describe
 from quorate.service.counters import ClosedConnection
 from quorate.tree.quotas import Excess
 
@@ -288,7 +288,7 @@ def test_alive_is_reported_only_while_turns_are_taken(
     tmp_path: Path, monkeypatch: Any, said: Any
 ) -> None:
     """A loop that runs without deciding anything gets no more of the watchdog's patience."""
-    monkeypatch.setattr("quorate.node.watch.CHECK_SECONDS", 0.001)
+    monkeypatch.setattr("quorate.node.checks.health.CHECK_SECONDS", 0.001)
 
     async def story() -> None:
         (tmp_path / "notify").unlink(missing_ok=True)
@@ -336,7 +336,7 @@ def test_alive_is_reported_only_while_turns_are_taken(
 def test_a_late_loop_is_told(monkeypatch: Any, said: Any) -> None:
     """When the watch comes much later than it wanted, the process stood still."""
     now = [100.0]
-    monkeypatch.setattr("quorate.node.watch.monotonic", lambda: now[0])
+    monkeypatch.setattr("quorate.node.checks.health.monotonic", lambda: now[0])
 
     async def story() -> None:
         measures = Measures()

@@ -11,14 +11,14 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from quorate.consensus.membership import Configuration
-from quorate.identity import node_ids
-from quorate.identity.incarnations import (
+from quorate.cluster import node_ids
+from quorate.cluster.incarnations import (
     before_era_after,
     era_of,
     first_incarnation,
 )
-from quorate.identity.node_ids import Claim, MemberRows, judge_claim
+from quorate.cluster.node_ids import Claim, MemberRows, judge_claim
+from quorate.consensus.membership import Configuration
 from quorate.replication.origins import AppliedBatches
 
 HISTORIES = 2000

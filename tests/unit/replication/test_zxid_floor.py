@@ -6,8 +6,8 @@ import struct
 
 import pytest
 
+from quorate.cluster.incarnations import before_era_after
 from quorate.consensus.entry import Entry, EntryKind
-from quorate.identity.incarnations import before_era_after
 from quorate.replication.batch import decode_entry, encode_entry, note_in
 from quorate.replication.eras import newest_in_log
 from quorate.replication.log_state import GAPS_MAX, LogState

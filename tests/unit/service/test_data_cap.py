@@ -7,7 +7,7 @@ import pytest
 
 from quorate.client.core import calls
 from quorate.consensus.membership import Configuration
-from quorate.node.data_watch import DataWatch
+from quorate.node.checks.data_watch import DataWatch
 from quorate.objects.classes import register
 from quorate.objects.shipped import KeyValue, Queue
 from quorate.objects.wire import WITHDRAW

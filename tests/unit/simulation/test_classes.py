@@ -25,10 +25,10 @@ from quorate.errors import CallFailed, NotYet, UsageError
 from quorate.objects import monotonic_ms
 from quorate.objects.interface import interface_of
 from quorate.replication.state_machine import ApplyContext
-from quorate.simulation.machines.calls import format_call, parse_call
 from quorate.simulation.properties import Violation
-from quorate.simulation.workloads.machines import machine_test_of, words_of
 from quorate.simulation.world import Rng
+from quorate.testing.machines.calls import format_call, parse_call
+from quorate.testing.machines.workload import machine_test_of, words_of
 from support import planted_classes
 from support.planted_classes import Paid, SoldOut, Stock, TakesUnknownItem
 

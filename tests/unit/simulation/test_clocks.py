@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from quorate.simulation.clocks import DRIFT_PPM_MAX, WALL_ORIGIN_MS, DiskTiming, VirtualClock
+from quorate.simulation.model.clocks import DRIFT_PPM_MAX, WALL_ORIGIN_MS, DiskTiming, VirtualClock
 from quorate.simulation.world import World
 
 SECOND_US = 1_000_000

@@ -11,15 +11,15 @@ from contextlib import contextmanager
 import pytest
 
 from quorate.errors import InvariantBroken, UsageError
+from quorate.fuzzing.farm import Job, cores, verdict_of
+from quorate.fuzzing.farm_worker import Worker, around_named, work
+from quorate.fuzzing.trial import Failure, Overdue, attempt
 from quorate.replication import outbox
-from quorate.simulation.farm import Job, cores, verdict_of
-from quorate.simulation.farm_worker import Worker, around_named, work
-from quorate.simulation.plan import ScenarioOptions
-from quorate.simulation.trial import Failure, Overdue, attempt
+from quorate.simulation.faults.plan import ScenarioOptions
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.simulation.workloads.cells import Cells
-from quorate.simulation.workloads.machines import MachineTest
 from quorate.simulation.world import World
+from quorate.testing.machines.workload import MachineTest
 
 SHORT = Job(ScenarioOptions(duration_us=1_000_000, nodes=3))
 LOSING = Job(ScenarioOptions(duration_us=5_000_000, nodes=3), around=f"{__name__}:losing")

@@ -13,9 +13,9 @@ from quorate.consensus.entry import (
     SnapshotMeta,
 )
 from quorate.replication.state_machine import ApplyContext
-from quorate.simulation.judges.checkers import Checkers
-from quorate.simulation.judges.engine import EngineJudge
-from quorate.simulation.judges.logs import ShadowLog
+from quorate.simulation.checks.checkers import Checkers
+from quorate.simulation.checks.engine import EngineJudge
+from quorate.simulation.checks.logs import ShadowLog
 from quorate.simulation.properties import Kind, Violation, catalogue
 
 BATCH, NOOP = EntryKind.BATCH, EntryKind.NOOP

@@ -9,10 +9,10 @@ import pytest
 
 from quorate.checking.models.register import Register
 from quorate.errors import UsageError
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.fuzzing.trial import Failure, attempt, workload_of_machine
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.scenario import format_scenario, parse_scenario
-from quorate.simulation.trial import Failure, attempt, workload_of_machine
-from quorate.simulation.workloads.machines import (
+from quorate.testing.machines.workload import (
     MachineTest,
     load_machine_test,
     request_of,
@@ -306,7 +306,7 @@ def test_machines_are_found_by_name(tmp_path):
     """By file or module; what is missing is said, and what is there."""
     file = tmp_path / "mine.py"
     file.write_text(
-        "from quorate.simulation.workloads.machines import MachineTest\n"
+        "from quorate.testing.machines.workload import MachineTest\n"
         "from quorate.simulation.workloads.cells import Cells\n"
         "CELLS = MachineTest(Cells, lambda rng: b'1 write a 1')\n"
     )

@@ -9,19 +9,19 @@ from pathlib import Path
 import pytest
 
 # Imported here so that the inner test runs, which restore sys.modules, import them only once.
-import quorate.simulation.machines.report  # noqa: F401
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.recording import record
+import quorate.testing.machines.report  # noqa: F401
+from quorate.fuzzing.pages import record
+from quorate.fuzzing.trial import Failure, attempt, workload_of_machine
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.scenario import Scenario
-from quorate.simulation.trial import Failure, attempt, workload_of_machine
-from quorate.simulation.workloads.machines import load_machine_test
+from quorate.testing.machines.workload import load_machine_test
 from support import ROOT
 
 pytest_plugins = ["pytester"]
 
 BANK = ROOT / "examples" / "bank" / "test_bank.py"
 COUNTER = """
-    from quorate.simulation.workloads.machines import MachineTest
+    from quorate.testing.machines.workload import MachineTest
 
     class Counter:
         def __init__(self):

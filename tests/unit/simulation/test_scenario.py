@@ -7,9 +7,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.errors import BadInput, SettingsError
-from quorate.simulation.actions import ACTIONS, usage
-from quorate.simulation.plan import KINDS, PLOT_KINDS, ScenarioOptions, draw_scenario, parse_kinds
-from quorate.simulation.plots import PLOTS, claim
+from quorate.simulation.faults.actions import ACTIONS, usage
+from quorate.simulation.faults.plan import (
+    KINDS,
+    PLOT_KINDS,
+    ScenarioOptions,
+    draw_scenario,
+    parse_kinds,
+)
+from quorate.simulation.faults.plots import PLOTS, claim
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import FORMAT, Scenario, format_scenario, parse_scenario
 from quorate.simulation.units import format_duration, parse_duration_us

@@ -7,10 +7,12 @@ from dataclasses import replace
 import pytest
 
 from quorate.errors import UsageError
+from quorate.fuzzing.shrink import _pairs, _with_nodes, shrink
+from quorate.fuzzing.trial import Failure, attempt
 from quorate.replication import outbox
-from quorate.simulation.actions import Action
-from quorate.simulation.network import LinkQuality
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.faults.actions import Action
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.model.network import LinkQuality
 from quorate.simulation.properties import Kind, Property
 from quorate.simulation.scenario import (
     RunSettings,
@@ -19,8 +21,6 @@ from quorate.simulation.scenario import (
     format_scenario,
     parse_scenario,
 )
-from quorate.simulation.shrink import _pairs, _with_nodes, shrink
-from quorate.simulation.trial import Failure, attempt
 from quorate.simulation.workloads.catalogue import workload_named
 
 BROKEN = Property("a rule", Kind.SAFETY, "it holds", "nobody")

@@ -5,13 +5,13 @@ from types import SimpleNamespace
 
 import pytest
 
+from quorate.fuzzing.trial import Failure, attempt
 from quorate.replication.batch import encode_sub_batch
 from quorate.replication.turn import Channel
-from quorate.simulation.judges.traffic import TrafficJudge
-from quorate.simulation.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.checks.traffic import TrafficJudge
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Violation
 from quorate.simulation.scenario import RunSettings, Scenario, parse_scenario
-from quorate.simulation.trial import Failure, attempt
 from quorate.simulation.workloads.catalogue import workload_named
 from support.seeded_runs import run_seed
 

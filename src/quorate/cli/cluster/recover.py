@@ -11,8 +11,8 @@ from pathlib import Path
 import click
 
 from quorate.cli.new_directory import describe_member, make_directory, member_options
+from quorate.cluster.incarnations import before_era_after
 from quorate.errors import UsageError
-from quorate.identity.incarnations import before_era_after
 from quorate.replication.eras import newest_used
 from quorate.storage.code_folder import CodeFolder
 from quorate.storage.inspection import Inspection, Verdict, inspect_directory

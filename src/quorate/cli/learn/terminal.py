@@ -8,10 +8,10 @@ from itertools import zip_longest
 
 import click
 
-from quorate.simulation.learn.catalogue import EXPERIMENTS, LESSONS, STORIES
-from quorate.simulation.learn.experiment import Experiment, Result
-from quorate.simulation.learn.figures import Cell, Rows
-from quorate.simulation.learn.story import Moment, Narration, Story
+from quorate.learn.catalogue import EXPERIMENTS, LESSONS, STORIES
+from quorate.learn.experiment import Experiment, Result
+from quorate.learn.figures import Cell, Rows
+from quorate.learn.story import Moment, Narration, Story
 
 _WIDTH_MAX = 100
 _COLOURS = {"good": "cyan", "bad": "red", "warning": "yellow"}

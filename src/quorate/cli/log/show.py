@@ -7,9 +7,9 @@ from typing import Any
 from rich.console import Console
 from rich.table import Table
 
+from quorate.cluster.incarnations import start_of
 from quorate.consensus.entry import EntryKind
 from quorate.consensus.registry import describe_hard_state
-from quorate.identity.incarnations import start_of
 from quorate.storage.inspection import Inspection, Problem, Verdict
 from quorate.storage.record import Record, RecordKind
 from quorate.storage.recovery import segment_name

@@ -14,16 +14,16 @@ import click
 from quorate import sources
 from quorate.cli.columns import Painted, print_table
 from quorate.cli.replay.page import PageObserver, first_shown_us
-from quorate.cli.replay.playback import Outcome, Playback, ended_us, select
 from quorate.cli.replay.text import Trace, date, describe_failure
 from quorate.cli.simulate.progress import Line
 from quorate.errors import UsageError
 from quorate.node.classes.kept_code import KeptClasses
-from quorate.node.recording.objects import Classes
-from quorate.node.recording.ring import code_checksum
 from quorate.node.settings.units import parse_duration_ms
 from quorate.objects.loading import load_classes
 from quorate.printable import printable
+from quorate.recording.objects import Classes
+from quorate.recording.playback import Outcome, Playback, ended_us, select
+from quorate.recording.ring import code_checksum
 from quorate.runpage.page import write_page
 
 _NEVER_US = 1 << 62

@@ -15,14 +15,14 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from quorate.cli.replay.playback import Outcome, Playback
 from quorate.cli.replay.text import date, describe_failure, describe_step
 from quorate.consensus.engine import Engine
 from quorate.consensus.entry import Recovered, SnapshotMeta
 from quorate.consensus.log import Log
-from quorate.node.recording import tape
-from quorate.node.recording.image import fields_of
-from quorate.node.recording.replay import Step, records_of
+from quorate.recording import tape
+from quorate.recording.image import fields_of
+from quorate.recording.playback import Outcome, Playback
+from quorate.recording.replay import Step, records_of
 from quorate.runpage.labels import describe_batch
 from quorate.runpage.writer import RunWriter, watched
 from quorate.service.server import CoordinationServer, ServerTurn

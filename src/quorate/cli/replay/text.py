@@ -12,11 +12,11 @@ from typing import Any
 
 import click
 
-from quorate.cli.replay.playback import Outcome
 from quorate.consensus.registry import inspector
 from quorate.errors import RemoteProtocolError
-from quorate.node.recording.replay import Diverged, Step
 from quorate.printable import printable
+from quorate.recording.playback import Outcome
+from quorate.recording.replay import Diverged, Step
 from quorate.replication.turn import Channel
 from quorate.service.server import CoordinationServer
 

@@ -1,4 +1,4 @@
-"""``quorate simulate compare``: the engines side by side (``simulation/comparison.py``)."""
+"""``quorate simulate compare``: the engines side by side (``learn/comparison.py``)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import click
 from quorate.cli.simulate import options as given
 from quorate.cli.simulate.progress import Line
 from quorate.cli.simulate.report import show_table
-from quorate.simulation.comparison import Figures, each_figure
+from quorate.learn.comparison import Figures, each_figure
 
 _NUMBERS = "writes messages bytes syncs elections recovery"
 

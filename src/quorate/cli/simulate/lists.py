@@ -11,10 +11,10 @@ import click
 
 from quorate.cli.simulate import options as given
 from quorate.cli.simulate.report import show_table
-from quorate.simulation.actions import ACTIONS, method_name, usage
-from quorate.simulation.cluster import VirtualCluster
-from quorate.simulation.plan import KINDS, PLOT_KINDS
-from quorate.simulation.plots import claim
+from quorate.simulation.faults.actions import ACTIONS, method_name, usage
+from quorate.simulation.faults.plan import KINDS, PLOT_KINDS
+from quorate.simulation.faults.plots import claim
+from quorate.simulation.model.cluster import VirtualCluster
 from quorate.simulation.properties import Kind, catalogue
 
 _WIDTH = 100
@@ -35,7 +35,7 @@ def claim_of(action: str) -> str:
 @given.as_json
 def properties(as_json: bool) -> None:
     """List the properties that runs are checked against."""
-    import_module("quorate.simulation.judges.classes")  # late, because it loads msgspec
+    import_module("quorate.testing.machines.class_check")  # late, because it loads msgspec
     known = catalogue()
     if as_json:
         click.echo(

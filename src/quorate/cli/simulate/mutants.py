@@ -1,4 +1,4 @@
-"""``quorate simulate mutants``: mutation testing of the safety rules (``simulation/mutants``)."""
+"""``quorate simulate mutants``: mutation testing of the safety rules (``mutants/``)."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from quorate.cli.simulate import pages
 from quorate.cli.simulate.progress import Line
 from quorate.cli.simulate.report import show_table
 from quorate.errors import SettingsError, UsageError
-from quorate.simulation.mutants.campaign import Campaign, CampaignBudget, CampaignProgress
-from quorate.simulation.mutants.catalogue import mutant_named, mutants
-from quorate.simulation.mutants.hunt import UNMUTATED, Caught, Found
-from quorate.simulation.mutants.mutant import Mutant
-from quorate.simulation.plan import draw_scenario
-from quorate.simulation.recording import ENDLESS, record
+from quorate.fuzzing.pages import ENDLESS, record
+from quorate.mutants.campaign import Campaign, CampaignBudget, CampaignProgress
+from quorate.mutants.catalogue import mutant_named, mutants
+from quorate.mutants.hunt import UNMUTATED, Caught, Found
+from quorate.mutants.mutant import Mutant
+from quorate.simulation.faults.plan import draw_scenario
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.sources import reexec_with_sources
 

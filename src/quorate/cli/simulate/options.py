@@ -11,8 +11,9 @@ import click
 
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.errors import SettingsError, UsageError
-from quorate.simulation.farm import Job
-from quorate.simulation.plan import MEMBERSHIP, ScenarioOptions, parse_kinds
+from quorate.fuzzing.farm import Job
+from quorate.fuzzing.trial import WorkloadOf
+from quorate.simulation.faults.plan import MEMBERSHIP, ScenarioOptions, parse_kinds
 from quorate.simulation.scenario import (
     CLIENTS_MAX,
     NODES_MAX,
@@ -20,7 +21,6 @@ from quorate.simulation.scenario import (
     Scenario,
     parse_scenario,
 )
-from quorate.simulation.trial import WorkloadOf
 from quorate.simulation.units import format_duration, parse_duration_us
 from quorate.simulation.workloads.catalogue import workload_names
 from quorate.user_files import read_small

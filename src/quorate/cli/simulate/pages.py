@@ -9,11 +9,11 @@ from typing import NamedTuple
 import click
 
 from quorate.errors import UsageError
+from quorate.fuzzing.pages import record_failure
+from quorate.fuzzing.trial import Failure, WorkloadOf
 from quorate.runpage.page import is_page, render, write_page
 from quorate.runpage.shiviz import shiviz_log
 from quorate.runpage.writer import RunWriter
-from quorate.simulation.recording import record_failure
-from quorate.simulation.trial import Failure, WorkloadOf
 
 
 def _check_output(_context: click.Context, _: click.Parameter, path: Path | None) -> Path | None:

@@ -19,9 +19,9 @@ from zlib import crc32
 import click
 
 import quorate
+from quorate.fuzzing.trial import Failure, Verdict
 from quorate.simulation.run import Outcome
 from quorate.simulation.scenario import Scenario
-from quorate.simulation.trial import Failure, Verdict
 from quorate.simulation.units import format_duration
 
 _GIT_SECONDS = 5.0

@@ -23,9 +23,9 @@ from quorate.cli.simulate.report import (
     write_scenario,
 )
 from quorate.errors import UsageError
-from quorate.simulation.farm import Farm, Job, cores
-from quorate.simulation.recording import record
-from quorate.simulation.trial import Failure, Verdict, attempt
+from quorate.fuzzing.farm import Farm, Job, cores
+from quorate.fuzzing.pages import record
+from quorate.fuzzing.trial import Failure, Verdict, attempt
 
 PAGES_MAX = 10
 """Maximum number of violations that get a page; each page costs another run."""

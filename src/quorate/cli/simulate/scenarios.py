@@ -20,14 +20,14 @@ from quorate.cli.simulate.report import (
     write_scenario,
 )
 from quorate.errors import UsageError
-from quorate.simulation import shrink as shrinking
-from quorate.simulation.isolated import IsolatedRuns
-from quorate.simulation.recording import record
+from quorate.fuzzing import shrink as shrinking
+from quorate.fuzzing.pages import record
+from quorate.fuzzing.trial import Failure, attempt
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import Scenario, format_scenario
 from quorate.simulation.timeline import Timeline, TraceLine
-from quorate.simulation.trial import Failure, attempt
-from quorate.simulation.workloads.machines import load_machine_test
+from quorate.testing.machines.isolated import IsolatedRuns
+from quorate.testing.machines.workload import load_machine_test
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 

@@ -9,8 +9,8 @@ import click
 
 from quorate.cli.new_directory import describe_member, make_directory, member_options
 from quorate.cli.snapshot.files import with_data
+from quorate.cluster.incarnations import before_era_after
 from quorate.errors import UsageError
-from quorate.identity.incarnations import before_era_after
 from quorate.replication.eras import newest_in_snapshot
 from quorate.storage.backup import STALE, BackupHead, read_backup
 from quorate.storage.transplant import Source

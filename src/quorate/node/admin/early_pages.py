@@ -13,11 +13,11 @@ from quorate import __version__, build_info
 from quorate.node.admin.cluster import ClusterPages
 from quorate.node.admin.gate import gate_of
 from quorate.node.admin.server import AdminPages
-from quorate.node.listening import bind, serve
+from quorate.node.listeners.binding import bind, serve
 from quorate.node.peers.requests import Request
+from quorate.node.security.security import Security
 from quorate.node.settings.compared_settings import compared_settings
 from quorate.node.settings.node_settings import NodeSettings
-from quorate.node.tls.security import Security
 
 WORDS = "this node waits for other nodes of its cluster; its log says for which"
 _METRICS = "# TYPE quorate_serving gauge\nquorate_serving 0\n"

@@ -12,7 +12,7 @@ from quorate.errors import RemoteProtocolError
 from quorate.node import events
 from quorate.node.admin.access import Caller, Policy
 from quorate.node.admin.tokens import TokenFile
-from quorate.node.listening import BACKLOG
+from quorate.node.listeners.binding import BACKLOG
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.protocol.x509 import subject_of
 

@@ -30,8 +30,8 @@ from quorate.node.admin.metrics import CONTENT_TYPE
 from quorate.node.admin.places import Places
 from quorate.node.admin.request import AdminRequest, Answer, Page, json_answer
 from quorate.node.events import ADMIN_REQUEST_FAILED
-from quorate.node.refusal_log import RefusalLog
-from quorate.node.tls.failures import NO_TLS_HERE, TLS_RECORD
+from quorate.node.listeners.refusal_log import RefusalLog
+from quorate.node.security.failures import NO_TLS_HERE, TLS_RECORD
 
 if TYPE_CHECKING:
     import h11

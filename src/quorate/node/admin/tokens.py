@@ -17,8 +17,8 @@ from pathlib import Path
 
 from quorate.errors import SettingsError
 from quorate.node import events
+from quorate.node.security.secret_files import Signature, check_file, signature_of
 from quorate.node.settings.text_file import read_text
-from quorate.node.tls.secret_files import Signature, check_file, signature_of
 
 _SETTING = "--admin-token-file"
 _LINE = re.compile(r"(?:([\w.@-]{1,64})\s*:\s*)?([\w.~+/=-]{16,512})", re.ASCII)

@@ -19,7 +19,7 @@ from time import thread_time
 from types import FrameType, FunctionType
 from typing import Any, Final
 
-from quorate.node.object_watch import users_frame, way_out
+from quorate.node.checks.object_watch import users_frame, way_out
 from quorate.objects.context import HERE
 from quorate.objects.host import Host, Running
 from quorate.objects.wire import method_of

@@ -1,6 +1,6 @@
 """Updates a member's address in the log after it has been reached elsewhere for a while.
 
-``identity/addresses.py`` decides from the established links which members have moved. The logged
+``cluster/addresses.py`` decides from the established links which members have moved. The logged
 address is then dialled once more. Unless the member answers there too, the leader logs the new
 address, as for ``quorate cluster move``.
 
@@ -14,10 +14,10 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
+from quorate.cluster.addresses import WORKED_MS_MIN, Found, outdated
 from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import has_fixed_membership
 from quorate.errors import QuorateError
-from quorate.identity.addresses import WORKED_MS_MIN, Found, outdated
 from quorate.node.events import MEMBER_MOVED
 from quorate.node.peers.link import PeerLink
 from quorate.node.peers.requests import Answer, Secured, ask, in_the_clear

@@ -14,12 +14,12 @@ Any node accepts requests, from operators (``admin/cluster.py``) and from other 
 A dry run for a new directory (incarnation 0) also returns its ``first_incarnation`` and
 ``files_id``, which must be equal on nodes that exchange snapshots. Older releases neither send nor
 expect these. With ``"node_id": "auto"`` the leader reserves a fresh id and returns it with them.
-A node that joins at the address of a dead member replaces it (``identity/seats.py``).
+A node that joins at the address of a dead member replaces it (``cluster/seats.py``).
 
 Followers forward requests to the leader. A change is answered (202) once it is in the leader's log;
 it then proceeds under any leader, and ``status`` shows its progress. Only ``reconfigure`` is
 answered on completion. The engine decides the outcome. This module adds what the engine cannot
-know, which directory owns a node id (``identity/node_ids.py``), and logs that while leading.
+know, which directory owns a node id (``cluster/node_ids.py``), and logs that while leading.
 
 Codes follow HTTP: 200 done, 202 started, 400 malformed, 404 no such member, 409 refused without
 effect (``retry``: it may work later; ``given_up``: new members could not catch up), 412 another
@@ -34,14 +34,14 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any, Protocol
 
+from quorate.cluster.incarnations import INCARNATION_MAX, era_of, first_incarnation
+from quorate.cluster.node_ids import Claim, MemberRows, is_free, judge_claim
+from quorate.cluster.seats import ANY_ID, NO_ID, Seat, check_seat, fresh_id
 from quorate.consensus.change import Change, ChangeRefused, fixed_membership, requested
 from quorate.consensus.engine import ChangeOutcome, MembershipAnswer
 from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import has_fixed_membership
 from quorate.errors import OutcomeUnknown, QuorateError, SettingsError
-from quorate.identity.incarnations import INCARNATION_MAX, era_of, first_incarnation
-from quorate.identity.node_ids import Claim, MemberRows, is_free, judge_claim
-from quorate.identity.seats import ANY_ID, NO_ID, Seat, check_seat, fresh_id
 from quorate.node.bootstrap import addresses_of
 from quorate.node.events import CHANGE_ANSWERED, REPLACING
 from quorate.node.membership.audited import audit_line

@@ -22,8 +22,8 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, NamedTuple
 
+from quorate.cluster.incarnations import INCARNATION_MAX
 from quorate.errors import NoQuorum, QuorateError, SettingsError, WrongDirectory
-from quorate.identity.incarnations import INCARNATION_MAX
 from quorate.node import bootstrap
 from quorate.node.events import CATCHING_UP, JOIN_WAITS, JOINED, JOINING
 from quorate.node.peers.requests import Request, Secured, ask, in_the_clear

@@ -9,9 +9,9 @@ import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Protocol
 
+from quorate.cluster.node_ids import settled_members
 from quorate.consensus.engine import ConfigurationInForce, MembershipAnswer
 from quorate.consensus.membership import Configuration
-from quorate.identity.node_ids import settled_members
 from quorate.node.bootstrap import JOINED, Bootstrap
 from quorate.node.events import MEMBERS_CHANGED, NEVER_ADDED
 from quorate.node.membership.api import MembershipApi

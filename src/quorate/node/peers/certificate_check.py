@@ -19,9 +19,9 @@ from quorate.node.events import LINK_OUTLIVES_CERTIFICATE
 from quorate.node.membership.member_search import ASKED
 from quorate.node.peers.link import PeerLink
 from quorate.node.peers.requests import ask
+from quorate.node.security.failures import is_about_certificate, with_names
+from quorate.node.security.security import PeerSecurity
 from quorate.node.settings.units import Address
-from quorate.node.tls.failures import is_about_certificate, with_names
-from quorate.node.tls.security import PeerSecurity
 from quorate.protocol.peer import Hello
 
 _PAUSE_SECONDS = 2.0

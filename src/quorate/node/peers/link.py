@@ -8,7 +8,7 @@ States: disconnected -> dialling -> hello sent -> established -> disconnected ..
 The server gets ``peer_opened`` when the link is established and ``peer_closed`` when it breaks: for
 a killed peer within a few hundred microseconds, since the kernel closes its sockets.
 
-The peer's addresses (``identity/addresses.py``) are tried in turn, followed by a back-off that
+The peer's addresses (``cluster/addresses.py``) are tried in turn, followed by a back-off that
 grows from 20 ms to a second. An incoming connection from the peer cuts the back-off short.
 
 ``network.py`` opens and closes links; closing flushes the buffer. If the peer leaves too much
@@ -22,9 +22,8 @@ import socket
 from collections.abc import Callable
 from typing import NamedTuple, cast
 
-from quorate.errors import RemoteProtocolError
-from quorate.identity.addresses import AddressBook
-from quorate.identity.peer_checks import (
+from quorate.cluster.addresses import AddressBook
+from quorate.cluster.peer_checks import (
     CONTROL_CHANNEL,
     REFUSES,
     DialOutcome,
@@ -32,11 +31,12 @@ from quorate.identity.peer_checks import (
     Refusal,
     decode_verdict,
 )
+from quorate.errors import RemoteProtocolError
 from quorate.node.events import LINK_STANDS, LINK_TROUBLE
 from quorate.node.peers.write_now import descriptor_of, write_now
+from quorate.node.security.failures import is_about_certificate, with_names
+from quorate.node.security.security import PeerSecurity
 from quorate.node.settings.units import Address
-from quorate.node.tls.failures import is_about_certificate, with_names
-from quorate.node.tls.security import PeerSecurity
 from quorate.protocol.peer import (
     HELLO_CHANNEL,
     Hello,

@@ -14,17 +14,17 @@ import asyncio
 import secrets
 from collections.abc import Mapping
 
+from quorate.cluster.addresses import AddressBook, Source
 from quorate.consensus.entry import Entry
 from quorate.consensus.membership import Configuration
 from quorate.errors import CorruptData, QuorateError
-from quorate.identity.addresses import AddressBook, Source
 from quorate.node.bootstrap import Bootstrap, addresses_of
-from quorate.node.early_listener import answering
 from quorate.node.events import LOG_MENDED, LOG_NOT_MENDED, MENDING_LOG
+from quorate.node.listeners.early import answering
 from quorate.node.peers.link import as_address
 from quorate.node.peers.log_gaps import LogGapServer, fetch_entries
 from quorate.node.peers.requests import Request
-from quorate.node.tls.security import PeerSecurity
+from quorate.node.security.security import PeerSecurity
 from quorate.protocol.peer import Hello
 from quorate.storage.disk import Disk
 from quorate.storage.gaps import EntryRange

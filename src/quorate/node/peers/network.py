@@ -1,7 +1,7 @@
 """The peer network: a node's outgoing links (for sending) and incoming ones (for receiving).
 
 ``set_members`` opens and closes links as the configuration changes. Addresses come from the log,
-the settings and the peers' hellos (``identity/addresses.py``); an established link is kept.
+the settings and the peers' hellos (``cluster/addresses.py``); an established link is kept.
 
 A *guest* is a node of this cluster that connects but is not in the local configuration, because one
 side missed a change. It is dialled back at the addresses in its hello while it stays connected, so
@@ -22,16 +22,16 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import cast
 
-from quorate.errors import RemoteProtocolError, SettingsError
-from quorate.identity.addresses import AddressBook, Source
-from quorate.identity.link_table import LinkTable
-from quorate.identity.peer_checks import (
+from quorate.cluster.addresses import AddressBook, Source
+from quorate.cluster.link_table import LinkTable
+from quorate.cluster.peer_checks import (
     CONTROL_CHANNEL,
     DialOutcome,
     PeerChecks,
     Refusal,
     encode_verdict,
 )
+from quorate.errors import RemoteProtocolError, SettingsError
 from quorate.node.events import LINK_DROPPED, PEER_REFUSED
 from quorate.node.peers.link import (
     HANDSHAKE_SECONDS,
@@ -41,9 +41,9 @@ from quorate.node.peers.link import (
     enable_keepalive,
 )
 from quorate.node.peers.requests import Answer, AnsweringSide
+from quorate.node.security.identity import names_nodes
+from quorate.node.security.security import PeerSecurity
 from quorate.node.settings.units import Address, parse_address
-from quorate.node.tls.identity import names_nodes
-from quorate.node.tls.security import PeerSecurity
 from quorate.protocol.peer import HELLO_CHANNEL, Hello, PeerConnection, encode_frame
 from quorate.service.server import CoordinationServer
 

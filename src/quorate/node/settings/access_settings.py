@@ -9,9 +9,9 @@ import hashlib
 import re
 
 from quorate.errors import SettingsError
+from quorate.node.security.sasl_users import UsersFile
+from quorate.node.security.settings import TlsSettings
 from quorate.node.settings.setting import OneOf, Setting
-from quorate.node.tls.sasl_users import UsersFile
-from quorate.node.tls.settings import TlsSettings
 from quorate.protocol.identities import bare_id, hash_bytes
 
 _SCHEMES = ("digest", "sasl", "x509")

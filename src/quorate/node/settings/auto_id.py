@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from quorate.cluster.seats import ANY_ID
 from quorate.errors import SettingsError
-from quorate.identity.seats import ANY_ID
 from quorate.node.settings.units import parse_count
 
 

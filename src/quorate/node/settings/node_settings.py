@@ -18,10 +18,17 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from quorate.cluster.seats import ANY_ID
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.consensus.settings import DRIFT_PERCENT_MAX, DRIFT_PERCENT_MIN
 from quorate.errors import SettingsError
-from quorate.identity.seats import ANY_ID
+from quorate.node.security.sasl_users import UsersFile
+from quorate.node.security.settings import (
+    TLS_SETTINGS,
+    TlsSettings,
+    parse_listen,
+    take_tls_settings,
+)
 from quorate.node.settings.access_settings import (
     ACCESS_SETTINGS,
     check_access,
@@ -49,8 +56,6 @@ from quorate.node.settings.units import (
     parse_duration_ms,
     parse_size_bytes,
 )
-from quorate.node.tls.sasl_users import UsersFile
-from quorate.node.tls.settings import TLS_SETTINGS, TlsSettings, parse_listen, take_tls_settings
 from quorate.replication.log_state import LEVEL_MAX
 
 LOG_LEVELS = ("debug", "info", "warning", "error")

@@ -9,8 +9,8 @@ import re
 from ipaddress import ip_address
 from typing import NamedTuple
 
+from quorate.cluster.addresses import is_loopback
 from quorate.errors import SettingsError
-from quorate.identity.addresses import is_loopback
 
 _NUMBER_AND_UNIT = re.compile(r"\s*(\d+(?:\.\d+)?)\s*([A-Za-z]*)\s*\Z")
 _URL = re.compile(r"\s*(?P<scheme>[A-Za-z][\w+.-]*)://(?:[^/?#]*@)?(?P<address>[^/?#\s]*)")

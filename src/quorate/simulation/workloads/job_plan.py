@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from quorate.simulation.draft import MS, SECOND
+from quorate.simulation.faults.draft import MS, SECOND
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.units import parse_duration_us
 from quorate.simulation.workloads import lock_steps

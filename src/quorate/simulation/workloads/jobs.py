@@ -22,11 +22,11 @@ from quorate.client.schedule import Every
 from quorate.client.values import OPEN_ACL, AclEntry
 from quorate.protocol import job_record
 from quorate.protocol.zookeeper import Permission
-from quorate.simulation.client_process import ClientProcess
-from quorate.simulation.clocks import WALL_ORIGIN_MS
-from quorate.simulation.draft import MS, SECOND
-from quorate.simulation.host import Host
-from quorate.simulation.judges.jobs import JobJudge, Work
+from quorate.simulation.checks.jobs import JobJudge, Work
+from quorate.simulation.faults.draft import MS, SECOND
+from quorate.simulation.model.client_process import ClientProcess
+from quorate.simulation.model.clocks import WALL_ORIGIN_MS
+from quorate.simulation.model.host import Host
 from quorate.simulation.properties import liveness
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.workloads.job_plan import INTRUSIONS, JOB, draw_steps, parse_step

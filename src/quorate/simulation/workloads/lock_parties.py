@@ -13,10 +13,10 @@ from quorate.client.core.groups import PartyCore
 from quorate.client.core.participant import Stage
 from quorate.client.core.session import CLOSE_TIMEOUT_MS
 from quorate.errors import OutcomeUnknown
-from quorate.simulation.client_process import ClientProcess
-from quorate.simulation.draft import MS
-from quorate.simulation.judges.barriers import BarrierJudge, Party
-from quorate.simulation.judges.lock_progress import LockProgressJudge
+from quorate.simulation.checks.barriers import BarrierJudge, Party
+from quorate.simulation.checks.lock_progress import LockProgressJudge
+from quorate.simulation.faults.draft import MS
+from quorate.simulation.model.client_process import ClientProcess
 from quorate.simulation.world import World
 
 

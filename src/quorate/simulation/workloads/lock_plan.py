@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.simulation.draft import MS, SECOND
+from quorate.simulation.faults.draft import MS, SECOND
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.workloads.lock_steps import FAULTS
 from quorate.simulation.world import Rng

@@ -27,17 +27,17 @@ from quorate.client.values import OPEN_ACL, State
 from quorate.consensus.entry import Recovered
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.service.settings import ServiceSettings
-from quorate.simulation.client_process import ClientProcess
-from quorate.simulation.draft import MS, SECOND
-from quorate.simulation.ensemble import build_server
-from quorate.simulation.host import Host, MakeEngine
-from quorate.simulation.judges.barriers import BarrierJudge, Party
-from quorate.simulation.judges.lock_progress import SAMPLE_US, LockProgressJudge
-from quorate.simulation.judges.locks import Attempt, LockJudge
-from quorate.simulation.network import LinkQuality
+from quorate.simulation.checks.barriers import BarrierJudge, Party
+from quorate.simulation.checks.lock_progress import SAMPLE_US, LockProgressJudge
+from quorate.simulation.checks.locks import Attempt, LockJudge
+from quorate.simulation.faults.draft import MS, SECOND
+from quorate.simulation.model.client_process import ClientProcess
+from quorate.simulation.model.ensemble import build_server
+from quorate.simulation.model.host import Host, MakeEngine
+from quorate.simulation.model.network import LinkQuality
+from quorate.simulation.model.sockets import CLIENT_PORT, Route, Sockets
 from quorate.simulation.properties import liveness
 from quorate.simulation.scenario import Scenario, Step
-from quorate.simulation.sockets import CLIENT_PORT, Route, Sockets
 from quorate.simulation.workloads.lock_parties import Parties
 from quorate.simulation.workloads.lock_plan import draw_steps
 from quorate.simulation.workloads.lock_steps import FAULTS, LockStep, parse_step

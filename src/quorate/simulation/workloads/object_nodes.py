@@ -19,11 +19,11 @@ from quorate.replication.state_machine import ApplyContext
 from quorate.service.batch import Run
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.service.settings import ServiceSettings
-from quorate.simulation.draft import MS
-from quorate.simulation.ensemble import build_server
-from quorate.simulation.host import Host, MakeEngine
-from quorate.simulation.judges.object_copies import CopyJudge
-from quorate.simulation.judges.objects import NAME, Call
+from quorate.simulation.checks.object_copies import CopyJudge
+from quorate.simulation.checks.objects import NAME, Call
+from quorate.simulation.faults.draft import MS
+from quorate.simulation.model.ensemble import build_server
+from quorate.simulation.model.host import Host, MakeEngine
 from quorate.simulation.workloads.node_settings import engine_settings, replica_settings
 from quorate.simulation.workloads.object_classes import EFFECTS, TEXTS
 from quorate.simulation.workloads.workload import Stage

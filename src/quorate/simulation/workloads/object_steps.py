@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any, Final
 
-from quorate.simulation.draft import MS, SECOND
+from quorate.simulation.faults.draft import MS, SECOND
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.units import parse_duration_us, parse_whole
 from quorate.simulation.world import Rng

@@ -27,14 +27,14 @@ from quorate.objects.interface import interface_of
 from quorate.objects.wire import FAILED, INACTIVE, OUT_OF_STEPS, PARKED, UNSURE, WITHDRAWN
 from quorate.protocol.zookeeper import Permission
 from quorate.service.server import CoordinationServer
-from quorate.simulation.client_process import ClientProcess
-from quorate.simulation.draft import MS
-from quorate.simulation.host import Host, MakeEngine
-from quorate.simulation.judges.object_copies import ending_of
-from quorate.simulation.judges.objects import NAME, Call, set_fields
+from quorate.simulation.checks.object_copies import ending_of
+from quorate.simulation.checks.objects import NAME, Call, set_fields
+from quorate.simulation.faults.draft import MS
+from quorate.simulation.model.client_process import ClientProcess
+from quorate.simulation.model.host import Host, MakeEngine
+from quorate.simulation.model.sockets import CLIENT_PORT, Route, Sockets
 from quorate.simulation.properties import liveness
 from quorate.simulation.scenario import Scenario, Step
-from quorate.simulation.sockets import CLIENT_PORT, Route, Sockets
 from quorate.simulation.workloads.object_classes import TEXTS, Stock
 from quorate.simulation.workloads.object_nodes import RETRY_US, ObjectNodes
 from quorate.simulation.workloads.object_steps import FAULTS, INSTALLS, draw_steps, parse_step

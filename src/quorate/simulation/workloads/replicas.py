@@ -25,7 +25,7 @@ from quorate.consensus.entry import Recovered
 from quorate.replication.replica import Replica
 from quorate.replication.state_machine import StateMachine
 from quorate.replication.turn import Turn
-from quorate.simulation.host import Host, MakeEngine
+from quorate.simulation.model.host import Host, MakeEngine
 from quorate.simulation.properties import Finding, liveness, safety
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.workloads.node_settings import engine_settings, replica_settings

@@ -23,18 +23,18 @@ from quorate.checking.verdict import Budget
 from quorate.consensus.entry import Recovered
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.service.settings import ServiceSettings
-from quorate.simulation.connections import ClientConnections
-from quorate.simulation.ensemble import build_server
-from quorate.simulation.host import Host, MakeEngine
-from quorate.simulation.judges.model_tree import Facts
-from quorate.simulation.judges.sessions import SessionJudge
-from quorate.simulation.judges.tree_log import ObservedServer, TreeLog
+from quorate.simulation.checks.model_tree import Facts
+from quorate.simulation.checks.sessions import SessionJudge
+from quorate.simulation.checks.tree_log import ObservedServer, TreeLog
+from quorate.simulation.model.connections import ClientConnections
+from quorate.simulation.model.ensemble import build_server
+from quorate.simulation.model.host import Host, MakeEngine
 from quorate.simulation.properties import liveness, safety
 from quorate.simulation.scenario import Scenario, Step
-from quorate.simulation.sessions import SimulatedSession
 from quorate.simulation.workloads.node_settings import engine_settings, replica_settings
 from quorate.simulation.workloads.tree_history import history_of
 from quorate.simulation.workloads.tree_plan import draw_steps
+from quorate.simulation.workloads.tree_sessions import SimulatedSession
 from quorate.simulation.workloads.tree_steps import READS, ClientControl, parse_step
 from quorate.simulation.workloads.workload import Stage
 from quorate.simulation.world import Rng

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from quorate.checking.history import UNKNOWN_RETURN, History, Operation
 from quorate.protocol.zookeeper import ANY_VERSION, ErrorCode, Stat
-from quorate.simulation.sessions import Request
+from quorate.simulation.workloads.tree_sessions import Request
 from quorate.simulation.workloads.tree_steps import EPHEMERAL, SEQUENTIAL, WRITES, Ask
 
 _REFUSALS: Final = {

@@ -13,9 +13,9 @@ from collections.abc import Callable
 from typing import Any, NamedTuple, Protocol
 
 from quorate.consensus.entry import Recovered
-from quorate.simulation.cluster import VirtualCluster
-from quorate.simulation.host import Host, MakeEngine
-from quorate.simulation.judges.checkers import Checkers
+from quorate.simulation.checks.checkers import Checkers
+from quorate.simulation.model.cluster import VirtualCluster
+from quorate.simulation.model.host import Host, MakeEngine
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.world import Rng, World
 from quorate.storage.store import Store

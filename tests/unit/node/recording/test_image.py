@@ -5,7 +5,7 @@ from collections import Counter, defaultdict, deque
 
 import pytest
 
-from quorate.node.recording.image import (
+from quorate.recording.image import (
     ImageError,
     ImageWriter,
     constants,
@@ -63,7 +63,7 @@ def test_refusal_names_the_field(value):
     "name",
     [
         "os:getpid",
-        "quorate.node.recording.ring:Ring",
+        "quorate.recording.ring:Ring",
         "quorate.objects.loading:load_classes",
         "quorate.service.authenticator:hashlib",
         "quorate.service.authenticator:b64encode",

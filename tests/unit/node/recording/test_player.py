@@ -10,15 +10,15 @@ from hypothesis import strategies as st
 
 from quorate.consensus.entry import Recovered
 from quorate.consensus.membership import Configuration
-from quorate.node.recording import tape
-from quorate.node.recording.checkpoint import Source
-from quorate.node.recording.credentials import CredentialFilter, without_credentials
-from quorate.node.recording.recorded_server import QUERIES, RecordedServer
-from quorate.node.recording.replay import Diverged, Player, Step
 from quorate.protocol import zookeeper_client as zk
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.sasl import secrets_of
 from quorate.protocol.zookeeper import OpCode
+from quorate.recording import tape
+from quorate.recording.checkpoint import Source
+from quorate.recording.credentials import CredentialFilter, without_credentials
+from quorate.recording.recorded_server import QUERIES, RecordedServer
+from quorate.recording.replay import Diverged, Player, Step
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.service.settings import ServiceSettings
 from support.sasl_client import SaslClient

@@ -1,0 +1,156 @@
+"""Records a simulated run for the run page.
+
+Recording costs time, so callers record a failure by running its scenario again. Outsiders
+(``outsiders.py``) belong to another history: they appear in the list of steps and get no lane.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from quorate.consensus.engine import Engine
+from quorate.consensus.entry import Recovered
+from quorate.fuzzing.trial import Failure, Verdict, WorkloadOf, attempt
+from quorate.runpage.labels import describe_batch
+from quorate.runpage.writer import RunWriter
+from quorate.simulation.model.host import Host, WrapEngine
+from quorate.simulation.observer import Observer
+from quorate.simulation.properties import Violation
+from quorate.simulation.run import Run
+from quorate.simulation.scenario import Scenario, Step, format_scenario
+from quorate.simulation.workloads.catalogue import workload_named
+
+ENDLESS = "runs come to an end"
+"""A run that violates this property must not be repeated without a time limit."""
+
+
+def record(
+    scenario: Scenario,
+    *,
+    workload_of: WorkloadOf = workload_named,
+    wrap_engine: WrapEngine | None = None,
+    watch: Callable[[Run], None] | None = None,
+    **head: Any,
+) -> tuple[Verdict, RunWriter]:
+    """Run a scenario as ``attempt`` does, and record it; ``head`` is as in ``RunWriter``."""
+    recorders: list[Recorder] = []
+
+    def attach(run: Run) -> None:
+        recorders.append(Recorder(run, scenario=format_scenario(scenario), **head))
+        if watch is not None:
+            watch(run)
+
+    verdict = attempt(scenario, workload_of=workload_of, wrap_engine=wrap_engine, watch=attach)
+    recorders[0].finish(verdict)
+    return verdict, recorders[0].writer
+
+
+def record_failure(
+    failure: Failure, *, workload_of: WorkloadOf = workload_named, **head: Any
+) -> RunWriter | None:
+    """Run a failing scenario again and record it; None if it failed by not ending."""
+    if failure.broken.name == ENDLESS:
+        return None
+    verdict, writer = record(failure.scenario, workload_of=workload_of, **head)
+    if isinstance(verdict, Failure):
+        return writer
+    # Code that depends on its process can fail in one run and pass in the next.
+    seen = f"(in an earlier run of this scenario, not in the one shown) {failure.detail}"
+    writer.events.pop()
+    writer.violated(failure.broken.name, failure.broken.claim, seen)
+    return writer
+
+
+class Recorder(Observer):
+    """Passes the events of a run to ``writer``.
+
+    Args:
+        run: must not have started.
+        head: fields of the first line, such as ``title``.
+    """
+
+    def __init__(self, run: Run, **head: Any) -> None:
+        head.setdefault("title", f"Seed {run.scenario.seed}")
+        self.writer = RunWriter(lambda: run.world.now_us, judged=True, **head)
+        self.writer.label = lambda payload: self._labels.get(payload) or describe_batch(payload)
+        self._cluster = run.cluster
+        self._labels: dict[bytes, str] = {}
+        self._messages: dict[int, int] = {}  # the writer's number, by the network's
+        self._requests: dict[int, int] = {}  # by client
+        self._answers: dict[int, str | None] = {}
+        run.observe(self)
+
+    def finish(self, verdict: Verdict | Violation | None) -> None:
+        """Write the last line."""
+        if isinstance(verdict, Failure | Violation):
+            broken = verdict.broken if isinstance(verdict, Failure) else verdict.property
+            self.writer.violated(
+                broken.name, broken.claim, verdict.detail, verdict.nodes, verdict.entries
+            )
+        else:
+            self.writer.end("No property was violated.")
+
+    def wrap_engine(self, host: Host, engine: Engine, recovered: Recovered) -> Engine:
+        if host.outsider:
+            self.writer.event(f"Another node {host.node_id} starts: {host.outsider}.")
+            return engine
+        return self.writer.watch(host.node_id, engine, recovered)
+
+    def on_not_up(self, host: Host, why: str) -> None:
+        if not host.outsider:
+            self.writer.down(host.node_id)  # it may have got as far as creating its engine
+            self.writer.event(f"Node {host.node_id} {why}.", host.node_id)
+
+    def on_down(self, host: Host) -> None:
+        if not host.outsider:
+            self.writer.down(host.node_id, host.retired or host.stopped or "")
+
+    def on_pause(self, host: Host) -> None:
+        if not host.outsider:
+            (self.writer.paused if host.paused else self.writer.resumed)(host.node_id)
+
+    def on_send(self, number: int, sender: int, receiver: int, channel: int, data: bytes) -> None:
+        hosts = self._cluster.hosts
+        if sender in hosts and receiver in hosts and hosts[sender].alive:
+            self._messages[number] = self.writer.sent(sender, receiver, channel, data)
+
+    def on_fate(self, number: int, receiver: int, fate: str) -> None:
+        message = self._messages.get(number)
+        if message is None:
+            return
+        if fate != "arrived":
+            self.writer.lost(message, fate)
+        elif self._cluster.hosts[receiver].alive:
+            self.writer.arrived(message)
+        else:
+            self.writer.lost(message, "down")
+
+    def on_links(self) -> None:
+        nodes, is_cut = self._cluster.hosts, self._cluster.network.is_cut
+        self.writer.cut((a, b) for a in nodes for b in nodes if a != b and is_cut(a, b))
+
+    def on_fault(self, words: str) -> None:
+        self.writer.fault(words)
+
+    def on_faults_ended(self) -> None:
+        self.writer.faults_ended()
+
+    def on_request(self, step: Step) -> None:
+        self._requests[step.client] = self.writer.request(step.client, " ".join(step.words))
+
+    def on_command(self, words: tuple[str, ...], command: bytes) -> None:
+        match words:
+            case ("write", key, value):
+                self._labels[command] = f"{key}={value}"
+            case _:
+                self._labels[command] = " ".join(words).removeprefix("do ")
+
+    def on_answer(self, client: int, answer: str | None) -> None:
+        self._answers[client] = answer
+
+    def on_done(self, step: Step) -> None:
+        self.writer.reply(self._requests[step.client], self._answers.pop(step.client, ""))
+
+    def on_event(self, who: str, what: str) -> None:
+        self.writer.event(f"{who.capitalize()} {what}.")

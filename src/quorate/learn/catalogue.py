@@ -1,0 +1,66 @@
+"""All lessons, in the order in which to take them."""
+
+from __future__ import annotations
+
+from difflib import get_close_matches
+
+from quorate.errors import UsageError
+from quorate.learn.experiment import Experiment
+from quorate.learn.experiments import (
+    comparison,
+    histories,
+    judges,
+    liveness,
+    state_machines,
+)
+from quorate.learn.stories import elections, engines, logs, partitions
+from quorate.learn.story import Story
+
+STORIES = (
+    elections.ELECTION,
+    elections.SPLIT_VOTE,
+    logs.LOG_REPAIR,
+    logs.FIGURE_8,
+    logs.MEMBERSHIP,
+    partitions.PARTITION,
+    partitions.STALE_READ,
+    elections.FLP,
+    partitions.CAP,
+    engines.PAXOS,
+    engines.DUEL,
+    engines.ZAB,
+)
+EXPERIMENTS = (
+    liveness.TIMEOUTS,
+    liveness.BIVALENCE,
+    liveness.STABILISATION,
+    liveness.AVAILABILITY,
+    histories.CHECKER,
+    histories.ANOMALIES,
+    histories.MODELS,
+    state_machines.DETERMINISM,
+    state_machines.REPLAY,
+    judges.PROPERTIES,
+    judges.ALWAYS_42,
+    judges.SMALL_RUNS,
+    comparison.ENGINES,
+)
+LESSONS: tuple[Story | Experiment, ...] = (*STORIES, *EXPERIMENTS)
+
+
+def lesson_named(name: str) -> Story | Experiment:
+    """The lesson with this name or acceptance point; case, spaces and hyphens do not matter.
+
+    Raises:
+        UsageError: there is none.
+    """
+    for lesson in LESSONS:
+        if _plain(name) in (_plain(lesson.name), _plain(lesson.point or lesson.name)):
+            return lesson
+    close = get_close_matches(name.lower(), [lesson.name for lesson in LESSONS], n=1)
+    hint = f"did you mean {close[0]}? " if close else ""
+    raise UsageError(f"there is no lesson {name!r}; {hint}`quorate learn` lists all")
+
+
+def _plain(name: str) -> str:
+    return "".join(filter(str.isalnum, name.lower()))

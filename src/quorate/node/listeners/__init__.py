@@ -1,0 +1,1 @@
+"""The client port: binding it, answering before the node is up, and serving connections."""

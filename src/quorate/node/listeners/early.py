@@ -1,0 +1,86 @@
+"""A temporary peer listener for start-up: it answers requests and refuses links.
+
+Used before the store is open, while the node waits for other founders (``founding.py``) or for
+entries missing from a damaged log (``peers/log_backfill.py``).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+
+from quorate.cluster.peer_checks import PeerChecks, Refusal
+from quorate.cluster.seats import NO_ID
+from quorate.node.listeners.binding import bind, serve
+from quorate.node.peers.network import PeerNetwork
+from quorate.node.peers.requests import Answer
+from quorate.node.security.security import PeerSecurity
+from quorate.node.settings.units import Address
+from quorate.protocol.peer import Hello
+
+
+def _nothing(*_: object) -> None:
+    """Do nothing."""
+
+
+class _NoLinks(PeerChecks):
+    """Refuses every link, and says why."""
+
+    def __init__(self, own: Hello, words: str, dialled: Callable[[Hello], None]) -> None:
+        super().__init__(own, _nothing)
+        self._words = words
+        self._dialled = dialled
+
+    def judge(self, hello: Hello, linked: Hello | None) -> Refusal | None:  # noqa: ARG002
+        self._dialled(hello)
+        who = "a new node" if self.own.node_id == NO_ID else f"node {self.own.node_id}"
+        return Refusal(f"{who} {self._words}", is_final=False)
+
+
+@asynccontextmanager
+async def answering(
+    own: Hello,
+    listen: Address | None,
+    security: PeerSecurity,
+    answer: Answer,
+    words: str,
+    dialled: Callable[[Hello], None] = _nothing,
+) -> AsyncIterator[None]:
+    """Answer other nodes' requests for as long as the block runs.
+
+    Args:
+        own: this node's hello.
+        listen: the peer address; None: nothing is answered.
+        security: TLS between nodes.
+        answer: handles requests.
+        words: the reason for refusing links.
+        dialled: called with the hello of each refused node.
+
+    Raises:
+        OSError: the address cannot be bound.
+    """
+    if listen is None:
+        yield
+        return
+    network = PeerNetwork(
+        server=None,
+        wake=_nothing,
+        checks=_NoLinks(own, words, dialled),
+        addresses={},
+        buffer_bytes_max=0,
+        wrong_directory=_nothing,
+        answer=answer,
+        security=security,
+    )
+    what = f"--peer-listen {listen}"
+    listener = await bind(network.connect, listen.hosts, listen.port, what)
+    await serve(listener, what)
+    try:
+        yield
+    finally:
+        listener.close()
+        network.close()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(1.0):
+                await listener.wait_closed()

@@ -1,0 +1,147 @@
+"""The users who may authenticate with SASL, from a file that may change while the node runs.
+
+One user a line, or ZooKeeper's own JAAS file, of which the section ``Server`` counts::
+
+    # comment                       Server {
+    bob:his password                    org.apache.zookeeper.server.auth.DigestLoginModule required
+    user_eve="hers"                     user_bob="his password";
+                                    };
+
+Blanks around a name or a password are dropped, unless they are in the quotes of ``user_NAME``.
+
+The file is checked for changes on each authentication, which is rare: a new user needs no restart
+and no signal. A file that has become unusable changes nothing, and the log says so.
+
+Invariant: passwords are hashed as they are read; no message repeats one.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from quorate.errors import SettingsError
+from quorate.node import events
+from quorate.node.security.secret_files import check_file, signature_of
+from quorate.node.settings.text_file import read_text
+from quorate.protocol.sasl import Secrets, secrets_of
+
+_SETTING = "--sasl-users"
+_IS_JAAS = re.compile(r"^[ \t]*+[\w.-]++\s*+\{", re.MULTILINE)
+_TOKEN = re.compile(
+    r'\s+|//[^\n]*|/\*.*?(?:\*/|\Z)|(?P<word>"(?:[^"\\]|\\.)*"|[{};=]|[^\s{};="]+)', re.DOTALL
+)
+_OPTION = re.compile(r'user_([^\s="]+)\s*=\s*("(?:[^"\\]|\\.)*")\s*;?')
+
+
+class UsersFile:
+    """The users in a file.
+
+    Args:
+        path: the file.
+
+    Raises:
+        SettingsError: it cannot be used; the message says why.
+    """
+
+    def __init__(self, path: str | Path) -> None:
+        self._path = Path(path)
+        self._seen = signature_of(self._path)
+        self._users = _load(self._path)
+
+    def __str__(self) -> str:
+        return str(self._path)
+
+    def __len__(self) -> int:
+        return len(self._users)
+
+    def become(self, other: UsersFile) -> None:
+        """Adopt the path and users of a freshly read file."""
+        self._path, self._seen, self._users = other._path, other._seen, other._users
+        events.USERS_LOADED.say(file=self._path, count=len(self._users))
+
+    def find(self, user: str) -> Secrets | None:
+        """Return the user's password hashes, or None; reload the file first if it changed."""
+        seen = signature_of(self._path)
+        if seen != self._seen:
+            self._seen = seen
+            try:
+                self._users = _load(self._path)
+                events.USERS_LOADED.say(file=self._path, count=len(self._users))
+            except SettingsError as error:
+                events.USERS_UNUSABLE.say(error=error)
+        return self._users.get(user)
+
+
+def _load(path: Path) -> dict[str, Secrets]:
+    check_file(path, _SETTING, is_secret=True, advice=", and consider changing the passwords")
+    try:
+        text = read_text(path, f"{_SETTING} {path}")
+    except OSError as error:
+        raise SettingsError(f"{_SETTING} {path}: {error.strerror}") from None
+    try:
+        return _secrets(read_users(text))
+    except SettingsError as error:
+        raise SettingsError(f"{_SETTING} {path}: {error}") from None
+
+
+def _secrets(users: Iterator[tuple[str, str]]) -> dict[str, Secrets]:
+    found: dict[str, Secrets] = {}
+    for user, password in users:
+        if user in found:
+            raise SettingsError(f"user {user!r:.80} appears twice; keep one of them")
+        if not user or not password:
+            raise SettingsError(f"user {user!r:.80} has no name or no password")
+        found[user] = secrets_of(user, password)
+    if not found:
+        raise SettingsError("it names no user; write one per line, as in bob:his password")
+    return found
+
+
+def read_users(text: str) -> Iterator[tuple[str, str]]:
+    """Names and passwords in a file of either form.
+
+    Raises:
+        SettingsError: a line is neither; says which, but not what is in it.
+    """
+    if _IS_JAAS.search(text):
+        yield from _read_jaas(text)
+        return
+    for number, line in enumerate(text.splitlines(), 1):
+        stripped = line.strip()
+        if not stripped or stripped.startswith("#"):
+            continue
+        option = _OPTION.fullmatch(stripped)
+        if option is not None:
+            yield option[1], _unquote(option[2])
+            continue
+        user, colon, password = stripped.partition(":")
+        if not colon:
+            raise SettingsError(f"line {number} is neither name:password nor a comment")
+        yield user.strip(), password.strip()
+
+
+def _read_jaas(text: str) -> Iterator[tuple[str, str]]:
+    """The options ``user_NAME`` of the section ``Server``."""
+    words = [match["word"] for match in _TOKEN.finditer(text) if match["word"]]
+    section = ""
+    has_server = False
+    for at, word in enumerate(words):
+        if word == "{":
+            section = words[at - 1] if at else ""
+            has_server |= section == "Server"
+        elif word == "}":
+            section = ""
+        elif word == "=" and section == "Server" and words[at - 1].startswith("user_"):
+            if at + 1 == len(words):
+                raise SettingsError("it ends in the middle of a user")
+            yield words[at - 1].removeprefix("user_"), _unquote(words[at + 1])
+    if not has_server:
+        raise SettingsError("it looks like a JAAS file, but has no section Server { ... }")
+
+
+def _unquote(word: str) -> str:
+    if not word.startswith('"'):
+        return word
+    return re.sub(r"\\(.)", r"\1", word[1:-1], flags=re.DOTALL)

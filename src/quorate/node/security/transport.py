@@ -1,0 +1,421 @@
+"""An asyncio TLS transport over memory BIOs.
+
+asyncio's own TLS does not report why a handshake failed, defers writes to the end of the loop
+iteration (``peers/write_now.py``), and calls ``connection_made`` only after the handshake. Here the
+protocol gets that call at once, so its connection limits cover handshakes too. It receives data
+after the handshake; earlier writes are buffered.
+
+    socket -> TlsProtocol -> ssl.MemoryBIO -> SSLObject -> protocol.data_received
+    socket <- write_now   <- ssl.MemoryBIO <- SSLObject <- TlsTransport.write
+
+States: FIRST (nothing received) -> HANDSHAKING -> OPEN | PLAIN -> DEAD
+
+Invariants:
+    * no application data passes before the handshake is done and the certificate is accepted
+    * the bytes buffered until then are limited, and so is the handshake's duration
+    * client handshakes run one per loop iteration (``Pacer``): each costs about a millisecond, and
+      a thousand at once must not delay heartbeats
+    * the reason for a refusal is reported once
+"""
+
+from __future__ import annotations
+
+import asyncio
+import enum
+import ssl
+from collections import deque
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from typing import Any, NamedTuple, cast
+
+from quorate.node.peers.write_now import socket_of, write_now
+from quorate.node.security.failures import PLAINTEXT, TLS_RECORD, why
+
+_HANDSHAKE_BYTES_MAX = 128 << 10
+_READ_BYTES = 256 << 10
+_WRITE_BYTES = 256 << 10
+_EARLY_BYTES_MAX = 64 << 10
+_LINGER_SECONDS = 0.5
+
+Judge = Callable[[ssl.SSLObject], str | None]
+
+
+class Pacer:
+    """Runs at most one step per loop iteration, in FIFO order."""
+
+    def __init__(self) -> None:
+        self._steps: deque[Callable[[], None]] = deque()
+        self._is_armed = False
+
+    def run(self, step: Callable[[], None]) -> None:
+        """Queue a step."""
+        self._steps.append(step)
+        self._arm()
+
+    def _arm(self) -> None:
+        if not self._is_armed:
+            self._is_armed = True
+            asyncio.get_running_loop().call_soon(self._next)
+
+    def _next(self) -> None:
+        self._is_armed = False
+        step = self._steps.popleft()
+        if self._steps:
+            self._arm()
+        step()
+
+
+class TlsOptions(NamedTuple):
+    """How a connection is to be secured.
+
+    Attributes:
+        context: for the handshake.
+        is_serving: whether we were dialled.
+        handshake_seconds: how long it may take.
+        on_refusal: told the other side's host and why it was refused.
+        judge: checks the finished handshake; returns a reason to refuse, or None.
+        takes_plaintext: whether the other side may do without TLS.
+        pacer: schedules handshake steps; None runs them at once.
+    """
+
+    context: ssl.SSLContext
+    is_serving: bool
+    handshake_seconds: float
+    on_refusal: Callable[[str, str], None]
+    judge: Judge | None = None
+    takes_plaintext: bool = False
+    pacer: Pacer | None = None
+
+
+class _State(enum.Enum):
+    FIRST = 0
+    HANDSHAKING = 1
+    OPEN = 2
+    PLAIN = 3
+    DEAD = 4
+
+
+class TlsProtocol(asyncio.Protocol):
+    """The protocol on the raw socket; decrypts for ``inner`` and encrypts what it writes."""
+
+    def __init__(self, inner: asyncio.Protocol, options: TlsOptions) -> None:
+        self._inner = inner
+        self._options = options
+        self._state = _State.FIRST
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
+        self.ssl_object = options.context.wrap_bio(
+            self._incoming, self._outgoing, server_side=options.is_serving
+        )
+        self._early: list[bytes] = []  # written by ``inner`` before the handshake was done
+        self._early_bytes = 0
+        self._is_closing = False
+        self._is_paced = False
+        self._is_ended = False
+        self._timeout: asyncio.TimerHandle | None = None
+        self._transport: TlsTransport
+        self._host = ""
+        self._descriptor = -1
+        self.raw: asyncio.Transport
+
+    # ---- from the loop -------------------------------------------------------------------------
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Connect the inner protocol and, as the client side, start the handshake."""
+        self.raw = cast("asyncio.Transport", transport)
+        self._descriptor = socket_of(self.raw)
+        peer = self.raw.get_extra_info("peername")
+        self._host = str(peer[0]) if peer else "unknown"
+        loop = asyncio.get_running_loop()
+        self._timeout = loop.call_later(self._options.handshake_seconds, self._is_late)
+        self._transport = TlsTransport(self)
+        self._inner.connection_made(self._transport)
+        if not self._options.is_serving and not self.raw.is_closing():
+            self._state = _State.HANDSHAKING
+            self._handshake()
+
+    def data_received(self, data: bytes) -> None:
+        """Bytes from the wire."""
+        if self._state is _State.OPEN:
+            self._incoming.write(data)
+            self._decrypt()
+        elif self._state is _State.PLAIN:
+            self._inner.data_received(data)
+        elif self._state is not _State.DEAD:
+            self._begin(data)
+
+    def eof_received(self) -> bool | None:
+        """Handle EOF from the peer."""
+        if self._state in (_State.OPEN, _State.PLAIN):
+            return self._end()
+        # A connection that closes without sending is a port probe, not an error.
+        if self._state is not _State.DEAD and not self._is_port_probe():
+            self._refuse("it closed the connection in the middle of the TLS handshake")
+        return False
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """The connection is gone."""
+        if (
+            exc is not None
+            and self._state in (_State.FIRST, _State.HANDSHAKING)
+            and not self._is_port_probe()
+        ):
+            self._report_refusal(f"it dropped the connection in the TLS handshake ({exc})")
+        self._state = _State.DEAD
+        self._early.clear()
+        self._stop_clock()
+        self._inner.connection_lost(exc)
+
+    def pause_writing(self) -> None:
+        """Pass backpressure on to the inner protocol."""
+        self._inner.pause_writing()
+
+    def resume_writing(self) -> None:
+        """Release the backpressure."""
+        self._inner.resume_writing()
+
+    # ---- from the transport --------------------------------------------------------------------
+
+    @property
+    def is_closing(self) -> bool:
+        """Whether nothing more can be written."""
+        return self._is_closing or self.raw.is_closing()
+
+    @property
+    def waiting_bytes(self) -> int:
+        """Bytes written but not yet sent."""
+        return self._early_bytes + self.raw.get_write_buffer_size()
+
+    def write(self, data: bytes) -> None:
+        """Send, now if possible."""
+        if self.is_closing or not data:
+            return
+        if self._state is _State.OPEN:
+            self._encrypt(data)
+        elif self._state is _State.PLAIN:
+            write_now(self.raw, self._descriptor, (data,))
+        elif self._early_bytes + len(data) > _EARLY_BYTES_MAX:
+            self.raw.abort()
+        else:
+            self._early.append(data)
+            self._early_bytes += len(data)
+
+    def close(self) -> None:
+        """Send close_notify and close once the output is flushed."""
+        if self.is_closing:
+            return
+        self._is_closing = True
+        if self._state is _State.OPEN:
+            with suppress(ssl.SSLError):  # do not wait for the peer's close_notify
+                self.ssl_object.unwrap()
+            self._flush()
+        self.raw.close()
+
+    # ---- the handshake -------------------------------------------------------------------------
+
+    def _begin(self, data: bytes) -> None:
+        """Handle bytes that arrive before the handshake is done."""
+        if self._state is _State.FIRST:
+            if data[0] != TLS_RECORD:
+                self._take_plaintext(data)
+                return
+            self._state = _State.HANDSHAKING
+        self._incoming.write(data)
+        if self._incoming.pending > _HANDSHAKE_BYTES_MAX:
+            self._refuse("its TLS handshake is too long")
+        elif self._options.pacer is None:
+            self._handshake()
+        elif not self._is_paced:
+            self._is_paced = True
+            self._options.pacer.run(self._paced_handshake)
+
+    def _paced_handshake(self) -> None:
+        self._is_paced = False
+        if self._state is _State.HANDSHAKING and not self.raw.is_closing():
+            self._handshake()
+
+    def _handshake(self) -> None:
+        try:
+            self.ssl_object.do_handshake()
+        except ssl.SSLWantReadError:
+            self._flush()
+            return
+        except ssl.SSLError as error:
+            self._flush()  # the alert that tells the other side
+            self._refuse(why(error, serving=self._options.is_serving))
+            return
+        reason = self._options.judge(self.ssl_object) if self._options.judge is not None else None
+        if reason is not None:
+            self._flush()
+            self._refuse(reason)
+            return
+        self._stop_clock()
+        self._state = _State.OPEN
+        self._flush()
+        self._send_early()
+        if not self.is_closing:
+            self._decrypt()
+
+    def _take_plaintext(self, data: bytes) -> None:
+        if not self._options.takes_plaintext:
+            self._refuse(PLAINTEXT)
+            return
+        self._stop_clock()
+        self._state = _State.PLAIN
+        self._send_early()
+        self._inner.data_received(data)
+
+    def _send_early(self) -> None:
+        early, self._early, self._early_bytes = self._early, [], 0
+        if early:
+            self.write(b"".join(early))
+
+    def _is_late(self) -> None:
+        if self._is_port_probe():
+            self._state = _State.DEAD
+            self.raw.abort()
+            return
+        self._refuse(f"its TLS handshake took more than {self._options.handshake_seconds} s")
+
+    def _is_port_probe(self) -> bool:
+        return self._options.is_serving and self._state is _State.FIRST
+
+    def _refuse(self, reason: str) -> None:
+        self._report_refusal(reason)
+        self._state = _State.DEAD
+        self._is_closing = True
+        self._stop_clock()
+        # Closing with unread bytes would reset the connection before the peer sees the alert. So
+        # half-close, discard further input and abort later.
+        if not self.raw.is_closing():
+            try:
+                self.raw.write_eof()
+            except OSError:  # it has reset the connection
+                self.raw.abort()
+                return
+            self._timeout = asyncio.get_running_loop().call_later(_LINGER_SECONDS, self.raw.abort)
+
+    def _report_refusal(self, reason: str) -> None:
+        self._options.on_refusal(self._host, reason)
+
+    def _stop_clock(self) -> None:
+        if self._timeout is not None:
+            self._timeout.cancel()
+            self._timeout = None
+
+    # ---- the open connection -------------------------------------------------------------------
+
+    def _decrypt(self) -> None:
+        """Decrypt all available data and deliver it as one chunk."""
+        parts: list[bytes] = []
+        ended = False
+        try:
+            while True:
+                part = self.ssl_object.read(_READ_BYTES)
+                if not part:
+                    ended = True
+                    break
+                parts.append(part)
+        except ssl.SSLWantReadError:
+            pass
+        except ssl.SSLZeroReturnError:
+            ended = True
+        except ssl.SSLError as error:
+            self._flush()
+            self._refuse(why(error, serving=self._options.is_serving))
+            return
+        if self._outgoing.pending:
+            self._flush()
+        if parts:
+            self._inner.data_received(parts[0] if len(parts) == 1 else b"".join(parts))
+        if ended and not self._end():
+            self.close()
+
+    def _end(self) -> bool:
+        """Deliver EOF; return whether to keep the connection open for replies."""
+        if self._is_ended or self.is_closing:
+            return not self.is_closing
+        self._is_ended = True
+        return bool(self._inner.eof_received())
+
+    def _encrypt(self, data: bytes) -> None:
+        rest = memoryview(data)
+        try:
+            while rest:
+                rest = rest[self.ssl_object.write(rest[:_WRITE_BYTES]) :]
+                self._flush()
+        except ssl.SSLError as error:
+            self._refuse(why(error, serving=self._options.is_serving))
+
+    def _flush(self) -> None:
+        data = self._outgoing.read()
+        if data:
+            write_now(self.raw, self._descriptor, (data,))
+
+
+class TlsTransport(asyncio.Transport):
+    """The inner protocol's transport; recognisable by ``ssl_object`` in its extra info."""
+
+    def __init__(self, connection: TlsProtocol) -> None:
+        super().__init__()
+        self._connection = connection
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        """As asyncio has it; ``peercert`` is the other side's certificate, checked."""
+        connection = self._connection
+        if name == "ssl_object":
+            return connection.ssl_object
+        if name == "peercert":
+            try:
+                return connection.ssl_object.getpeercert() or default
+            except ValueError:  # no handshake was done
+                return default
+        return connection.raw.get_extra_info(name, default)
+
+    def is_closing(self) -> bool:
+        """Whether nothing more can be written."""
+        return self._connection.is_closing
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        """Send, now if possible."""
+        self._connection.write(bytes(data))
+
+    def writelines(self, list_of_data: Iterable[bytes | bytearray | memoryview]) -> None:
+        """Send in one go."""
+        self._connection.write(b"".join(list_of_data))
+
+    def close(self) -> None:
+        """Close when everything has left."""
+        self._connection.close()
+
+    def abort(self) -> None:
+        """Close at once."""
+        self._connection.raw.abort()
+
+    def pause_reading(self) -> None:
+        """Pause reading; data that is already decrypted is still delivered."""
+        self._connection.raw.pause_reading()
+
+    def resume_reading(self) -> None:
+        """Read again."""
+        self._connection.raw.resume_reading()
+
+    def is_reading(self) -> bool:
+        """Whether data may come."""
+        return self._connection.raw.is_reading()
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        """Set the high-water and low-water marks."""
+        self._connection.raw.set_write_buffer_limits(high, low)
+
+    def get_write_buffer_size(self) -> int:
+        """Bytes that have not left."""
+        return self._connection.waiting_bytes
+
+    def get_write_buffer_limits(self) -> tuple[int, int]:
+        """The low-water and high-water marks."""
+        return self._connection.raw.get_write_buffer_limits()
+
+    def can_write_eof(self) -> bool:
+        """False: TLS 1.2 has no half-close."""
+        return False

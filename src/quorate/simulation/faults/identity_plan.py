@@ -1,0 +1,178 @@
+"""Fault plan for node identity: bootstrap, joins, address changes and wrong data directories.
+
+These runs start with empty data directories (``set founding 1``). The plan uses its own random
+stream, so the seed's other faults are the same with and without it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from quorate.consensus.registry import DEFAULT_ENGINE
+from quorate.simulation.faults.actions import LISTS, Action
+from quorate.simulation.faults.draft import MS, SECOND, Draft
+from quorate.simulation.scenario import Scenario
+from quorate.simulation.world import Rng
+
+_SUCCESSIONS = ("recover", "restore")
+CLONES_SHARE = 0.1
+"""Share of runs with clones, among those without other kinds of fault."""
+
+
+def draw_identity(rng: Rng, scenario: Scenario, *, is_alone: bool) -> tuple[Scenario, list[Action]]:
+    """Split the nodes into founders and joiners, and draw identity faults.
+
+    Args:
+        rng: the random stream.
+        scenario: nodes, spares and settings of a run.
+        is_alone: whether there are no other faults.
+    """
+    election_us = scenario.settings.election_timeout_ms * MS
+    draft = Draft(rng, scenario.nodes, scenario.duration_us, election_us)
+    founders = min(scenario.nodes, rng.pick((9, 9, 1, 2, 3)))
+    allowed = _KINDS
+    if scenario.engine != DEFAULT_ENGINE:  # fixed membership: no node joins or is replaced
+        founders = scenario.nodes
+        allowed = tuple(kind for kind in _KINDS if kind is not _reinstall)
+    machines = scenario.nodes + scenario.spares
+    for node in range(founders + 1, scenario.nodes + 1):
+        draft.add(rng.between(0, 4 * SECOND), "add-member", node)
+    scenario = replace(
+        scenario,
+        nodes=founders,
+        spares=machines - founders,
+        settings=replace(scenario.settings, founding=1),
+    )
+    if is_alone and rng.chance(CLONES_SHARE):
+        _clone(draft)
+        return scenario, draft.actions
+    kinds = rng.some(allowed, 1 + rng.draw(len(allowed)))
+    gap_us = rng.pick((SECOND, 4 * SECOND, 12 * SECOND))
+    at_us = rng.pick((rng.between(0, 100 * MS), rng.between(0, 4 * SECOND)))
+    while at_us < draft.duration_us:
+        kind = rng.pick(kinds)
+        kind(draft, at_us, founders)
+        at_us += rng.between(50 * MS, 2 * gap_us)
+    return scenario, draft.actions
+
+
+# ---- addresses -----------------------------------------------------------------------------------
+
+
+def _move(draft: Draft, at_us: int, _: int) -> None:
+    """One machine changes its address, or two swap theirs."""
+    rng = draft.rng
+    one, other = draft.pair()
+    if rng.chance(0.3) and one != other:
+        draft.add(at_us, "move", one, other)
+    else:
+        draft.add(at_us, "move", one)
+    _correct(draft, at_us)
+
+
+def _move_all(draft: Draft, at_us: int, _: int) -> None:
+    """All machines get new addresses, at once or one after the other."""
+    rng = draft.rng
+    apart_us = rng.pick((0, draft.span(MS, 5 * SECOND)))
+    for node in rng.some(draft.nodes, len(draft.nodes)):
+        draft.add(at_us, "move", node)
+        at_us += apart_us
+    _correct(draft, at_us)
+
+
+def _move_while_peer_is_down(draft: Draft, at_us: int, _: int) -> None:
+    """A machine moves while another is down, and a third dies when that one is back."""
+    rng = draft.rng
+    down, *others = rng.some(draft.nodes, len(draft.nodes))
+    back_us = at_us + draft.span(100 * MS, 8 * SECOND)
+    draft.add(at_us, rng.pick(("crash", "kill")), down)
+    draft.add(back_us, "restart", down)
+    if others:
+        draft.add(at_us + draft.span(MS, 100 * MS), "move", others.pop())
+    if others:
+        later_us = back_us + draft.span(10 * MS, 2 * SECOND)
+        draft.add(later_us, rng.pick(("crash", "kill")), others[0])
+        draft.add(later_us + draft.span(SECOND, 8 * SECOND), "restart", others[0])
+
+
+def _correct(draft: Draft, at_us: int) -> None:
+    """The operator rewrites the address list of some nodes, and usually restarts them."""
+    rng = draft.rng
+    for node in rng.some(draft.nodes, rng.draw(len(draft.nodes) + 1)):
+        then_us = at_us + draft.span(MS, 3 * SECOND)
+        draft.add(then_us, "settings", node, rng.pick((LISTS[0], *LISTS)))
+        if rng.chance(0.7):
+            draft.add(then_us, "kill", node)
+            draft.add(then_us + draft.span(MS, 500 * MS), "restart", node)
+
+
+# ---- directories ---------------------------------------------------------------------------------
+
+
+def _unmount(draft: Draft, at_us: int, founders: int) -> None:
+    """The volumes of some machines are missing for a while; perhaps all others are down then."""
+    rng = draft.rng
+    # A sole founder may have no peer to tell it that the cluster exists.
+    nodes = [node for node in draft.nodes if founders > 1 or node != 1]
+    missing = rng.some(nodes, 1 + rng.draw(max(1, len(nodes) - 1)))
+    others = [node for node in draft.nodes if node not in missing]
+    if rng.chance(0.5):
+        for node in others:
+            draft.add(at_us, "kill", node)
+            draft.add(at_us + draft.span(SECOND, 5 * SECOND), "restart", node)
+    for node in missing:
+        draft.add(at_us + rng.draw(100 * MS), "unmount", node)
+        draft.add(at_us + draft.span(100 * MS, 8 * SECOND), "mount", node)
+
+
+def _old_copy(draft: Draft, at_us: int, _: int) -> None:
+    """A node restarts several times; then an old backup replaces its directory."""
+    node = draft.node()
+    for _start in range(4):
+        draft.add(at_us, "kill", node)
+        draft.add(at_us + 50 * MS, "restart", node)
+        at_us += draft.span(300 * MS, SECOND)
+    if draft.rng.chance(0.5):
+        for other in draft.nodes:
+            draft.add(at_us, "kill", other)
+            draft.add(at_us, "restart", other)
+        at_us += draft.span(300 * MS, 2 * SECOND)
+    draft.add(at_us, "old-copy", node)
+    draft.add(at_us + draft.span(100 * MS, 5 * SECOND), "mount", node)
+
+
+def _reinstall(draft: Draft, at_us: int, _: int) -> None:
+    """A member is removed; its machine comes back with an empty disk and its old command line."""
+    node = draft.node()
+    draft.add(at_us, "remove-member", node)
+    for _again in range(3):
+        at_us += draft.span(500 * MS, 3 * SECOND)
+        draft.add(at_us, "reinstall", node)
+        draft.add(at_us, "add-member", node)
+
+
+def _recover(draft: Draft, at_us: int, _: int) -> None:
+    """A second cluster is recovered from one node's directory, and the old nodes come back."""
+    if any(action.name in _SUCCESSIONS for action in draft.actions):
+        return
+    rng = draft.rng
+    members = rng.some(draft.nodes, 1 + rng.draw(len(draft.nodes)))
+    draft.add(at_us, rng.pick(_SUCCESSIONS), draft.node(), tuple(sorted(members)))
+    _correct(draft, at_us)
+
+
+def _clone(draft: Draft) -> None:
+    """Running machines are copied, and nothing else happens.
+
+    A peer can tell a clone from its original only after it has met both.
+    """
+    at_us = 6 * SECOND
+    while at_us < draft.duration_us:
+        draft.add(at_us, "clone", draft.node(), draft.span(100 * MS, 5 * SECOND))
+        at_us += draft.span(100 * MS, 5 * SECOND)
+
+
+_KINDS: tuple[Callable[[Draft, int, int], None], ...] = (
+    _move, _move_all, _move_while_peer_is_down, _unmount, _old_copy, _reinstall, _recover,
+)  # fmt: skip

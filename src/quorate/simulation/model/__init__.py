@@ -1,0 +1,1 @@
+"""What a run simulates: disks, the network, clocks, node processes, clients and the operator."""

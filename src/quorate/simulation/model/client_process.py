@@ -1,0 +1,174 @@
+"""A simulated process that runs quorate's own client: the counterpart of ``client/engine.py``.
+
+It passes socket events and virtual time to the production ``SessionCore`` and performs the core's
+effects. It knows nothing of the program that uses the client.
+
+Invariant: a paused process handles no event, but its clock runs on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from quorate.client.core.effects import SessionSettings
+from quorate.client.core.participant import Participant
+from quorate.client.core.requests import Request
+from quorate.client.core.session import SessionCore
+from quorate.simulation.model.sockets import Route, Socket, Sockets
+from quorate.simulation.world import Rng
+
+
+class _WideRng:
+    """Draws the 128-bit numbers that the client makes names of."""
+
+    def __init__(self, rng: Rng) -> None:
+        self._rng = rng
+
+    def randrange(self, stop: int, /) -> int:
+        return int.from_bytes(self._rng.bytes(16), "big") % stop
+
+
+class ClientProcess:
+    """One start of a client program. The hosts of its endpoints are node numbers.
+
+    Attributes:
+        core: the client.
+        heard_us: when its bytes last reached a node.
+        disturbed_until_us: the end of the latest fault that hit it.
+        died_us: when it died; None while it lives.
+        has_hung_up: its kernel closed its connections when it died.
+    """
+
+    def __init__(
+        self, name: str, settings: SessionSettings, sockets: Sockets, route: Route
+    ) -> None:
+        self.name, self.route = name, route
+        self._world, self._sockets = sockets.world, sockets
+        self.core = SessionCore(settings, _WideRng(route.rng), self._world.now_ms)
+        self.heard_us = self.disturbed_until_us = self._world.now_us
+        self.died_us: int | None = None
+        self.has_hung_up = False
+        self._socket: Socket | None = None
+        self._lingering: Socket | None = None
+        self._timer_ms: int | None = None
+        self._paused_until_us: int | None = None
+        self._late_input: list[Callable[[], None]] = []
+        self._late_timers: list[Callable[[], None]] = []
+        self._turn()
+
+    # ---- for the program -----------------------------------------------------------------------
+
+    def after(self, delay_us: int, action: Callable[[], None]) -> None:
+        """Run a part of the program later, unless the process dies first."""
+        self._world.after(delay_us, partial(self._run, action, self._late_timers))
+
+    def enter(self, participant: Participant) -> None:
+        """Start a participant; its observers are called after each change."""
+        self.core.enter(participant, self._world.now_ms)
+
+    def submit(self, request: Request[Any], then: Callable[[Exception | None], None]) -> None:
+        """Send a request; ``then`` gets its error or None."""
+        self.call(request, lambda _value, error: then(error))
+
+    def call(self, request: Request[Any], then: Callable[[Any, Exception | None], None]) -> None:
+        """Send a request; ``then`` gets its value and its error."""
+        request.future = then
+        self.core.submit(request, self._world.now_ms)
+
+    # ---- faults --------------------------------------------------------------------------------
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether the process is suspended."""
+        return self._paused_until_us is not None
+
+    def open_sockets(self) -> list[Socket]:
+        """The connection in use and the lingering one."""
+        return [socket for socket in (self._lingering, self._socket) if socket is not None]
+
+    def die(self, *, hangs_up: bool) -> None:
+        """End the process; without ``hangs_up``, its machine too."""
+        self.died_us, self.has_hung_up = self._world.now_us, hangs_up
+        for socket in self.open_sockets() if hangs_up else ():
+            socket.close()
+
+    def pause(self, until_us: int) -> None:
+        """Suspend the process."""
+        self._paused_until_us = max(self._paused_until_us or 0, until_us)
+        self._world.at(until_us, self._resume)
+
+    def _resume(self) -> None:
+        if self._paused_until_us == self._world.now_us:
+            self._paused_until_us = None
+            # Event loops differ in whether input or timers come first.
+            for backlog in self.route.rng.some((self._late_input, self._late_timers), 2):
+                while backlog and not self.is_paused:
+                    self._run(backlog.pop(0), backlog)
+
+    # ---- events and effects --------------------------------------------------------------------
+
+    def on_opened(self, socket: Socket) -> None:
+        """Handle an established connection."""
+        self._on_input(socket, lambda: self.core.opened(self._world.now_ms, socket.ends))
+
+    def on_data(self, socket: Socket, data: bytes) -> None:
+        """Pass received bytes to the core."""
+        self._on_input(socket, lambda: self.core.received(data, self._world.now_ms))
+
+    def on_closed(self, socket: Socket, *, is_reset: bool) -> None:
+        """Handle a closed connection or a failed attempt."""
+
+        def handle() -> None:
+            if socket is self._socket:
+                self._socket = None
+                reason = "connection reset" if is_reset else "it closed the connection"
+                self.core.closed(reason, self._world.now_ms, by_node=not is_reset)
+            elif socket is self._lingering:
+                self._lingering = None
+                if is_reset:
+                    self.core.lease.hung_up(self._world.now_ms)
+
+        self._run(handle, self._late_input)
+
+    def _on_input(self, socket: Socket, handle: Callable[[], None]) -> None:
+        self._run(lambda: handle() if socket is self._socket else None, self._late_input)
+
+    def _run(self, action: Callable[[], None], backlog: list[Callable[[], None]]) -> None:
+        if self.died_us is not None:
+            return
+        if self.is_paused:
+            backlog.append(action)
+        else:
+            action()
+            self._turn()
+
+    def _tick(self, due_ms: int) -> None:
+        if due_ms == self._timer_ms:
+            self._timer_ms = None
+            self.core.tick(self._world.now_ms)
+
+    def _turn(self) -> None:
+        effects = self.core.take()
+        if effects.linger:
+            self._lingering, self._socket = self._socket, None
+        if effects.hang_up and self._socket is not None:
+            self._socket.close()
+            self._socket = None
+        if self._lingering is not None and not self.core.is_lingering:
+            self._lingering.close()
+            self._lingering = None
+        if effects.dial is not None:
+            self._socket = self._sockets.dial(int(effects.dial.host), self.route, self)
+        if effects.out and self._socket is not None:
+            self._socket.send(effects.out)
+        for participant in effects.changed:
+            for observe in participant.observers:
+                observe()
+        for request, value, error in effects.finished:
+            request.future(value, error)
+        due_ms = self.core.deadline_ms
+        if due_ms is not None and (self._timer_ms is None or due_ms < self._timer_ms):
+            self._timer_ms = due_ms
+            self.after(max(due_ms - self._world.now_ms, 1) * 1_000, partial(self._tick, due_ms))

@@ -1,0 +1,520 @@
+"""Simulated peer connections with addresses, dialling and identity checks.
+
+The counterpart of ``node/peers/``: each node dials every other member, sends on its outgoing links
+and reads on its incoming ones. Production code chooses the address and accepts or refuses the peer
+(``cluster/addresses.py``, ``cluster/peer_checks.py``).
+
+When a process dies, its kernel closes its connections. After a power loss, peers notice only by
+timeout, or when the rebooted machine resets the connection.
+
+Invariants:
+    * a message arrives only over a link that was up when it was sent and still is
+    * nothing here draws from the network's random stream
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Protocol
+
+from quorate.cluster.addresses import AddressBook, Source, fingerprint
+from quorate.cluster.founding import Message, answer_founded
+from quorate.cluster.link_table import LinkTable
+from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal
+from quorate.consensus.change import Change
+from quorate.consensus.membership import Configuration
+from quorate.protocol.peer import Hello
+from quorate.replication.eras import newest_in_log
+from quorate.simulation.checks.identity import IdentityJudge
+from quorate.simulation.model.direct_links import closed, opened
+from quorate.simulation.model.founder import through_json
+from quorate.simulation.model.host import Host
+from quorate.simulation.model.membership_api import VirtualMembershipApi
+from quorate.simulation.model.network import VirtualNetwork
+from quorate.simulation.world import World
+
+CONNECT_US = 2_000_000
+"""Connect timeout."""
+
+BACKOFF_US_MIN = 20_000
+BACKOFF_US_MAX = 1_000_000
+UNACKNOWLEDGED_US = 10_000_000
+"""The kernel closes a link after this long without an acknowledgement."""
+
+PROBES_US = (5_000_000, 7_000_000, 9_000_000, 11_000_000)
+"""Times of TCP keepalive probes on a silent connection; the last one closes it."""
+
+
+class Listener(Protocol):
+    """What listens on a machine: a running node, or one that is bootstrapping."""
+
+    def answer(self, request: Message) -> Message:
+        """Answer a request from a node that is not linked."""
+
+    def greet(self, caller: Process, hello: Hello) -> tuple[Hello, Refusal | None]:
+        """Answer a hello; the refusal is None if the caller is accepted."""
+
+
+class Gone(Exception):
+    """A process died while it was dealing with a hello: its disk failed."""
+
+
+class DialledLinks:
+    """All processes, their listeners and the links between them.
+
+    Args:
+        world: virtual time and randomness.
+        network: carries messages between machines.
+        hosts: the machines of the cluster, by number.
+        judge: checks which nodes get linked.
+        hints: whether a closed connection is noticed at once.
+
+    Attributes:
+        rng: this module's random stream.
+        machines: the host on each machine, including outsiders.
+        listeners: the listener on each machine.
+        noticed_us: time by which every dead connection has been detected.
+        may_change: whether the operator agrees to a change that a leader is about to make.
+    """
+
+    def __init__(
+        self,
+        world: World,
+        network: VirtualNetwork,
+        hosts: Mapping[int, Host],
+        judge: IdentityJudge,
+        *,
+        hints: bool,
+    ) -> None:
+        self.world = world
+        self.judge = judge
+        self.rng = world.rng("links")
+        self.listeners: dict[int, Listener] = {}
+        self.noticed_us = 0
+        self.may_change: Callable[[Host, Change], bool] = lambda _leader, _change: True
+        self._network = network
+        self.machines = dict(hosts)
+        self._hints = hints
+        self._processes: dict[int, Process] = {}
+        self._lost: dict[int, list[Process]] = {}  # processes that lost power, by machine
+
+    # ---- for the cluster -----------------------------------------------------------------------
+
+    def send(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
+        """Send a message to a node, if the link to it is up."""
+        process = self._processes.get(sender)
+        link = process.links.get(receiver) if process is not None else None
+        if link is not None and link.far is not None:
+            self._network.send(sender, link.far.host.number, channel, payload)
+
+    def deliver(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
+        """A message arrives at a machine."""
+        process = self._processes.get(receiver)
+        if process is None:
+            return
+        for node, far in process.incoming.items():
+            if far.host.number == sender:
+                process.host.receive(node, channel, payload)
+                return
+
+    def started(self, host: Host) -> None:
+        """A node runs: it dials all others."""
+        for process in self._lost.pop(host.number, ()):
+            for other in self._processes.values():  # their next message finds no connection
+                self.world.after(self.rng.draw(50_000), partial(other.lose_link_to, process))
+        if host.number in self._processes:  # already running: redial
+            self._processes[host.number].start()
+            return
+        process = Process(self, host)
+        self._processes[host.number] = self.listeners[host.number] = process
+        process.start()
+
+    def stopped(self, host: Host) -> None:
+        """A node is down."""
+        self.listeners.pop(host.number, None)
+        process = self._processes.pop(host.number, None)
+        if process is None:
+            return
+        process.is_gone = True
+        if not host.has_power:
+            self._lost.setdefault(host.number, []).append(process)
+        for other in self._processes.values():
+            if self._hints and host.has_power and self.is_reachable(host, other.host):
+                self.world.after(self.rng.draw(5_000), partial(self._notice, other, process))
+                continue
+            self.noticed_us = self.world.now_us + PROBES_US[-1]
+            self.world.after(UNACKNOWLEDGED_US, partial(other.lose_link_to, process))
+            for probe_us in PROBES_US:
+                probe = partial(self._probe, other, process, is_last=probe_us == PROBES_US[-1])
+                self.world.after(probe_us, probe)
+
+    def broken(self, sender: int, receiver: int) -> None:
+        """A receiver closed a link for damage: the sender notices, and dials again."""
+        one, other = self._processes.get(sender), self._processes.get(receiver)
+        if one is not None and other is not None:
+            other.forget(one)
+            one.lose_link_to(other)
+
+    def reset(self, node: int, other: int) -> None:
+        """Reset the connections between two nodes."""
+        self._network.break_link(node, other)
+        self.broken(other, node)
+
+    def healed(self) -> None:
+        """The network has healed: all processes redial soon."""
+        for process in list(self._processes.values()):
+            self.world.after(self.rng.draw(BACKOFF_US_MIN), process.start)
+
+    def set_members(self, host: Host, configuration: Configuration) -> None:
+        """Update the members that a node dials."""
+        process = self._processes.get(host.number)
+        if process is not None:
+            process.set_members(configuration)
+
+    def process_of(self, number: int) -> Process | None:
+        """The process that runs on a machine."""
+        return self._processes.get(number)
+
+    def grants(self, leader: Host, joiner: Host) -> bool:
+        """Whether a leader lets a node be a member under its id."""
+        process = self._processes.get(leader.number)
+        return process is not None and joiner.alive and process.membership_api.grants(joiner)
+
+    # ---- for processes -------------------------------------------------------------------------
+
+    def at(self, address: str) -> Host | None:
+        """The machine that has this address."""
+        return next((host for host in self.machines.values() if host.address == address), None)
+
+    def is_reachable(self, one: Host, other: Host) -> bool:
+        """Whether the network carries messages between two machines, both ways."""
+        is_cut = self._network.is_cut
+        return not is_cut(one.number, other.number) and not is_cut(other.number, one.number)
+
+    def answer_us(self, caller: Host, address: str) -> int:
+        """Time until a connection attempt is answered or times out."""
+        host = self.at(address)
+        if host is None or not host.has_power or host.paused or not self.is_reachable(caller, host):
+            return CONNECT_US
+        return 200 + self.rng.draw(800)
+
+    def listener_at(self, caller: Host, address: str) -> Listener | None:
+        """The listener that the caller reaches at this address, or None."""
+        host = self.at(address)
+        if host is None or host.paused or not self.is_reachable(caller, host):
+            return None
+        return self.listeners.get(host.number)
+
+    def ask(
+        self, caller: Host, address: str, request: Message, then: Callable[[Message], None]
+    ) -> None:
+        """Send a request to an address; ``then`` gets the reply or a "no answer" message."""
+        sent = through_json(request)
+
+        def arrive() -> None:
+            listener = self.listener_at(caller, address)
+            if listener is None:
+                then({"words": "no answer"})
+                return
+            answer = through_json(listener.answer(sent))
+            self.world.after(200 + self.rng.draw(800), partial(come_back, answer))
+
+        def come_back(answer: Message) -> None:
+            if self.listener_at(caller, address) is not None:
+                then(answer)
+            else:  # the connection broke, or nothing comes through
+                self.world.after(CONNECT_US, partial(then, {"words": "no answer"}))
+
+        self.world.after(self.answer_us(caller, address), arrive)
+
+    def leader_for(self, caller: Host) -> Process | None:
+        """The leader of this machine's cluster, if it can be asked."""
+        cluster_id = self._cluster_of(caller)
+        for process in self._processes.values():
+            host = process.host
+            if host is caller or host.paused or not self.is_reachable(caller, host):
+                continue
+            if process.hello.cluster_id != cluster_id:
+                continue
+            if host.replica.leadership.established:
+                return process
+        return None
+
+    # ---- details -------------------------------------------------------------------------------
+
+    def _cluster_of(self, host: Host) -> str:
+        """Which cluster a node belongs to, or is to join: that of a member on its list."""
+        process = self._processes.get(host.number)
+        if process is not None:
+            return process.hello.cluster_id
+        for address in host.listed.values():
+            listener = self.listener_at(host, address)
+            if isinstance(listener, Process) and listener.host.outsider in ("", host.outsider):
+                return listener.hello.cluster_id
+        return ""
+
+    def _notice(self, process: Process, gone: Process) -> None:
+        """Close both connections to a dead process."""
+        process.forget(gone)
+        process.lose_link_to(gone)
+
+    def _probe(self, process: Process, gone: Process, *, is_last: bool) -> None:
+        if is_last or (gone.host.has_power and self.is_reachable(process.host, gone.host)):
+            process.forget(gone)
+
+
+class Process:
+    """The links of one process."""
+
+    def __init__(self, exchange: DialledLinks, host: Host) -> None:
+        self.exchange = exchange
+        self.host = host
+        self.is_gone = False
+        self.incoming: dict[int, Process] = {}
+        self._listed = dict(host.listed)
+        others = {node: address for node, address in host.listed.items() if node != host.node_id}
+        self.table = LinkTable(partial(Link, self), others, self.incoming)
+        self.links = self.table.links
+        configuration = host.configuration()
+        self.hello = self._hello(configuration)
+        logged = newest_in_log(host.recovered.entries) if host.recovered is not None else {}
+
+        def incarnation_of(node: int) -> int:
+            known: int = host.core.incarnation_of(node)
+            return max(known, logged.get(node, 0))
+
+        self.membership_api = VirtualMembershipApi(self, configuration)
+        self.checks = PeerChecks(
+            self.hello, self._check_directory, incarnation_of, self.membership_api.rows.started
+        )
+        host.recovered = None
+        self.set_members(configuration)
+
+    def _hello(self, configuration: Configuration) -> Hello:
+        host = self.host
+        identity = host.identity
+        listed = self._listed.get(host.node_id, host.address)
+        return Hello(
+            cluster_id=identity.cluster_id.hex(),
+            node_id=host.node_id,
+            directory_id=identity.directory_id.hex(),
+            incarnation=identity.incarnation,
+            boot_nonce=self.exchange.rng.draw(1 << 60),
+            address=host.address,
+            more_addresses=(listed,) if listed != host.address else (),
+            began_with=fingerprint(configuration.address(host.node_id) or ""),
+        )
+
+    def start(self) -> None:
+        """Dial every peer whose link is down."""
+        for link in list(self.links.values()):
+            link.start()
+
+    def set_members(self, configuration: Configuration) -> None:
+        """Open and close links to match the configuration."""
+        own = self.host.node_id
+        self.membership_api.rows.configured(configuration)
+        known = {**self._listed, **dict(configuration.addresses)}
+        addresses = {node: known[node] for node in configuration.members if node in known}
+        addresses.pop(own, None)
+        self.table.set_members(addresses)
+
+    # ---- handshake -------------------------------------------------------------------------------
+
+    def greet(self, caller: Process, hello: Hello) -> tuple[Hello, Refusal | None]:
+        """Answer the hello of a process that dialled this one."""
+        refusal, own = self._judge(hello), self.host.node_id
+        if refusal is None and hello.meant != own:
+            refusal = Refusal(f"this is node {own}, not {hello.meant}", is_final=False)
+            if hello.node_id in self.links:
+                self._meet(hello)
+        elif refusal is None:
+            self._admit(caller)
+        return self.hello, refusal
+
+    def answer(self, request: Message) -> Message:
+        """Tell a founder that the cluster has begun."""
+        if request.get("ask") == "found":
+            return answer_founded(self.host.identity, request)
+        return {"code": 400, "words": "an unknown request"}
+
+    def _judge(self, hello: Hello) -> Refusal | None:
+        node = hello.node_id
+        is_unknown = node not in self.links and node != self.host.node_id
+        if is_unknown and self.table.is_full:
+            return Refusal(f"node {node} is not a member; too many non-members are linked", False)
+        return self.checks.judge(hello, self._linked(node))
+
+    def judge_answer(
+        self, node: int, hello: Hello, refusal: Refusal | None
+    ) -> tuple[DialOutcome, str]:
+        """Classify the reply to the hello sent to ``node``."""
+        return self.checks.judge_answer(node, hello, refusal, self._linked(hello.node_id))
+
+    def _linked(self, node: int) -> Hello | None:
+        far = self.incoming.get(node)
+        return far.hello if far is not None else None
+
+    def _check_directory(self, node: int, directory_id: bytes) -> None:
+        if not self.host.check_peer(node, directory_id):
+            raise Gone
+
+    def _admit(self, caller: Process) -> None:
+        node = caller.hello.node_id
+        older = self.incoming.get(node)
+        self.incoming[node] = caller
+        if older is not None:
+            older.lose_link_to(self)
+        self.table.open(node)
+        self._meet(caller.hello)
+
+    def _meet(self, hello: Hello) -> None:
+        """Learn a peer's addresses from its hello, and dial it."""
+        link = self.links[hello.node_id]
+        link.book.know(Source.HELLO, [hello.address, *hello.more_addresses])
+        link.start()
+
+    def forget(self, gone: Process) -> None:
+        """Drop the incoming connection from this process."""
+        node = gone.hello.node_id
+        if self.incoming.get(node) is gone:
+            del self.incoming[node]
+            self.table.drop_guest(node)
+
+    def lose_link_to(self, gone: Process) -> None:
+        """Drop the outgoing connection to this process."""
+        for link in list(self.links.values()):
+            if link.far is gone:
+                link.lost()
+
+    def call(self, tell: Callable[..., None], peer: int) -> None:
+        """Tell the core about a link."""
+        if not self.is_gone:
+            self.host.call(partial(tell, peer=peer))
+
+
+class Link:
+    """The link that a process dials to one node.
+
+    Attributes:
+        book: where to dial.
+        address: where it was dialled last.
+        far: the process at the other end, while the link is up.
+        since_us: when the link came up.
+    """
+
+    def __init__(self, process: Process, node: int) -> None:
+        self.node = node
+        self.book = AddressBook()
+        self.address = ""
+        self.far: Process | None = None
+        self.since_us = 0
+        self._process = process
+        self._exchange = process.exchange
+        self._backoff_us = BACKOFF_US_MIN
+        self._attempt = 0  # the current or scheduled attempt
+        self._is_dialling = self._is_closed = False
+
+    @property
+    def is_established(self) -> bool:
+        return self.far is not None
+
+    def start(self) -> None:
+        """Dial now, unless already dialling or connected."""
+        self._backoff_us = BACKOFF_US_MIN
+        if self.far is None and not self._is_dialling:
+            self._dial()
+
+    def close(self) -> None:
+        """Close the link and stop redialling."""
+        self._is_closed = True
+        if self.far is not None:
+            self._hang_up()
+
+    def lost(self) -> None:
+        """The connection is gone: dial again after a while."""
+        self._hang_up()
+        self._dial_later()
+
+    def _hang_up(self) -> None:
+        far, self.far = self.far, None
+        assert far is not None
+        far.forget(self._process)
+        self._process.call(closed, self.node)
+
+    def _dial(self) -> None:
+        address = self.book.next
+        if self._is_closed or self._process.is_gone or not address:
+            return
+        self.address, self._is_dialling = address, True
+        self._attempt += 1
+        answer_us = self._exchange.answer_us(self._process.host, address)
+        self._exchange.world.after(answer_us, partial(self._greet, self._attempt))
+
+    def _dial_later(self) -> None:
+        if self._is_closed:
+            return
+        self._attempt += 1
+        self._exchange.world.after(self._backoff_us, partial(self._dial_if, self._attempt))
+        self._backoff_us = min(2 * self._backoff_us, BACKOFF_US_MAX)
+
+    def _dial_if(self, attempt: int) -> None:
+        if attempt == self._attempt and self.far is None:
+            self._dial()
+
+    def _greet(self, attempt: int) -> None:
+        """Complete a connection attempt: exchange hellos if there is a listener."""
+        process = self._process
+        if attempt != self._attempt or process.is_gone or self._is_closed:
+            return
+        if process.host.paused:  # the answer waits for it
+            self._exchange.world.after(BACKOFF_US_MIN, partial(self._greet, attempt))
+            return
+        self._is_dialling = False
+        listener = self._exchange.listener_at(process.host, self.address)
+        try:
+            answered = (
+                self._exchange_hellos(listener) if listener is not None else DialOutcome.ANOTHER
+            )
+        except Gone:
+            answered = DialOutcome.ANOTHER
+        self._go_on(answered)
+
+    def _go_on(self, answered: DialOutcome) -> None:
+        if self._process.is_gone:
+            return
+        if answered is DialOutcome.ANOTHER:
+            if self.book.failed(self.address):
+                self._dial_later()
+            else:
+                self._dial()
+        elif answered is DialOutcome.REFUSED:
+            self._dial_later()
+
+    def _exchange_hellos(self, listener: Listener) -> DialOutcome:
+        process = self._process
+        hello, refusal = listener.greet(process, process.hello._replace(meant=self.node))
+        answered, reason = process.judge_answer(self.node, hello, refusal)
+        if answered is DialOutcome.LINKED:
+            assert isinstance(listener, Process)
+            one, other = process.host, listener.host
+            if not (_may_be_deceived(one, other) or _may_be_deceived(other, one)):
+                self._exchange.judge.outsiders_are_never_linked(
+                    one.node_id, self.node, one.outsider, other.outsider
+                )
+            self.far, self.since_us = listener, self._exchange.world.now_us
+            self.book.worked(self.address)
+            self._backoff_us = BACKOFF_US_MIN
+            process.call(opened, self.node)
+            return answered
+        if refusal is None and isinstance(listener, Process):
+            listener.forget(process)  # it had accepted us
+        if answered is DialOutcome.STOP:
+            process.host.obey(f"node {self.node} {reason}")
+        return answered
+
+
+def _may_be_deceived(member: Host, peer: Host) -> bool:
+    """Only its log tells a restarted member that a copy is old, and damage can take that away."""
+    return peer.is_old_copy and member.is_harmed and not member.outsider

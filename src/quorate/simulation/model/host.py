@@ -1,0 +1,818 @@
+"""One simulated node: the real replica or server on the real Store, on a virtual disk.
+
+A host does the work of the node process in virtual time: it takes turns, sends messages and
+persists in the background. It can lose power at any disk operation, be killed, stop itself after a
+disk failure, or be paused as by SIGSTOP. A *life* lasts from one start to the next stop.
+
+Invariants:
+    * nothing of the core survives a crash except what the disk kept
+    * events of an earlier life never reach a later one
+    * a paused or busy host queues its events and handles them when it continues
+    * a host with injected disk damage may refuse to start (it is then ``retired``); a host without
+      disk faults always starts and never stops by itself
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Hashable, Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
+
+from quorate.consensus.change import Change, MemberRole
+from quorate.consensus.engine import Engine, LogRead, ReadLog, ReadSnapshot, SnapshotRead
+from quorate.consensus.entry import Damage, Entry, Persist, Recovered, SnapshotMeta
+from quorate.consensus.membership import Configuration
+from quorate.consensus.registry import create_engine
+from quorate.errors import (
+    ClassMissing,
+    CorruptData,
+    DiskFailed,
+    DiskFull,
+    ReleaseTooOld,
+    RemoteProtocolError,
+    StorageError,
+    UnknownFormat,
+    WasRemoved,
+    WrongDirectory,
+)
+from quorate.replication.turn import Channel, SnapshotJob, Turn
+from quorate.simulation.checks.checkers import Checkers
+from quorate.simulation.faults.ambush import FORWARDS
+from quorate.simulation.model.clocks import DiskTiming, VirtualClock
+from quorate.simulation.model.disk import VirtualDisk
+from quorate.simulation.model.log_backfill import VirtualBackfill
+from quorate.simulation.world import World
+from quorate.storage.gaps import EntryRange
+from quorate.storage.identity import Identity, load_identity
+from quorate.storage.notes import REMOVED_NAME
+from quorate.storage.repair import MARKER_NAME
+from quorate.storage.settings import StorageSettings
+from quorate.storage.space import SpaceGauge, next_write
+from quorate.storage.store import Store
+
+if TYPE_CHECKING:
+    from quorate.simulation.model.founder import Founder
+
+MOMENT_US = 1_000
+DISK_FULL_RETRY_US = 100_000
+"""Retry interval for writes that find the disk full."""
+
+BACKLOG_MAX = 20_000
+SMALL_STORAGE = StorageSettings(
+    segment_bytes=8_192,
+    preallocate_bytes=0,
+    spare_segments_max=1,
+    snapshot_sync_bytes=300,
+    snapshot_block_bytes=64,
+    reserve_bytes=8_192,
+)
+"""Small enough that segments rotate and are recycled many times in a short run."""
+
+
+class Core(Protocol):
+    """What a host drives: a Replica, or a CoordinationServer around one."""
+
+    def tick(self, now_ms: int, wall_ms: int) -> None: ...
+
+    def observe_clock(self, now_ms: int) -> None: ...
+
+    def peer_received(self, peer: int, channel: int, payload: bytes) -> None: ...
+
+    def peer_opened(self, peer: int) -> None: ...
+
+    def peer_closed(self, peer: int) -> None: ...
+
+    def persisted(self, sequence: int) -> None: ...
+
+    def hard_state_persisted(self, sequence: int) -> None: ...
+
+    def install(self, meta: SnapshotMeta, chunks: Iterable[bytes]) -> None: ...
+
+    def announce(self) -> None: ...
+
+    def end_commit_delay(self, wait: int) -> None: ...
+
+    def change_membership(self, token: Hashable, change: Change) -> None: ...
+
+    def transfer_leadership(self, to: int = 0) -> None: ...
+
+    def disk_space(self, *, is_full: bool) -> None: ...
+
+    def snapshot_failed(self) -> None: ...
+
+    def snapshot_saved(self, meta: SnapshotMeta, size_bytes: int) -> None: ...
+
+    def was_read(self, answer: SnapshotRead | LogRead) -> None: ...
+
+    def is_quiet(self) -> bool: ...
+
+    def take(self) -> Turn: ...
+
+
+MakeEngine: TypeAlias = Callable[..., Engine]
+WrapEngine: TypeAlias = Callable[[Engine], Engine]
+"""Wraps an engine, with invariant checks or a mutation."""
+Build: TypeAlias = Callable[["Host", Store, Recovered, MakeEngine], Any]
+"""Builds a host's core from what its disk held; the engine must come from the given maker."""
+
+
+@dataclass(frozen=True, slots=True)
+class HostSettings:
+    """How a simulated node is built.
+
+    Attributes:
+        storage: of its data directory.
+        cluster_id: 16 bytes.
+        tick_us: between two ticks.
+        disk_us: shortest and longest operation of its disk.
+        may_repair: whether others can help with a damaged log.
+        message_us: how long it is busy with a message, and with each kilobyte of it.
+    """
+
+    storage: StorageSettings
+    cluster_id: bytes
+    tick_us: int = 10_000
+    disk_us: tuple[int, int] = (100, 1_000)
+    may_repair: bool = True
+    message_us: int = 0
+
+
+class Host:
+    """A node that can crash and start again on the same disk.
+
+    Attributes:
+        send: sends a message; set by the cluster.
+        on_turn: called after every turn.
+        on_open: called just after the data directory is opened.
+        on_members: called with a new configuration, before that turn's messages are sent.
+        on_moment: called as ``on_moment(moment, node)``; see ``ambush.py``.
+        on_down: called when the process crashes, is killed or stops itself.
+        on_class_missing: called with the error when it has stopped for lack of other code.
+        on_read: called with the core and each peer message, before the core reads it.
+        on_up: called when a delayed start completes.
+        backfill: fetches the entries missing from a damaged log during start-up.
+        is_harmed: its disk was damaged on purpose: it may stop, and may refuse to start.
+        damage: the damage reported at the last start.
+        may_stop: its disk was made to fail on purpose: it may stop, and starts again.
+        gauge: whether its disk counts as full.
+        retired: why it will not start again, or None.
+        number: of the machine; its processes may have had other node ids.
+        has_power: whether the machine runs, with or without a process.
+        address: its peer address.
+        listed: the node ids and addresses in its settings, as an operator wrote them.
+        joins: whether its settings say that it joins a cluster.
+        outsider: its description if it is not part of the cluster (``outsiders.py``), else empty.
+        is_old_copy: this outsider runs on a member's directory from an earlier start.
+        is_leaving: the operator asked for its removal.
+        is_removed: the node was removed from its cluster.
+        joins_as: the role it asks for; None: it waits for the operator to add it.
+        founder: bootstraps an empty directory; None in a preconfigured cluster.
+        recovered: what the disk held at the start, until the links have read it.
+        stopped: why it stopped itself the last time, or None.
+        timing: how long its disk takes.
+    """
+
+    def __init__(
+        self,
+        node_id: int,
+        world: World,
+        checkers: Checkers,
+        settings: HostSettings,
+        build: Build,
+        wrap_engine: WrapEngine | None = None,
+    ) -> None:
+        self.node_id = self.number = node_id
+        self.has_power = True
+        self.address = f"node-{node_id}"
+        self.listed: dict[int, str] = {}
+        self.joins = False
+        self.outsider = ""
+        self.is_old_copy = False
+        self.is_leaving = False
+        self.is_removed = False
+        self.joins_as: MemberRole | None = MemberRole.VOTER
+        self.founder: Founder | None = None
+        self.recovered: Recovered | None = None
+        self.rng = world.rng(f"host {node_id}")
+        self.disk = VirtualDisk()
+        self.clock = VirtualClock(world)
+        self.alive = False
+        self.paused = False
+        self.life = 0
+        self.core: Any = None
+        self.send: Callable[[int, int, int, bytes], None] = lambda *_: None
+        self.on_turn: Callable[[Host, Any], None] = lambda *_: None
+        self.on_moment: Callable[[str, int], None] = lambda _moment, _node: None
+        self.on_members: Callable[[Host, Configuration], None] = lambda _host, _members: None
+        self.on_open: Callable[[Host], None] = lambda _: None
+        self.on_down: Callable[[Host], None] = lambda _: None
+        self.on_class_missing: Callable[[Host, Exception], None] | None = None
+        self.on_read: Callable[[Any, int, int, bytes], None] | None = None
+        self.on_up: Callable[[Host], None] = lambda _: None
+        self.backfill = VirtualBackfill(node_id, world)
+        self.is_harmed = False
+        self.damage: Damage | None = None
+        self.may_stop = False
+        self.retired: str | None = None
+        self.stopped: str | None = None
+        self.timing = DiskTiming(world, settings.disk_us)
+        self._world = world
+        self._checkers = checkers
+        self.gauge = SpaceGauge(settings.storage.reserve_bytes)
+        self._settings = settings
+        self._build = build
+        self._wrap_engine = wrap_engine
+        self._store: Store | None = None
+        self._queue: list[Persist] = []
+        self._disk_busy = False
+        self._driving = False
+        self._job: SnapshotJob | None = None
+        self._backlog: deque[Callable[[], None]] = deque()
+        self._message_us = settings.message_us
+        self._is_busy = self._is_tick_late = False
+
+    # ---- start and stop --------------------------------------------------------------------------
+
+    def start(self, *, power_lost_after: int | None = None) -> bool:
+        """Start the process from its disk; return whether it is running.
+
+        Args:
+            power_lost_after: lose power again after this many disk operations.
+        """
+        assert not self.alive
+        if self.is_removed:  # the marker in its directory aborts this start
+            self.retired = None
+        assert self.retired is None
+        self.life += 1
+        self.has_power = True
+        self._queue, self._disk_busy, self._job = [], False, None
+        self._backlog, self.paused = deque(), False
+        self._is_busy = self._is_tick_late = False
+        self.gauge = SpaceGauge(self._settings.storage.reserve_bytes)
+        if power_lost_after is not None:
+            self.disk.fail_after(power_lost_after)
+        return self._begin(self._start)
+
+    def _begin(self, begin: Callable[[], bool]) -> bool:
+        """Run start-up; return False if it failed or is waiting for other nodes."""
+        is_ready = False
+
+        def go() -> None:
+            nonlocal is_ready
+            is_ready = begin()
+
+        if not self.attempt(go) or not is_ready:
+            for observer in self._world.observers:
+                observer.on_not_up(self, self._why_not_up())
+            return False
+        self.alive = True
+        for observer in self._world.observers:
+            observer.on_up(self)
+        self._tick(self.life)
+        return True
+
+    def _why_not_up(self) -> str:
+        if self.backfill.is_busy:
+            return "asks the others for what its damaged log lacks"
+        if self.is_starting:
+            return "asks the others which cluster it belongs to"
+        if self.retired is not None:
+            return f"refuses to start: {self.retired}"
+        return "does not come up: its disk fails again"
+
+    def attempt(self, action: Callable[[], None]) -> bool:
+        """Run one start-up step; return False if the start failed."""
+        try:
+            action()
+        except ClassMissing as error:
+            self._lack_class(error)
+            return False
+        except StorageError as error:
+            if isinstance(error, ReleaseTooOld) and self.on_class_missing is not None:
+                self._lack_class(error)
+                return False
+            self.core = self._store = None
+            self._cancel_start()
+            if self.disk.is_dead:
+                self.disk.crash(self.rng.draw)
+                self.has_power = False
+            elif isinstance(error, WasRemoved):
+                self.give_up(str(error))
+            elif isinstance(error, DiskFailed):
+                self._stop(str(error), is_excused=isinstance(error, DiskFull))
+            else:
+                self.retire(str(error))
+            return False
+        return True
+
+    def begin_again(self) -> None:
+        """Continue start-up after the bootstrap."""
+        if self._begin(self._start):
+            self.on_up(self)
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether there is a process that waits for others before it serves."""
+        return self.backfill.is_busy or (self.founder is not None and self.founder.is_busy)
+
+    def _cancel_start(self) -> None:
+        self.backfill.cancel()
+        if self.founder is not None:
+            self.founder.cancel()
+
+    def _start(self) -> bool:
+        cluster_id = self._settings.cluster_id
+        if self.founder is not None:
+            if self.founder.begin():
+                return False
+            identity = load_identity(self.disk)
+            assert identity is not None
+            cluster_id = identity.cluster_id
+        open_it = partial(
+            Store.open,
+            self.disk,
+            node_id=self.node_id,
+            cluster_id=cluster_id,
+            new_directory_id=self.rng.bytes(16),
+            settings=self._settings.storage,
+        )
+        try:
+            store, recovered = open_it()
+        except CorruptData as error:
+            if isinstance(error, UnknownFormat) or not self._settings.may_repair:
+                raise
+            damage = Damage(is_hard_state_known=True, words=str(error))
+            self._checkers.conduct.damage_is_reported_only_if_there_is_some(
+                self.node_id, damage, self.is_harmed or self.may_stop
+            )
+            if self.backfill.begin(self.disk, partial(self._go_on, open_it)):
+                return False
+            store, recovered = open_it(may_repair=True)
+        return self._run(store, recovered)
+
+    def _go_on(
+        self, open_it: Callable[..., tuple[Store, Recovered]], fill_gaps: Callable[[], None]
+    ) -> None:
+        """Continue start-up after a backfill, successful or not."""
+
+        def begin() -> bool:
+            fill_gaps()
+            return self._run(*open_it(may_repair=True))
+
+        if self._begin(begin):
+            self.on_up(self)
+
+    def _run(self, store: Store, recovered: Recovered) -> bool:
+        self.damage = recovered.damage
+        self._checkers.conduct.damage_is_reported_only_if_there_is_some(
+            self.node_id, recovered.damage, self.is_harmed
+        )
+        self._checkers.durability.on_start(self.node_id, recovered)
+
+        def make_engine(name: str, **arguments: Any) -> Engine:
+            engine = create_engine(name, **arguments)
+            if self._wrap_engine is not None:
+                engine = self._wrap_engine(engine)
+            for observer in self._world.observers:
+                engine = observer.wrap_engine(self, engine, recovered)
+            return self._checkers.engine.observe(
+                self.node_id, engine, recovered, self.clock.now_ms, arguments["settings"]
+            )
+
+        self._store = store
+        if self.founder is not None:
+            self._checkers.identity.one_list_founds_one_cluster(store.identity)
+            self.recovered = recovered
+            self.on_open(self)
+        self.core = self._build(self, store, recovered, make_engine)
+        return True
+
+    def entries_between(self, wanted: EntryRange) -> list[Entry] | None:
+        """Entries for a peer's damaged log; also served while this node is backfilling."""
+        is_silent = self.paused or self.disk.is_dead
+        return self.backfill.tell(wanted, None if is_silent else self._store)
+
+    def crash(self) -> None:
+        """Lose the power now; if the disk was busy, possibly in the middle of a write."""
+        assert self.alive or self.is_starting
+        self._interrupt_disk()
+        self.disk.crash(self.rng.draw)
+        self.has_power = False
+        self._down()
+
+    def kill(self) -> None:
+        """Kill the process; all writes stay, synced or not."""
+        assert self.alive or self.is_starting
+        self._interrupt_disk()
+        self.disk.restart()
+        self._down()
+
+    def crash_after(self, operations: int) -> None:
+        """Lose power after this many more disk operations."""
+        self.disk.fail_after(operations)
+
+    def _interrupt_disk(self) -> None:
+        """Perform a random prefix of the write in progress."""
+        if self._disk_busy and self._store is not None and self._queue and not self.disk.is_dead:
+            self.disk.fail_after(self.rng.draw(6))
+            with suppress(DiskFailed):  # the power went in the middle of these operations
+                self._store.persist(self._queue)
+
+    def _stop(self, reason: str, *, is_excused: bool = False) -> None:
+        """Stop after a disk failure. A full disk is a valid reason only at start-up."""
+        self._checkers.conduct.nodes_stop_only_for_a_fault(
+            self.node_id, reason, self.is_harmed or self.may_stop or is_excused
+        )
+        self.stopped = reason
+        self.disk.restart()
+        self._down()
+
+    def _lack_class(self, error: ClassMissing | ReleaseTooOld) -> None:
+        """Stop because the cluster's data needs other code, if the workload expects that."""
+        if self.on_class_missing is None:
+            raise error
+        self.disk.restart()
+        self._down()
+        self.on_class_missing(self, error)
+
+    def retire(self, reason: str) -> None:
+        """Stop permanently: this node or its peers refuse its data directory."""
+        self._checkers.conduct.directories_are_refused_only_if_damaged(
+            self.node_id, reason, self.is_harmed
+        )
+        self.retired = reason
+        self.disk.restart()
+        self._down()
+
+    def obey(self, words: str) -> None:
+        """Stop permanently because a peer reports that the data directory is wrong."""
+        self._judge_end(words)
+        self.give_up(words)
+
+    def leave(self, words: str) -> None:
+        """Stop permanently because the node was removed or may not join."""
+        assert self._store is not None
+        self._judge_end(words)
+        if self._guarded(partial(self._store.retire, REMOVED_NAME, words)):
+            self.is_removed = True
+            self.give_up(words)
+
+    def _judge_end(self, words: str) -> None:
+        self._checkers.identity.healthy_nodes_stop_for_nobody(
+            self.node_id, words, is_excused=self.is_harmed or self.is_leaving
+        )
+
+    def give_up(self, words: str) -> None:
+        """Stop permanently, without checking any property."""
+        self.retired = words
+        self.disk.restart()
+        self._down()
+
+    def _down(self) -> None:
+        was_alive, self.alive = self.alive, False
+        self._checkers.engine.on_down(self.node_id)
+        self.core = self._store = None
+        self._cancel_start()
+        self._backlog, self.paused = deque(), False
+        if self.disk.silent_damage:
+            self.retired = "its disk undetectably lost an acknowledged write"
+        if was_alive:
+            for observer in self._world.observers:
+                observer.on_down(self)
+            self.on_down(self)
+
+    @property
+    def is_being_repaired(self) -> bool:
+        """Whether the disk still says that something is missing."""
+        return self.alive and not self.disk.is_dead and MARKER_NAME in self.disk.names()
+
+    # ---- identity --------------------------------------------------------------------------------
+
+    @property
+    def identity(self) -> Identity:
+        """The identity stored in the data directory."""
+        assert self._store is not None
+        return self._store.identity
+
+    @property
+    def directory_id(self) -> bytes:
+        """Which data directory this is; a new one when the old was lost."""
+        return self.identity.directory_id
+
+    @property
+    def is_founded(self) -> bool:
+        """Whether the directory belongs to a cluster; a damaged one does."""
+        try:
+            identity = load_identity(self.disk)
+        except StorageError:
+            return True
+        return identity is not None and identity.is_founded
+
+    def configuration(self) -> Configuration:
+        """The members, as this node knows them."""
+        configuration: Configuration = self.replica.engine.configuration()
+        return configuration
+
+    @property
+    def replica(self) -> Any:
+        """The replica inside the core, or the core itself."""
+        return getattr(self.core, "replica", self.core)
+
+    def check_peer(self, node_id: int, directory_id: bytes) -> bool:
+        """Accept a peer's data directory; False: this host's own disk failed.
+
+        Raises:
+            WrongDirectory: the peer lost the disk that this host knew.
+        """
+        return self._guarded(partial(self._check_peer, node_id, directory_id))
+
+    def _check_peer(self, node_id: int, directory_id: bytes) -> None:
+        assert self._store is not None
+        try:
+            self._store.check_peer(node_id, directory_id)
+        except DiskFull:  # not remembered yet
+            self._soon(DISK_FULL_RETRY_US, partial(self._check_peer_again, node_id, directory_id))
+
+    def _check_peer_again(self, node_id: int, directory_id: bytes) -> None:
+        with suppress(WrongDirectory):
+            self.check_peer(node_id, directory_id)
+
+    # ---- pausing ---------------------------------------------------------------------------------
+
+    def pause(self) -> None:
+        """Suspend the process (SIGSTOP, VM migration, a long garbage collection)."""
+        if self.alive and not self.paused:
+            self.paused = True
+            for observer in self._world.observers:
+                observer.on_pause(self)
+
+    def resume(self) -> None:
+        """Continue, and handle all queued events."""
+        if not self.paused:
+            return
+        self.paused = False
+        for observer in self._world.observers:
+            observer.on_pause(self)
+        self._catch_up()
+        self._tick_once()
+
+    def _catch_up(self) -> None:
+        """Handle queued events until the host is busy, paused or down."""
+        while self._backlog and self.alive and not self.paused and not self._is_busy:
+            self._backlog.popleft()()
+
+    def _post(self, action: Callable[[], None]) -> None:
+        """Run an action now, or queue it if the host is paused or busy."""
+        if not self.paused and not self._is_busy:
+            action()
+        elif len(self._backlog) < BACKLOG_MAX:
+            self._backlog.append(action)
+
+    def _soon(self, delay_us: int, action: Callable[[], None]) -> None:
+        """Schedule an action; it is dropped if the process dies first."""
+        life = self.life
+
+        def due() -> None:
+            if self.alive and life == self.life:
+                self._post(action)
+
+        self._world.after(delay_us, due)
+
+    # ---- work ----------------------------------------------------------------------------------
+
+    def _work(self, duration_us: int) -> None:
+        """Stay busy for this long."""
+        self._is_busy = True
+        self._world.after(duration_us, partial(self._finish_work, self.life))
+
+    def _finish_work(self, life: int) -> None:
+        if life != self.life or not self.alive:
+            return
+        self._is_busy = False
+        if self.paused:
+            return
+        if self._is_tick_late:
+            self._is_tick_late = False
+            self._tick_once()
+        self._catch_up()
+
+    # ---- events --------------------------------------------------------------------------------
+
+    def receive(self, sender: int, channel: int, payload: bytes) -> None:
+        """Take a message in."""
+        if not self.alive:
+            return
+        if self.paused or self._is_busy:
+            self._post(partial(self.receive, sender, channel, payload))
+            return
+        if self._message_us:
+            self._work(self._message_us * (1 + len(payload) // 1_000))
+        core = self.core
+        if self.on_read is not None:
+            self.on_read(core, sender, channel, payload)
+        try:
+            core.peer_received(sender, channel, payload)
+        except RemoteProtocolError as error:
+            self._checkers.conduct.peers_speak_properly(self.node_id, sender, str(error))
+        if not core.is_quiet():
+            self.drive()
+
+    def call(self, action: Callable[[Any], None]) -> None:
+        """Apply an action to the core, then take the resulting turns."""
+        if self.alive:
+            self._post(partial(self._call, action))
+
+    def _call(self, action: Callable[[Any], None]) -> None:
+        if self.alive:
+            action(self.core)
+            self.drive()
+
+    def _tick(self, life: int) -> None:
+        if life != self.life or not self.alive:
+            return
+        if self.disk.is_dead:  # crash_after hit an operation whose failure is tolerated
+            self.crash()
+            return
+        if self._is_busy:
+            self._is_tick_late = True
+        elif not self.paused:
+            self._tick_once()
+        self._world.after(self._settings.tick_us, partial(self._tick, life))
+
+    def _tick_once(self) -> None:
+        core = self.core
+        if core is not None:
+            if not self.disk.is_dead and self.gauge.update(self.disk.free_bytes()):
+                core.disk_space(is_full=self.gauge.is_full)
+            core.tick(self.clock.now_ms(), self.clock.wall_ms())
+            if not core.is_quiet():
+                self.drive()
+
+    # ---- turns ---------------------------------------------------------------------------------
+
+    def drive(self) -> None:
+        """Take turns until there is nothing left to do now."""
+        core = self.core
+        if core is None or self._driving or self.paused:
+            return
+        self._driving = True
+        try:
+            while True:
+                core.observe_clock(self.clock.now_ms())
+                turn = core.take()
+                again = self._carry_out(core, turn)
+                if not self.alive:  # its disk failed meanwhile
+                    break
+                self.on_turn(self, turn)
+                if not again:
+                    break
+        except (ClassMissing, ReleaseTooOld) as error:
+            self._lack_class(error)
+        finally:
+            self._driving = False
+
+    def _carry_out(self, core: Core, turn: Turn) -> bool:
+        store = self._store
+        assert store is not None
+        if turn.fatal is not None:
+            self._checkers.conduct.replicas_agree_with_themselves(self.node_id, turn.fatal)
+        if turn.configuration is not None:  # says where ``sends`` go
+            self.on_members(self, turn.configuration.configuration)
+        for peer, channel, payload in turn.sends:
+            self.send(self.number, peer, channel, payload)
+            if channel == Channel.FORWARD:
+                self.on_moment(FORWARDS, self.node_id)
+        if turn.persists:
+            self._checkers.durability.on_asked(self.node_id, turn.persists)
+            self._queue += turn.persists
+            self._pump_disk()
+        if turn.announce_soon:
+            self._soon(MOMENT_US, self._announce)
+        if turn.propose_soon:
+            self._soon(MOMENT_US, partial(self._end_commit_delay, turn.propose_soon))
+        if turn.abandon_snapshot:
+            self._job = None
+        if turn.install is not None and not self._guarded(
+            partial(self._install, core, store, turn.install)
+        ):
+            return False
+        if turn.save_snapshot is not None:
+            job = turn.save_snapshot
+            self._guarded(partial(self._use_space, job, partial(self._start_snapshot, job)))
+        reads: list[ReadSnapshot | ReadLog] = [*turn.read_snapshot, *turn.read_log]
+        for request in reads:
+            self._soon(self.timing.next_us(), partial(self._read, request))
+        return turn.again or turn.install is not None
+
+    def _install(self, core: Core, store: Store, meta: SnapshotMeta) -> None:
+        core.install(meta, store.open_snapshot(meta))
+
+    def _announce(self) -> None:
+        self.core.announce()
+        self.drive()
+
+    def _end_commit_delay(self, wait: int) -> None:
+        self.core.end_commit_delay(wait)
+        self.drive()
+
+    # ---- disk ----------------------------------------------------------------------------------
+
+    def _guarded(self, action: Callable[[], None]) -> bool:
+        """Run a disk operation; return whether the node is still running."""
+        if not self.alive:
+            return False
+        try:
+            action()
+        except WrongDirectory:
+            raise
+        except StorageError as error:
+            if self.disk.is_dead:  # crash_after: the power went in the middle of this
+                self.disk.crash(self.rng.draw)
+                self._down()
+            else:
+                self._stop(str(error))
+            return False
+        return True
+
+    def _guard(self, action: Callable[[], None]) -> None:
+        self._guarded(action)
+
+    def _pump_disk(self) -> None:
+        if self._disk_busy or not self._queue:
+            return
+        self._disk_busy = True
+        self._soon(self.timing.next_us(), self._disk_done)
+
+    def _disk_done(self) -> None:
+        assert self._store is not None
+        steps, is_ahead = next_write(self._queue, self._store.has_capacity)
+        if steps and not self._guarded(partial(self._store.persist, steps)):
+            return
+        if not steps:
+            self._soon(DISK_FULL_RETRY_US, self._disk_done)
+            return
+        sequence = steps[-1].sequence
+        if is_ahead:
+            self._soon(DISK_FULL_RETRY_US, self._disk_done)
+            self._checkers.durability.on_hard_state_confirmed(self.node_id, steps[-1])
+            self.core.hard_state_persisted(sequence)
+        else:
+            self._disk_busy = False
+            self._checkers.durability.on_confirmed(self.node_id, sequence)
+            self.core.persisted(sequence)
+            self._pump_disk()
+        self.drive()
+
+    # ---- snapshots -----------------------------------------------------------------------------
+
+    def _start_snapshot(self, job: SnapshotJob) -> None:
+        assert self._store is not None
+        self._job = job
+        self._write_piece(job, self._store.begin_snapshot(job.meta), iter(job.chunks))
+
+    def _use_space(self, job: SnapshotJob, action: Callable[[], None]) -> None:
+        """Run one step of a snapshot; abandon the snapshot if the disk is full."""
+        try:
+            action()
+        except DiskFull:
+            assert self._store is not None
+            self._store.abandon_snapshot()
+            if self._job is job:
+                self._job = None
+                self.core.snapshot_failed()
+
+    def _write_piece(self, job: SnapshotJob, writer: Any, chunks: Iterator[bytes]) -> None:
+        if self._job is not job:
+            writer.abandon()
+            return
+        piece = next(chunks, None)
+        if piece is not None:
+            writer.write(piece)
+            step = partial(self._write_piece, job, writer, chunks)
+            guarded = partial(self._guard, partial(self._use_space, job, step))
+            self._soon(self.timing.next_us(), guarded)
+            return
+        size_bytes = writer.finish()
+        self._job = None
+        self.core.snapshot_saved(job.meta, size_bytes)
+        self.drive()
+
+    def _read(self, request: ReadSnapshot | ReadLog) -> None:
+        """Read log entries or a snapshot chunk for a peer, and pass them to the core."""
+
+        def read() -> None:
+            store = self._store
+            assert store is not None
+            if isinstance(request, ReadLog):
+                entries = store.read_log(request.first, request.last, request.size_bytes)
+                self.core.was_read(LogRead(request.peer, request.first, entries))
+                return
+            meta, offset = request.meta, request.offset
+            piece = store.read_snapshot(meta, offset, request.size_bytes)
+            self.core.was_read(SnapshotRead(request.peer, meta, offset, *piece))
+
+        if self._guarded(read):
+            self.drive()

@@ -1,0 +1,177 @@
+"""Simulated operator: requests membership changes from the leader.
+
+It starts new machines before adding them, and does not remove healthy members while too many others
+are permanently damaged. The cluster may refuse a request, abandon it or complete it under a later
+leader. The operator repeats its last request at the instant of the next election, as a script
+might.
+
+Invariant: in every configuration that is in force anywhere or was requested, fewer than half of the
+voters have injected disk damage. No protocol survives the loss of a majority.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Any, Protocol
+
+from quorate.consensus.change import Change, MemberRole, NewMember
+from quorate.simulation.checks.checkers import Checkers
+from quorate.simulation.model.host import Host
+
+
+class Machines(Protocol):
+    """What the operator needs of a cluster."""
+
+    hosts: dict[int, Host]
+
+    def living(self) -> list[Host]:
+        """Hosts whose process runs."""
+
+    def restart(self, node: int) -> None:
+        """Start a node that is down."""
+
+
+class Operator:
+    """Changes the members of one virtual cluster.
+
+    Args:
+        machines: the cluster.
+        checkers: knows who leads, and every node's configuration.
+        spares: machines that are not members at first.
+        is_present: whether membership may change; if not, ``may_harm`` allows everything.
+
+    Attributes:
+        grants: whether a leader lets a machine's node be a member under its id.
+    """
+
+    def __init__(
+        self, machines: Machines, checkers: Checkers, spares: int, *, is_present: bool
+    ) -> None:
+        self._machines = machines
+        self._judge = checkers.membership
+        self._leaders = checkers.engine.leaders  # epoch -> node
+        self._is_present = is_present
+        # node -> whether it is a witness; a node that has kept data never becomes one
+        founders = list(machines.hosts)[: len(machines.hosts) - spares]
+        self._witnesses: dict[int, bool] = dict.fromkeys(founders, False)
+        self.grants: Callable[[Host, Host], bool] = lambda _leader, _joiner: True
+        self.asked = 0
+        self._last: Change | None = None  # requested since the last election
+        self._replacement: tuple[tuple[int, ...], tuple[int, ...]] | None = None  # not ready yet
+
+    # ---- requests ------------------------------------------------------------------------------
+
+    def add(self, node: int, role: MemberRole) -> None:
+        """Start a machine and have it added."""
+        if self._machines.hosts[node].joins:  # then it asks by itself
+            is_witness = role is MemberRole.WITNESS
+            if self._witnesses.get(node, is_witness) == is_witness:
+                self._machines.hosts[node].joins_as = role
+                self._prepare(node, is_witness)
+            return
+        if self._prepare(node, role is MemberRole.WITNESS):
+            self._ask(Change(add=(NewMember(node, role, self._machines.hosts[node].address),)))
+
+    def replace(self, old: Iterable[int], new: Iterable[int]) -> None:
+        """Put machines in the place of others, all at once, as soon as they run."""
+        nodes, hosts = tuple(new), self._machines.hosts
+        for node in nodes:
+            hosts[node].joins_as = None
+        ready = [self._prepare(node, False) for node in nodes]
+        self._replacement = (tuple(old), nodes)
+        if all(ready):
+            self.on_started()
+        elif not any(hosts[node].is_starting for node in nodes):
+            self._replacement = None
+
+    def on_started(self) -> None:
+        """Request a pending replacement once all its new nodes are running."""
+        hosts = self._machines.hosts
+        if self._replacement is None or not all(hosts[n].alive for n in self._replacement[1]):
+            return
+        (old, new), self._replacement = self._replacement, None
+        fresh = tuple([NewMember(node, address=hosts[node].address) for node in new])
+        self._ask(Change(add=fresh, remove=old))
+
+    def change(self, change: Change) -> None:
+        """Ask for a change that needs no new machine."""
+        self._ask(change)
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a request will be repeated at the next election."""
+        return self._last is not None
+
+    def on_elected(self) -> None:
+        """Repeat the last request, whose outcome is unknown after an election."""
+        change = self._last
+        if change is not None:
+            self._ask(change)
+            self._last = None
+
+    def leave(self) -> None:
+        """Stop repeating requests."""
+        self._last = None
+
+    def _prepare(self, node: int, is_witness: bool) -> bool:
+        """Start a machine; one that was a witness never becomes anything else, nor the reverse."""
+        host = self._machines.hosts[node]
+        if host.retired is not None or self._witnesses.get(node, is_witness) != is_witness:
+            return False
+        self._witnesses[node] = is_witness
+        self._machines.restart(node)
+        return host.alive
+
+    def _ask(self, change: Change) -> None:
+        self._last = change
+        for node in change.remove:
+            self._machines.hosts[node].is_leaving = True
+        leader = self._leader()
+        if leader is None or leader.paused:
+            return
+        if not self.may_change(leader, change):
+            return
+        hosts = self._machines.hosts
+        if not all(self.grants(leader, hosts[new.node_id]) for new in change.add):
+            return
+        self.asked += 1
+        leader.call(partial(_change, token=self.asked, change=change))
+
+    def _leader(self) -> Host | None:
+        leaders = self._leaders
+        node = leaders[max(leaders)] if leaders else 0
+        host = self._machines.hosts.get(node)
+        return host if host is not None and host.alive else None
+
+    def may_change(self, leader: Host, change: Change) -> bool:
+        """Whether enough voters would be left whose disks are sound."""
+        current = self._judge.in_force(leader.node_id)
+        voters = set(current.voters) - set(change.remove) - set(change.demote)
+        voters |= {new.node_id for new in change.add if new.role is not MemberRole.LEARNER}
+        voters |= set(change.promote)
+        return self._is_sound(voters)
+
+    # ---- damage budget ---------------------------------------------------------------------------
+
+    def may_harm(self, node: int) -> bool:
+        """Whether all configurations can do without this node's disk for good."""
+        if not self._is_present:
+            return True
+        return all(self._is_sound(half, node) for half in self._judge.halves())
+
+    def _is_sound(self, half: Iterable[int], also: int = 0) -> bool:
+        hosts = self._machines.hosts
+        voters = list(half)
+        lost = [node for node in voters if node == also or hosts[node].is_harmed]
+        if not voters or not lost:
+            return True
+        # A witness counts toward the quorum but keeps no data: a committed entry must also be on
+        # the intact disk of a full voter.
+        quorum = len(voters) // 2 + 1
+        keepers = quorum - sum(self._witnesses.get(node, False) for node in voters)
+        return len(lost) <= (len(voters) - 1) // 2 and len(lost) < keepers
+
+
+def _change(core: Any, token: int, change: Change) -> None:
+    core.change_membership(token, change)
