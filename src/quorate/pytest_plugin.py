@@ -209,13 +209,13 @@ class QuorateCluster:
 
         with _usage_errors_are_short():
             tested = machine_test_of(machine, **test)
-            wishes = ScenarioOptions(
+            options = ScenarioOptions(
                 tested.name, nodes, clients, _duration_us("duration", duration), parse_kinds(faults)
             )
             shrink_us = _duration_us("shrink_time", self._shrink_time or shrink_time)
             runs = IsolatedRuns(tested)
             chosen = self._chosen(first_seed, seeds)
-            scenarios = (draw_scenario(seed, wishes, runs.workload_of) for seed in chosen)
+            scenarios = (draw_scenario(seed, options, runs.workload_of) for seed in chosen)
             outcomes: list[Outcome] = []
             with closing(runs.verdicts(scenarios, self._jobs)) as verdicts:
                 for verdict in verdicts:

@@ -11,13 +11,13 @@ from support.seeded_runs import run_seed
 
 SEEDS = 120
 GROUP = 6
-WISHES = ScenarioOptions(duration_us=15_000_000)
+OPTIONS = ScenarioOptions(duration_us=15_000_000)
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, GROUP))
 def test_ra_1_zb_1_properties_hold_under_seeded_faults(first):
     """Every seed keeps all safety properties, loses nothing acknowledged and comes to agree."""
-    outcomes = [run_seed(seed, WISHES) for seed in range(first, first + GROUP)]
+    outcomes = [run_seed(seed, OPTIONS) for seed in range(first, first + GROUP)]
     assert sum(outcome.figures["acknowledged"] for outcome in outcomes) > 30 * GROUP
     assert all(outcome.elections for outcome in outcomes)
 
@@ -25,7 +25,7 @@ def test_ra_1_zb_1_properties_hold_under_seeded_faults(first):
 @pytest.mark.long
 def test_the_faults_really_happen():
     """The schedules are not idle: across some seeds every kind of trouble and repair occurs."""
-    outcomes = [run_seed(seed, WISHES) for seed in range(1_012, 1_032)]
+    outcomes = [run_seed(seed, OPTIONS) for seed in range(1_012, 1_032)]
     for name in ("crashes", "stops", "partitions", "retired"):
         assert sum(getattr(outcome, name) for outcome in outcomes) > 1, name
     for name in ("reads", "unknown"):

@@ -14,8 +14,8 @@ SECOND = 1_000_000
 
 def story(seed, workload, nodes, *actions):
     """A calm run of three nodes, but for these actions."""
-    wishes = ScenarioOptions(duration_us=12 * SECOND, faults=(), nodes=3, workload=workload)
-    scenario = draw_scenario(seed, wishes, workload_named)
+    options = ScenarioOptions(duration_us=12 * SECOND, faults=(), nodes=3, workload=workload)
+    scenario = draw_scenario(seed, options, workload_named)
     filled = [Action(2 * SECOND + 1_000 * node, "fill", (node,)) for node in nodes]
     healed = [Action(7 * SECOND + 1_000 * node, "heal-disk", (node,)) for node in nodes]
     ordered = sorted([*filled, *actions, *healed])

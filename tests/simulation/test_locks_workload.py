@@ -9,7 +9,7 @@ from quorate.client.core.participants import Participants
 from quorate.errors import BadInput
 from quorate.fuzzing.trial import Failure, attempt
 from quorate.mutants.locks import GROUP, SCRIPTED
-from quorate.simulation.checks.locks import LockJudge
+from quorate.simulation.checks.locks import LockChecker
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.scenario import format_scenario, parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
@@ -215,7 +215,7 @@ def test_each_rule_is_needed(name):
 def test_a_wrong_lease_leads_to_two_holders(name, monkeypatch):
     """Without the two checks that fire earlier, the same scenarios end with two sure holders."""
     for check in (NO_ZNODE, LEASE):
-        monkeypatch.setattr(LockJudge, check.replace(" ", "_"), lambda *_: None)
+        monkeypatch.setattr(LockChecker, check.replace(" ", "_"), lambda *_: None)
     assert broken_by(name, CASES[name][1]) == TWO_HOLDERS
 
 
@@ -237,7 +237,7 @@ def test_the_fenced_store_refuses_a_paused_holder(monkeypatch):
     """Its write comes after its successor's; with fences that start over the store accepts it."""
     script = "duration 9s; 1 1s lock /l hold=9s; 1 2s pause for=6s; 2 6.5s lock /l"
     assert passed(scenario(script)).figures["fence_refused"] == 1
-    monkeypatch.setattr(LockJudge, "fences_only_rise", lambda *_: None)
+    monkeypatch.setattr(LockChecker, "fences_only_rise", lambda *_: None)
     assert broken_by("fences-with-sequence-numbers", script) == "fenced stores refuse late writes"
 
 

@@ -46,8 +46,8 @@ def damage_everywhere(run: Run) -> None:
 @pytest.mark.parametrize("seed", range(4))
 def test_ra_4_a_majority_damaged_at_once_comes_back_and_nothing_is_lost(seed, workload):
     """No node is whole, none loses its vote, and all properties hold: durable entries are there."""
-    wishes = ScenarioOptions(duration_us=10 * SECOND, faults=(), nodes=3, workload=workload)
-    run = Run(draw_scenario(seed, wishes, workload_named))
+    options = ScenarioOptions(duration_us=10 * SECOND, faults=(), nodes=3, workload=workload)
+    run = Run(draw_scenario(seed, options, workload_named))
     run.world.at(4 * SECOND, lambda: damage_everywhere(run))
     run.world.at(7 * SECOND, lambda: damage_everywhere(run))
     run.run()

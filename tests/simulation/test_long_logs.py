@@ -29,8 +29,8 @@ def test_ra_6_nothing_is_lost_with_next_to_no_log_in_memory(workload, monkeypatc
 
     monkeypatch.setattr(Store, "read_log", note)
     for seed in range(8):
-        wishes = ScenarioOptions(duration_us=12 * SECOND, faults=FAULTS, workload=workload)
-        run = Run(draw_scenario(seed, wishes, workload_named))
+        options = ScenarioOptions(duration_us=12 * SECOND, faults=FAULTS, workload=workload)
+        run = Run(draw_scenario(seed, options, workload_named))
         made = run.workload
         if workload == "cells":
             made._engine_settings = replace(made._engine_settings, log_memory_bytes=300)

@@ -15,15 +15,15 @@ from quorate.simulation.workloads.catalogue import workload_named
 SECOND = 1_000_000
 SEEDS = 18
 GROUP = 3
-WISHES = ScenarioOptions(
+OPTIONS = ScenarioOptions(
     duration_us=15 * SECOND, faults=("membership", "crash", "partition", "unrest")
 )
 
 
 def calm_scenario(workload, *actions):
     """Three nodes and three spare machines, clients at work, and nothing else but ``actions``."""
-    wishes = ScenarioOptions(workload=workload, nodes=3, duration_us=12 * SECOND, faults=())
-    return replace(draw_scenario(1, wishes, workload_named), spares=3, actions=actions)
+    options = ScenarioOptions(workload=workload, nodes=3, duration_us=12 * SECOND, faults=())
+    return replace(draw_scenario(1, options, workload_named), spares=3, actions=actions)
 
 
 @pytest.mark.parametrize("workload", ["cells", "tree"])
@@ -68,7 +68,7 @@ def test_rf_4_members_change_under_faults(first):
     """Every seed keeps all properties while members change, and the last change is completed."""
     changes = 0
     for seed in range(first, first + GROUP):
-        scenario = draw_scenario(seed, replace(WISHES), workload_named)
+        scenario = draw_scenario(seed, replace(OPTIONS), workload_named)
         try:
             changes += Run(scenario).run().changes
         except Violation as error:

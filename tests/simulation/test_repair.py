@@ -10,14 +10,14 @@ from quorate.simulation.workloads.catalogue import workload_named
 SECOND = 1_000_000
 SEEDS = 12
 GROUP = 3
-WISHES = ScenarioOptions(duration_us=15 * SECOND, faults=("repair",))
+OPTIONS = ScenarioOptions(duration_us=15 * SECOND, faults=("repair",))
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, GROUP))
 def test_nothing_is_lost_when_a_majority_leans_on_a_damaged_node(first):
     """Every seed keeps all properties, though entries and votes are really lost."""
     for seed in range(first, first + GROUP):
-        scenario = draw_scenario(seed, WISHES, workload_named)
+        scenario = draw_scenario(seed, OPTIONS, workload_named)
         try:
             Run(scenario).run()
         except Violation as error:
@@ -28,7 +28,7 @@ def test_entries_and_votes_are_really_lost():
     """Some starts miss entries that were durable, some miss the vote too."""
     known: list[bool] = []
     for seed in range(4):
-        run = Run(draw_scenario(seed, WISHES, workload_named))
+        run = Run(draw_scenario(seed, OPTIONS, workload_named))
         check = run.checkers.conduct.damage_is_reported_only_if_there_is_some
 
         def note(node, damage, is_harmed, check=check):

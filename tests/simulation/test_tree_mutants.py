@@ -17,7 +17,7 @@ from quorate.service import (
     watch_requests,
 )
 from quorate.service.batch import FRAMES
-from quorate.simulation.checks.sessions import SessionJudge
+from quorate.simulation.checks.sessions import SessionChecker
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import parse_scenario
@@ -65,9 +65,9 @@ def cut_off():
 
 def drawn(first, *faults):
     """The scenarios of some seeds."""
-    wishes = ScenarioOptions(workload="tree", duration_us=DURATION_US, faults=faults or None)
+    options = ScenarioOptions(workload="tree", duration_us=DURATION_US, faults=faults or None)
     for seed in range(first, first + SEEDS):
-        yield draw_scenario(seed, wishes, workload_named)
+        yield draw_scenario(seed, options, workload_named)
 
 
 def caught(scenarios, name=""):
@@ -339,7 +339,7 @@ def count_sequences_down(monkeypatch):
             parent.sequence = kept + 1
 
     monkeypatch.setattr(requests, "create", create)
-    monkeypatch.setattr(SessionJudge, "replies_are_what_the_log_says", lambda *_: None)
+    monkeypatch.setattr(SessionChecker, "replies_are_what_the_log_says", lambda *_: None)
 
 
 def show_old_zxids(monkeypatch):
@@ -471,6 +471,6 @@ def test_zk_2_search_finds_stale_answers_without_believing_any_zxid(monkeypatch)
         "reads_show_the_tree_at_their_zxid",
         "sessions_never_see_the_past",
     ):
-        monkeypatch.setattr(SessionJudge, name, lambda *_: None)
+        monkeypatch.setattr(SessionChecker, name, lambda *_: None)
     sync_without_a_quorum(monkeypatch)
     assert caught(drawn(0, "partition", "pause")).startswith("tree answers are linearizable")

@@ -15,7 +15,7 @@ from support.seeded_runs import run_seed
 
 SEEDS = 60
 GROUP = 6
-WISHES = ScenarioOptions(workload="tree", duration_us=15_000_000)
+OPTIONS = ScenarioOptions(workload="tree", duration_us=15_000_000)
 
 
 def story(lines, nodes=3, clients=2):
@@ -39,7 +39,7 @@ def answers(told, client):
 @pytest.mark.parametrize("first", range(0, SEEDS, GROUP))
 def test_ra_7_zk_2_zk_3_zk_5_zk_6_zk_7_promises_hold_under_seeded_faults(first):
     """Every seed keeps every promise to every client, and comes to rest."""
-    outcomes = [run_seed(seed, WISHES) for seed in range(first, first + GROUP)]
+    outcomes = [run_seed(seed, OPTIONS) for seed in range(first, first + GROUP)]
     assert sum(outcome.figures["acknowledged"] for outcome in outcomes) > 100 * GROUP
     undecided = sum(outcome.figures["undecided"] for outcome in outcomes)
     assert undecided <= 1  # one path of one tree, with more unknown outcomes than the budget allows
@@ -48,14 +48,14 @@ def test_ra_7_zk_2_zk_3_zk_5_zk_6_zk_7_promises_hold_under_seeded_faults(first):
 @pytest.mark.long
 def test_clients_really_lose_and_miss_things():
     """The runs are not idle: sessions expire, are refused, outcomes stay unknown, watches fire."""
-    outcomes = [run_seed(seed, WISHES) for seed in range(1_000, 1_030)]
+    outcomes = [run_seed(seed, OPTIONS) for seed in range(1_000, 1_030)]
     for name in ("unknown", "expired", "refused", "events", "reads"):
         assert sum(outcome.figures[name] for outcome in outcomes) > 5, name
 
 
 def test_pl_9_same_seed_same_run_and_same_text():
     """A seed fixes a run to the last byte, and so does the scenario file that it writes."""
-    scenario = draw_scenario(7, WISHES, workload_named)
+    scenario = draw_scenario(7, OPTIONS, workload_named)
     again = parse_scenario(format_scenario(scenario), "again")
     assert again == scenario
     assert Run(scenario).run() == Run(again).run()

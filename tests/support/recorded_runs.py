@@ -51,8 +51,8 @@ def violation():
 
 def seeded(seed, seconds=3, **options):
     """The scenario of a seed."""
-    wishes = ScenarioOptions(duration_us=seconds * 1_000_000, **options)
-    return draw_scenario(seed, wishes, workload_named)
+    scenario_options = ScenarioOptions(duration_us=seconds * 1_000_000, **options)
+    return draw_scenario(seed, scenario_options, workload_named)
 
 
 def lines(run, kind):

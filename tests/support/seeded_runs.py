@@ -15,9 +15,9 @@ from quorate.simulation.run import Outcome, Run
 from quorate.simulation.workloads.catalogue import workload_named, workload_names
 
 
-def run_seed(seed: int, wishes: ScenarioOptions) -> Outcome:
+def run_seed(seed: int, options: ScenarioOptions) -> Outcome:
     """Run what this seed means to the end; a violation says which seed it was."""
-    scenario = draw_scenario(seed, wishes, workload_named)
+    scenario = draw_scenario(seed, options, workload_named)
     try:
         return Run(scenario).run()
     except Violation as error:

@@ -345,7 +345,7 @@ def answer_founded(identity: Identity, request: Message) -> Message:
         "state": "begun",
         "node_id": identity.node_id,
         "cluster_id": identity.cluster_id.hex(),
-        "source": identity.files_id.hex() if identity.is_made else "",
+        "source": identity.files_id.hex() if identity.is_restored else "",
         "yours": yours.hex(),
         "directories": {str(one): known[one].hex() for one in sorted(founders & set(known))},
     }

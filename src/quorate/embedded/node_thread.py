@@ -223,7 +223,7 @@ class NodeThread:
                 lateness.observe(late_ms, loop_ms - loop_before_ms, others_ms - others_before_ms)
             if lateness.is_transfer_due(now_ms) and (successor := node.transfer_to_next()):
                 lateness.transferred(now_ms)
-                events.PROGRAM_BUSY.say(successor=successor)
+                events.PROGRAM_BUSY.log(successor=successor)
 
 
 def _clocks_ms() -> tuple[float, float, float]:

@@ -56,14 +56,14 @@ class Job:
     """Parameters common to all runs of a farm; sent as JSON.
 
     Attributes:
-        wishes: constraints on the generated scenarios.
+        options: constraints on the generated scenarios.
         machine: ``module:NAME`` or ``file.py:NAME`` of a MachineTest; "": a workload of ours.
         around: ``module:function`` that gives a context manager for each run to happen in. Its
             value is the run's ``wrap_engine``, or None. "": nothing. How mutants are run.
         seconds_max: a run that takes longer in real time counts as one that never ends.
     """
 
-    wishes: ScenarioOptions = field(default_factory=ScenarioOptions)
+    options: ScenarioOptions = field(default_factory=ScenarioOptions)
     machine: str = ""
     around: str = ""
     seconds_max: int = SECONDS_MAX
@@ -81,13 +81,16 @@ class Job:
 
     def scenario(self, seed: int, workload_of: WorkloadOf) -> Scenario:
         """Generate the scenario of a seed."""
-        return draw_scenario(seed, self.wishes, workload_of)
+        return draw_scenario(seed, self.options, workload_of)
 
     def outline(self, seed: int) -> Scenario:
         """A placeholder scenario, reported if generation times out."""
-        wishes = self.wishes
+        options = self.options
         return Scenario(
-            seed, wishes.workload or "cells", clients=wishes.clients, duration_us=wishes.duration_us
+            seed,
+            options.workload or "cells",
+            clients=options.clients,
+            duration_us=options.duration_us,
         )
 
     def to_json(self) -> str:
@@ -98,10 +101,10 @@ class Job:
     def from_json(cls, line: str) -> Job:
         """Decode the output of ``to_json``."""
         fields: dict[str, Any] = json.loads(line)
-        wishes = fields.pop("wishes")
-        if wishes["faults"] is not None:
-            wishes["faults"] = tuple(wishes["faults"])
-        return cls(wishes=ScenarioOptions(**wishes), **fields)
+        options = fields.pop("options")
+        if options["faults"] is not None:
+            options["faults"] = tuple(options["faults"])
+        return cls(options=ScenarioOptions(**options), **fields)
 
 
 def cores() -> int:

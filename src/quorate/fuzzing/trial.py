@@ -131,7 +131,7 @@ class Overdue(BaseException):
     """A run exceeded its real-time limit. Not an Exception, so that no handler swallows it."""
 
 
-class TimeoutJudge:
+class TimeoutChecker:
     """Reports runs that time out."""
 
     @liveness("the simulator's bound on real time")
@@ -168,7 +168,7 @@ def attempt(
         try:
             return run.run()
         except Overdue:
-            TimeoutJudge().runs_come_to_an_end(
+            TimeoutChecker().runs_come_to_an_end(
                 f"after {world.events} events, at {world.now_us / 1e6:.3f} s of virtual time"
             )
             raise
@@ -189,7 +189,7 @@ def never_began(scenario: Scenario, error: Overdue) -> Failure:
     frames = traceback.extract_tb(error.__traceback__)[-FRAMES_SHOWN:-1]  # omit the signal handler
     where = " > ".join(f"{Path(frame.filename).name}:{frame.lineno}" for frame in frames)
     try:
-        TimeoutJudge().runs_come_to_an_end(f"before it began, in {where}")
+        TimeoutChecker().runs_come_to_an_end(f"before it began, in {where}")
     except Violation as violation:
         return Failure(scenario, violation.property, violation.detail, 0, 0, f"{0:08x}")
     raise AssertionError("the judge has only one answer")

@@ -111,8 +111,8 @@ class Campaign:
         return self.standing
 
     def _hunt(self, mutant: Mutant) -> None:
-        wishes = mutant.wishes(self._effort.duration_us)
-        job = Job(wishes, around=path_of(mutant), seconds_max=SECONDS_MAX)
+        options = mutant.scenario_options(self._effort.duration_us)
+        job = Job(options, around=path_of(mutant), seconds_max=SECONDS_MAX)
         found = self._try(mutant.name, job, self._effort.seeds, jobs=1)
         with self._lock:
             self.standing.found[mutant.name] = found
@@ -121,11 +121,11 @@ class Campaign:
     def _run_unmutated(self) -> Found:
         seeds: dict[ScenarioOptions, int] = {}
         for mutant in self._mutants:
-            wishes = mutant.wishes(self._effort.duration_us)
+            options = mutant.scenario_options(self._effort.duration_us)
             needed = self.standing.found[mutant.name].seeds
-            seeds[wishes] = max(seeds.get(wishes, 0), needed)
-        for wishes, count in seeds.items():
-            found = self._try(UNMUTATED, Job(wishes), count, jobs=self._effort.jobs)
+            seeds[options] = max(seeds.get(options, 0), needed)
+        for options, count in seeds.items():
+            found = self._try(UNMUTATED, Job(options), count, jobs=self._effort.jobs)
             if isinstance(found, Caught):
                 return found
         return Survived(UNMUTATED, sum(seeds.values()))

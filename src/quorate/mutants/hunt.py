@@ -53,19 +53,19 @@ class Survived(NamedTuple):
 Found: TypeAlias = Caught | Survived
 
 
-def hunt(mutant: Mutant | None, wishes: ScenarioOptions, first_seed: int, seeds_max: int) -> Found:
+def hunt(mutant: Mutant | None, options: ScenarioOptions, first_seed: int, seeds_max: int) -> Found:
     """Run seeds with a rule removed until one shows it, in this process.
 
     Args:
         mutant: None: the unmutated code.
-        wishes: what runs are like; ``Mutant.wishes`` gives those that suit it.
+        options: what runs are like; ``Mutant.scenario_options`` gives those that suit it.
         first_seed: where to begin.
         seeds_max: how many to try at most.
     """
     name = mutant.name if mutant is not None else UNMUTATED
     with mutant.applied() if mutant is not None else nullcontext():
         for seed in range(first_seed, first_seed + seeds_max):
-            verdict = attempt(draw_scenario(seed, wishes, workload_named))
+            verdict = attempt(draw_scenario(seed, options, workload_named))
             if isinstance(verdict, Failure):
                 return caught(name, verdict, first_seed)
     return Survived(name, seeds_max)

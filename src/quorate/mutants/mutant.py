@@ -99,7 +99,7 @@ class Mutant(NamedTuple):
     once: bool | None = None
     engine: str = DEFAULT_ENGINE
 
-    def wishes(self, duration_us: int) -> ScenarioOptions:
+    def scenario_options(self, duration_us: int) -> ScenarioOptions:
         """The scenario constraints for its runs."""
         faults = self.faults or tuple(kind for kind in KINDS if kind not in DRAWN_APART)
         return ScenarioOptions(

@@ -47,9 +47,9 @@ def make_hello(settings: NodeSettings, store: Store, bootstrap: Bootstrap) -> He
     version_min, version = spoken_versions(os.environ)
     level = highest_level(os.environ)
     if level != LEVEL_MAX:
-        LEVEL_PRETENDED.say(variable=LEVEL_VARIABLE, level=level)
+        LEVEL_PRETENDED.log(variable=LEVEL_VARIABLE, level=level)
     if settings.engine != DEFAULT_ENGINE:
-        ENGINE_FOR_STUDY.say(engine=settings.engine)
+        ENGINE_FOR_STUDY.log(engine=settings.engine)
     return Hello(
         cluster_id=identity.cluster_id.hex(),
         node_id=settings.node_id,

@@ -118,7 +118,7 @@ class AuditLog:
         if isinstance(last, dict) and last["operation"] == GAP:
             last["zxid"] = max(last["zxid"], zxid)
         else:
-            AUDIT_LOG_FAILED.say(path=self._path, error="it is too slow, and lines are dropped")
+            AUDIT_LOG_FAILED.log(path=self._path, error="it is too slow, and lines are dropped")
             self._waiting.append({"operation": GAP, "zxid": zxid, "reason": "lines were dropped"})
 
     # ---- the thread ----------------------------------------------------------------------------
@@ -150,7 +150,7 @@ class AuditLog:
                 old, self._file = self._file, _open(self._path)
                 os.close(old)
         except OSError as error:
-            AUDIT_LOG_FAILED.say(path=self._path, error=f"{error.strerror}; the old file is used")
+            AUDIT_LOG_FAILED.log(path=self._path, error=f"{error.strerror}; the old file is used")
 
     def _write(self, text: bytes) -> bool:
         """Append and sync, trying until it works; False if the node stops first."""
@@ -162,7 +162,7 @@ class AuditLog:
                 if _is_regular(self._file):
                     sync(self._file)
             except OSError as error:
-                AUDIT_LOG_FAILED.say(path=self._path, error=f"{error.strerror}; lines wait")
+                AUDIT_LOG_FAILED.log(path=self._path, error=f"{error.strerror}; lines wait")
                 with self._changed:
                     if self._changed.wait_for(lambda: self._is_stopping, _RETRY_SECONDS):
                         return False

@@ -68,7 +68,7 @@ def check_may_begin(settings: NodeSettings, identity: Identity | None) -> None:
     Raises:
         WrongDirectory: it is empty, and ``--empty-data`` is ``refuse``.
     """
-    is_empty = identity is None or not identity.is_made
+    is_empty = identity is None or not identity.is_restored
     if is_empty and settings.empty_data == "refuse":
         raise WrongDirectory(
             f"{settings.data} is empty, and --empty-data is refuse: is the volume of this node "
@@ -97,7 +97,7 @@ def founders_of(settings: NodeSettings, identity: Identity | None) -> dict[int, 
     Raises:
         SettingsError: the settings ask for no new cluster, or the directory has other founders.
     """
-    if identity is not None and identity.is_made:
+    if identity is not None and identity.is_restored:
         made_for = parse_cluster(identity.founding)
         if not settings.is_cluster_given:
             return made_for

@@ -53,5 +53,5 @@ def clock_of(environ: Mapping[str, str]) -> Clock:
     path = environ.get(CLOCK_VARIABLE)
     if not path:
         return Clock()
-    CLOCK_PRETENDED.say(variable=CLOCK_VARIABLE, path=path)
+    CLOCK_PRETENDED.log(variable=CLOCK_VARIABLE, path=path)
     return WrongClock(Path(path))

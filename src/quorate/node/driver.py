@@ -361,5 +361,5 @@ class Driver:
             self._server.install(meta, read_ahead(self._store.open_snapshot(meta)))
         seconds = monotonic() - begin
         self._measures.snapshot_load.observe(seconds)
-        SNAPSHOT_INSTALLED.say(index=meta.index, milliseconds=round(seconds * 1000))
+        SNAPSHOT_INSTALLED.log(index=meta.index, milliseconds=round(seconds * 1000))
         self.wake()

@@ -87,7 +87,7 @@ class RateLimit:
     def report_suppressed(self) -> None:
         """Log the number of suppressed lines for each expired window."""
         for event, count in self.bound.take_suppressed(monotonic()):
-            LINES_LEFT_OUT.say(count=count, event=event, seconds=WINDOW_SECONDS)
+            LINES_LEFT_OUT.log(count=count, event=event, seconds=WINDOW_SECONDS)
 
 
 class EventHandler(RateLimit, logging.Handler):

@@ -44,7 +44,7 @@ class Event:
         assert self.name not in EVENTS, self.name
         EVENTS[self.name] = self
 
-    def say(self, **fields: Any) -> None:
+    def log(self, **fields: Any) -> None:
         """Log the event if its level is enabled. Thread-safe."""
         if _LOGGER.isEnabledFor(self.level):
             words = self.words.format(**fields)

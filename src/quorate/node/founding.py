@@ -72,7 +72,7 @@ async def found(
     if len(founders) > 1:
         async with answering(own, listen, security, founder.answer, words):
             return await founder.run(own)
-    if not identity.is_made:
+    if not identity.is_restored:
         await _listen_for_cluster(own, listen, security)
     return await founder.run(own)
 
@@ -96,7 +96,7 @@ class _Founder:
             node_id=identity.node_id,
             directory_id=identity.directory_id,
             founders={node: str(address) for node, address in founders.items()},
-            source=identity.files_id if identity.is_made else b"",
+            source=identity.files_id if identity.is_restored else b"",
             votes=Votes.decode(votes, VOTES_NAME) if votes is not None else None,
         )
         self._votes = self._founding.votes
@@ -120,14 +120,14 @@ class _Founder:
                 raise WrongDirectory(founding.refusal)
             if founding.begun is not None:
                 self._save()
-                FOUNDED.say(cluster=self._identity.cluster_id.hex()[:8], founders=self._names())
+                FOUNDED.log(cluster=self._identity.cluster_id.hex()[:8], founders=self._names())
                 if tell is not None:
                     await self._ask(own, tell)
                 return self._identity
             words = founding.missing(self._heard)
             if words not in ("", said) and loop.time() > begun_at + _SILENT_SECONDS:
                 said = words
-                FOUNDING_WAITS.say(words=words)
+                FOUNDING_WAITS.log(words=words)
             try:
                 async with asyncio.timeout(pause_seconds):
                     await self._woken.wait()
@@ -262,7 +262,7 @@ async def check_peer_cluster(
                 "volume mounted? Check --data, --cluster and --join"
             )
         if loop.time() > deadline:
-            ALONE_UNCHECKED.say(addresses=", ".join(map(str, others)))
+            ALONE_UNCHECKED.log(addresses=", ".join(map(str, others)))
             return
         await asyncio.sleep(_PAUSE_SECONDS_MAX)
 

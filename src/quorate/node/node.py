@@ -209,7 +209,7 @@ class Node:
         """Create the log, snapshot and scrub threads without starting them."""
         store, settings, measures = self._store, self._settings, self._measures
         post = self._loop.call_soon_threadsafe
-        store.repaired = events.DISK_REPAIRED.say
+        store.repaired = events.DISK_REPAIRED.log
         self._disk_watch = DiskWatch(measures, settings.slow_disk_ms)
         self._disk = DiskThread(
             store.persist,
@@ -324,13 +324,13 @@ class Node:
             self._is_stopping = True
             if outcome.exit_code != exit_codes.RESTART:  # a re-exec is not a stop to systemd
                 self._manager.stopping()
-            events.NODE_STOPPING.say(reason=outcome.words)
+            events.NODE_STOPPING.log(reason=outcome.words)
             await self._drain()
         else:
-            events.NODE_FAILED.say(reason=outcome.words)
+            events.NODE_FAILED.log(reason=outcome.words)
             self._clients.abort_all()
         self._close()
-        events.NODE_STOPPED.say(exit_code=outcome.exit_code)
+        events.NODE_STOPPED.log(exit_code=outcome.exit_code)
         return outcome.exit_code
 
     def status(self) -> dict[str, Any]:
@@ -485,7 +485,7 @@ class Node:
     def _log_start(self) -> None:
         settings = self._settings
         loop = type(self._loop).__module__.partition(".")[0]
-        events.NODE_STARTED.say(
+        events.NODE_STARTED.log(
             version=__version__,
             build=build_info.details(),
             listen=_client_addresses(settings),
@@ -498,14 +498,14 @@ class Node:
             loop=loop,
         )
         if advice := build_info.speed_advice(loop):
-            events.COULD_BE_FASTER.say(advice="; ".join(advice))
+            events.COULD_BE_FASTER.log(advice="; ".join(advice))
         in_force = describe(settings)
         words = ", ".join(f"{key} {value}" for key, value in in_force.items())
-        events.SETTINGS_IN_FORCE.say(settings=words, in_force=in_force)
+        events.SETTINGS_IN_FORCE.log(settings=words, in_force=in_force)
         if links := service_links(os.environ):
-            events.SERVICE_LINKS.say(variables=", ".join(links))
+            events.SERVICE_LINKS.log(variables=", ".join(links))
         if self._damage is not None:
-            events.DISK_DAMAGED.say(damage=self._damage.words)
+            events.DISK_DAMAGED.log(damage=self._damage.words)
         self._manager.ready()
 
     # ---- what ends a node ----------------------------------------------------------------------
@@ -533,10 +533,10 @@ class Node:
     def _corrupted(self, damage: CorruptData) -> None:
         """Handle latent disk corruption: restart for repair if any peer is connected."""
         if self._peers.linked():
-            events.DISK_ROTS.say(damage=damage)
+            events.DISK_ROTS.log(damage=damage)
             self._finish(exit_codes.RESTART, "a repair needs a restart")
         else:
-            events.DISK_ROTS_ALONE.say(damage=damage)
+            events.DISK_ROTS_ALONE.log(damage=damage)
 
     async def _answer(self, request: Request) -> Request:
         """Dispatch a request from the peer port."""
@@ -577,7 +577,7 @@ class Node:
         if error is None or isinstance(error, OSError):
             self._socket_errors += 1
             what = context.get("message")
-            events.SOCKET_TROUBLE.say(what=what, error=error, count=self._socket_errors)
+            events.SOCKET_TROUBLE.log(what=what, error=error, count=self._socket_errors)
             return
         self._driver.stop()
         if isinstance(error, ClassMissing):
@@ -619,7 +619,7 @@ class Node:
         with suppress(DiskFull):
             await self._wait_until(is_done, deadline)
         if self._server.has_calls_to_replay():
-            events.CALLS_UNSAVED.say()
+            events.CALLS_UNSAVED.log()
 
     async def _transfer(self, others: set[int], deadline: float) -> None:
         """Transfer leadership; two attempts, because each stops writes for up to a timeout."""
@@ -635,7 +635,7 @@ class Node:
     def _has_successor(self) -> bool:
         """Whether another node is known to lead, or no quorum is left to elect one."""
         if self._server.progress()["leader"] not in (0, self._settings.node_id):
-            events.HANDED_OVER.say(leader=self._server.progress()["leader"])
+            events.HANDED_OVER.log(leader=self._server.progress()["leader"])
             return True
         return self._is_without_quorum()
 
@@ -669,7 +669,7 @@ class Node:
             listener.close()
         seconds = self._settings.drain_timeout_ms / 1000
         if not self._disk.stop(seconds) or not self._snapshots.stop(seconds):
-            events.DISK_UNFINISHED.say(seconds=seconds)
+            events.DISK_UNFINISHED.log(seconds=seconds)
         if self._recorder is not None:
             self._recorder.stop(self.why_stopped, seconds)
         if self._audit_log is not None:
@@ -710,7 +710,7 @@ def _client_bounds(settings: NodeSettings, owner: Owner) -> ClientBounds:
     possible = max(1, soft - reserved)
     listens = settings.listen or settings.tls.client_tls_listen
     if listens and soft != resource.RLIM_INFINITY and possible < limits.connections_max:
-        events.FEW_DESCRIPTORS.say(allowed=soft, clients=possible, wanted=limits.connections_max)
+        events.FEW_DESCRIPTORS.log(allowed=soft, clients=possible, wanted=limits.connections_max)
     else:
         possible = limits.connections_max
     return ClientBounds(

@@ -108,7 +108,7 @@ class ProcessOwner:
 
         def signalled(name: str) -> None:
             if node.why_stopped:
-                events.QUITTING.say(signal=name)
+                events.QUITTING.log(signal=name)
                 exit_codes.quit_at_once()
             node.stop(name)
 

@@ -90,10 +90,10 @@ def run_node(
     except _Stopped:
         return EXIT_CLEAN
     except QuorateError as error:
-        NODE_FAILED.say(reason=str(error))
+        NODE_FAILED.log(reason=str(error))
         return exit_code(error)
     except OSError as error:
-        NODE_FAILED.say(reason=f"cannot start: {error}")
+        NODE_FAILED.log(reason=f"cannot start: {error}")
         return EXIT_SETTINGS
 
 
@@ -116,13 +116,13 @@ def _find_id(settings: NodeSettings, owner: Owner) -> int:
     ) as disk:
         if is_moving or is_wanted_again(disk, ticket):
             check_may_begin(settings, None)
-            SET_ASIDE.say(folder=set_aside(disk))
+            SET_ASIDE.log(folder=set_aside(disk))
         elif ticket and REMOVED_NAME in disk.names():
-            SEAT_WAITS.say(reason=REMOVED_WAITS)
+            SEAT_WAITS.log(reason=REMOVED_WAITS)
             _run_loop(lambda: _waiting(asyncio.Event().wait, owner, settings, security))
         check_not_retired(disk)
         identity = load_identity(disk)
-        if identity is None or not (identity.is_founded or identity.is_made):
+        if identity is None or not (identity.is_founded or identity.is_restored):
             work = partial(take_seat, settings, disk, security.peers)
             identity = _run_loop(lambda: _waiting(work, owner, settings, security))
         return identity.node_id
@@ -136,7 +136,7 @@ def run_once(settings: NodeSettings, owner: Owner) -> int:
     """
     # Before anything is touched.
     if warning := check_access(settings.data):
-        DIRECTORY_FOREIGN.say(warning=warning)
+        DIRECTORY_FOREIGN.log(warning=warning)
     if settings.admin_token_file:
         read_tokens(settings.admin_token_file, is_secret=True)
     security = Security(settings.tls, settings.node_id, settings.dialled_address)
@@ -207,7 +207,7 @@ def _begin(
     from quorate.node.founding import found  # noqa: PLC0415 - first start only
     from quorate.node.membership.joining import ask_permission, begin_as_joiner  # noqa: PLC0415
 
-    peers, is_empty = security.peers, identity is None or not identity.is_made
+    peers, is_empty = security.peers, identity is None or not identity.is_restored
     check_may_begin(settings, identity)
     if settings.join and is_empty:
         check_joiner(settings)
@@ -293,7 +293,7 @@ def _profiling(path: Path | None) -> Iterator[None]:
     try:
         yield
     finally:
-        PROFILED.say(path=path, table=f"\n{profiler.stop()}")
+        PROFILED.log(path=path, table=f"\n{profiler.stop()}")
 
 
 def _run_loop(work: Callable[[], Coroutine[Any, Any, _T]]) -> _T:

@@ -93,7 +93,7 @@ class Recorder:
             with suppress(Exception):  # after a failed turn, the state may have no digest
                 index, digest = replica.applied_index, replica.digest()
                 tape.add(END, index, data=encode((digest, reason)))
-                events.RECORDING_ENDED.say(index=index, digest=f"{digest:016x}")
+                events.RECORDING_ENDED.log(index=index, digest=f"{digest:016x}")
         self._hand_over()
         self._queue.put(partial(self._collect_child, 0))
         self._queue.put(self._ring.close)
@@ -131,7 +131,7 @@ class Recorder:
 
     def _pause(self, reason: str) -> None:
         self._source.tape.switch_off()
-        events.RECORDING_PAUSED.say(reason=reason, seconds=self._retry_seconds)
+        events.RECORDING_PAUSED.log(reason=reason, seconds=self._retry_seconds)
         self._resume_seconds = time.monotonic() + self._retry_seconds
         self._retry_seconds = min(2 * self._retry_seconds, _RETRY_SECONDS_MAX)
 
@@ -153,7 +153,7 @@ class Recorder:
             self._retry_seconds = 1
         else:
             self._failure = ""  # the thread is idle
-            events.RECORDING_STARTED.say(directory=self._directory)
+            events.RECORDING_STARTED.log(directory=self._directory)
         tape.is_on = self._is_checkpointing = True
         self._segment_bytes, self._resume_seconds = 0, None
         self._queue.put(partial(self._begin, number, header, child))

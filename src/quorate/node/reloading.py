@@ -59,7 +59,7 @@ class Reloader:
         if has_same_listeners:  # invalid files were logged, and a restart would not help
             waiting = {key: text for key, text in waiting.items() if key not in FILE_KEYS}
         set_log_level(min(old.log_level, now.log_level, key=LOG_LEVELS.index))
-        events.SETTINGS_RELOADED.say(
+        events.SETTINGS_RELOADED.log(
             words=_words(changes(old, now), waiting), changed=changes(old, now), waiting=waiting
         )
         set_log_level(now.log_level)
@@ -68,7 +68,7 @@ class Reloader:
         try:
             return self._load() if self._load is not None else None
         except SettingsError as error:
-            events.SETTINGS_UNUSABLE.say(error=error)
+            events.SETTINGS_UNUSABLE.log(error=error)
             return None
 
     def _reload_certificates(self, wanted: TlsSettings) -> TlsSettings:

@@ -153,7 +153,7 @@ class _Seeker:
     def _say(self, reason: str) -> None:
         if reason != self._said:
             self._said = reason
-            SEAT_WAITS.say(reason=reason)
+            SEAT_WAITS.log(reason=reason)
 
 
 async def confirm_seat(

@@ -37,29 +37,29 @@ class TurnLogger:
     def log(self, turn: ServerTurn) -> None:
         """Log this turn's events."""
         for change in turn.role_changes:
-            _BY_ROLE[change.role].say(epoch=change.epoch, cause=change.cause)
+            _BY_ROLE[change.role].log(epoch=change.epoch, cause=change.cause)
         if turn.leadership is not None:
             self._log_leadership(turn.leadership)
         for closed in turn.closed_connections:
             ended = closed.reason in _BY_CLIENT
             event = events.CONNECTION_ENDED if ended else events.CONNECTION_CLOSED
-            event.say(
+            event.log(
                 address=closed.address,
                 reason=closed.reason,
                 details=f": {closed.details}" if closed.details else "",
                 session=f"0x{closed.session_id:x}" if closed.session_id else "none",
             )
         for changed in turn.changed_timeouts:
-            events.SESSION_TIMEOUT_CHANGED.say(**changed._asdict())
+            events.SESSION_TIMEOUT_CHANGED.log(**changed._asdict())
         if turn.audit_records and self._audit_log is not None:
             self._audit_log.add(turn.audit_records)
         for excess in turn.excesses:
             passed = events.QUOTA_REFUSED if excess.is_refused else events.QUOTA_PASSED
-            passed.say(path=excess.path, what=excess.what, used=excess.used, limit=excess.limit)
+            passed.log(path=excess.path, what=excess.what, used=excess.used, limit=excess.limit)
 
     def log_request(self, line: dict[str, Any]) -> None:
         """Log who changed the members or the leader; see ``membership/audited.py``."""
-        events.CHANGE_REQUESTED.say(
+        events.CHANGE_REQUESTED.log(
             **{**line, "by": line["by"][0]}, details=json.dumps(line["request"])
         )
         if self._audit_log is not None:
@@ -69,11 +69,11 @@ class TurnLogger:
         epoch, leader, established = leadership
         if leader == NO_LEADER:
             if self._leader != NO_LEADER:
-                events.LEADER_LOST.say(epoch=epoch)
+                events.LEADER_LOST.log(epoch=epoch)
         elif leader != self._node_id:
-            events.LEADER_KNOWN.say(leader=leader, epoch=epoch)
+            events.LEADER_KNOWN.log(leader=leader, epoch=epoch)
         elif established:
-            events.SERVING.say(epoch=epoch)
+            events.SERVING.log(epoch=epoch)
         if leader != self._leader or (leader != NO_LEADER and epoch != self.leaders[-1]["epoch"]):
             since_ms = time.time_ns() // 1_000_000
             self.leaders.append({"leader": leader, "epoch": epoch, "since_ms": since_ms})

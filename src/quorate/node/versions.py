@@ -34,7 +34,7 @@ def spoken_versions(environ: Mapping[str, str]) -> tuple[int, int]:
     low, high = int(lowest), int(highest or lowest)
     if not 1 <= low <= high <= _VERSION_MAX:
         raise SettingsError(f"environment {VARIABLE}: {text!r} is not a range of versions")
-    VERSIONS_PRETENDED.say(variable=VARIABLE, low=low, high=high)
+    VERSIONS_PRETENDED.log(variable=VARIABLE, low=low, high=high)
     return low, high
 
 

@@ -92,7 +92,7 @@ class Identity:
         return self.cluster_id != NOT_BEGUN
 
     @property
-    def is_made(self) -> bool:
+    def is_restored(self) -> bool:
         """Whether the directory was made from another one or from a backup."""
         return self.files_id != self.cluster_id
 
@@ -105,7 +105,7 @@ class Identity:
         """
         assert not self.is_founded
         assert cluster_id != NOT_BEGUN
-        files_id = self.files_id if self.is_made else cluster_id
+        files_id = self.files_id if self.is_restored else cluster_id
         return replace(self, cluster_id=cluster_id, files_id=files_id, peers=tuple(sorted(peers)))
 
     @property
@@ -167,7 +167,7 @@ class Identity:
     def encode(self) -> bytes:
         """Encode in a stable format, with a trailing CRC."""
         founding = self.founding.encode()
-        has_files_id = self.is_made or not self.is_founded or self.awaits_floor
+        has_files_id = self.is_restored or not self.is_founded or self.awaits_floor
         version = _VERSION_WITH_FILES_ID if has_files_id else _VERSION
         parts = [
             _HEAD.pack(
@@ -324,7 +324,7 @@ def prepare_founder(
     Raises:
         DiskFailed: calling again is safe.
     """
-    if identity is not None and not identity.is_made:
+    if identity is not None and not identity.is_restored:
         if identity.node_id != node_id or _ids_in(identity.founding) != _ids_in(founders):
             forget_founder(disk)
             identity = None

@@ -123,9 +123,9 @@ def test_kb_65_a_forwarded_write_takes_effect_once() -> None:
 
 def test_kb_65_fail_over_under_faults_loses_and_repeats_nothing() -> None:
     """Drawn faults of all kinds: what was acknowledged is there, exactly once."""
-    wishes = ScenarioOptions(duration_us=10_000_000)
+    options = ScenarioOptions(duration_us=10_000_000)
     for seed in (65, 66, 67):
-        outcome = Run(draw_scenario(seed, wishes, workload_named)).run()
+        outcome = Run(draw_scenario(seed, options, workload_named)).run()
         assert outcome.figures["acknowledged"] > 50
 
 

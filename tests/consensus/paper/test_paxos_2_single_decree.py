@@ -27,12 +27,12 @@ def successors(state, rounds):
             if synod.may_accept(promised, proposal.ballot):
                 changed = (*before, (max(promised, proposal.ballot), proposal), *after)
                 yield changed, promises, proposals, votes | {(who, proposal)}
-    for ballot, wish in rounds:
+    for ballot, proposed in rounds:
         if all(proposal.ballot != ballot for proposal in proposals):
             heard = [promise[1:] for promise in promises if promise[0] == ballot]
             for majority in (*combinations(heard, 2), *combinations(heard, 3)):
                 binding = synod.binding_proposal(each for _, each in majority if each)
-                proposal = synod.Proposal(ballot, binding.value if binding else wish)
+                proposal = synod.Proposal(ballot, binding.value if binding else proposed)
                 yield acceptors, promises, proposals | {proposal}, votes
 
 

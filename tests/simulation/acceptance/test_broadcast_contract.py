@@ -147,8 +147,8 @@ class PrimaryIntegrity:
 
 def run(engine: str, seed: int, wrap: WrapEngine = PrimaryIntegrity) -> None:
     """One run under drawn faults with every engine watched."""
-    wishes = ScenarioOptions(duration_us=15_000_000, engine=engine)
-    Run(draw_scenario(seed, wishes, workload_named), wrap_engine=wrap).run()
+    options = ScenarioOptions(duration_us=15_000_000, engine=engine)
+    Run(draw_scenario(seed, options, workload_named), wrap_engine=wrap).run()
 
 
 @pytest.mark.long

@@ -35,7 +35,7 @@ from quorate.protocol.zookeeper_client import create, get, set_data
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
-from quorate.simulation.checks.engine import EngineJudge
+from quorate.simulation.checks.engine import EngineChecker
 from quorate.simulation.model.ensemble import SimulatedEnsemble
 from quorate.simulation.model.links import LinkQuality
 from support.ensemble_stories import cut_off, others, settle
@@ -574,7 +574,7 @@ def test_ra_8_reads_by_lease_are_linearizable_while_clocks_keep_to_the_bound() -
 @pytest.fixture
 def _only_the_checker_looks(monkeypatch: pytest.MonkeyPatch) -> None:
     """The judge that sees leases overlap before anybody reads is sent away."""
-    monkeypatch.setattr(EngineJudge, "leases_end_before_another_leads", lambda *_: None)
+    monkeypatch.setattr(EngineChecker, "leases_end_before_another_leads", lambda *_: None)
 
 
 @pytest.mark.usefixtures("_only_the_checker_looks")

@@ -73,8 +73,8 @@ class ClockedWorkload(CellsWorkload):
 
 def calm_run(workload: CellsWorkload) -> Run:
     """Five seconds without any fault."""
-    wishes = ScenarioOptions(workload="cells", duration_us=5_000_000, faults=(), nodes=3)
-    return Run(draw_scenario(1, wishes, workload_named), workload=workload)
+    options = ScenarioOptions(workload="cells", duration_us=5_000_000, faults=(), nodes=3)
+    return Run(draw_scenario(1, options, workload_named), workload=workload)
 
 
 def test_th_10_class_that_asks_the_clock_is_caught_by_the_digests_alone() -> None:
@@ -228,8 +228,8 @@ def test_th_11_replay_of_the_whole_log_is_snapshot_and_tail() -> None:
     restored = 0
     for seed in range(4):
         workload = RememberingWorkload()
-        wishes = ScenarioOptions(workload="cells", duration_us=10_000_000)
-        scenario = draw_scenario(seed, wishes, workload_named)
+        options = ScenarioOptions(workload="cells", duration_us=10_000_000)
+        scenario = draw_scenario(seed, options, workload_named)
         often = replace(scenario.settings, snapshot_bytes_min=200, log_keep_entries=2)
         run = Run(replace(scenario, settings=often), workload=workload)
         run.run()

@@ -24,7 +24,7 @@ SHOWN = [(name, int(seed), broken) for name, seed, broken in TABLE if seed != "-
 def test_th_8_pl_11_mutant_is_caught(name, seed, broken):
     """Without this rule the run breaks a property."""
     mutant = mutant_named(name)
-    found = hunt(mutant, mutant.wishes(DURATION_US), seed, 1)
+    found = hunt(mutant, mutant.scenario_options(DURATION_US), seed, 1)
     assert isinstance(found, Caught), f"seed {seed} does not show it any more: hunt again"
     assert found.property == broken
 
@@ -34,7 +34,7 @@ def test_th_8_pl_11_mutant_is_caught(name, seed, broken):
 def test_th_8_the_code_as_it_is_passes(seed):
     """With all rules in place the same seeds break nothing."""
     mutant = mutants()[0]
-    assert hunt(None, mutant.wishes(DURATION_US), seed, 1) == Survived("none", 1)
+    assert hunt(None, mutant.scenario_options(DURATION_US), seed, 1) == Survived("none", 1)
 
 
 @pytest.mark.parametrize("mutant", mutants(), ids=lambda mutant: mutant.name)

@@ -7,7 +7,7 @@ from quorate.mutants.hunt import Caught, Survived, hunt
 from quorate.protocol import recipe_layout as layout
 from quorate.tree import requests
 
-WISHES = mutant_named("writes-beside-readers").wishes(20_000_000)
+OPTIONS = mutant_named("writes-beside-readers").scenario_options(20_000_000)
 NUMBERS = (2**31 - 1, 2**31 - 1, -(2**31), -(2**31) + 1)
 
 
@@ -25,12 +25,12 @@ def spent_counter(monkeypatch):
 @pytest.mark.parametrize("seed", range(1, 11))
 def test_recipes_keep_their_promises(seed):
     """Locks, delays, semaphores, elections and barriers pass the same judges as ever."""
-    assert hunt(None, WISHES, seed, 1) == Survived("none", 1)
+    assert hunt(None, OPTIONS, seed, 1) == Survived("none", 1)
 
 
 def test_the_numbers_alone_give_two_holders(monkeypatch):
     """So the runs above depend on the zxids."""
     monkeypatch.setattr(layout, "has_spent_number", lambda _names: False)
-    found = hunt(None, WISHES, 1, 5)
+    found = hunt(None, OPTIONS, 1, 5)
     assert isinstance(found, Caught)
     assert found.kind == "safety"

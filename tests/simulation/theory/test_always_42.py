@@ -24,24 +24,24 @@ class Unjudged42(Workload42):
         self.replicas_come_to_agree()
 
 
-def run(workload, seed, wishes):
-    return Run(draw_scenario(seed, wishes, workload_named), workload=workload).run()
+def run(workload, seed, options):
+    return Run(draw_scenario(seed, options, workload_named), workload=workload).run()
 
 
-@pytest.mark.parametrize("wishes", [CALM, FAULTY], ids=["calm", "faults"])
-def test_always_42_converges_th_13(wishes):
+@pytest.mark.parametrize("options", [CALM, FAULTY], ids=["calm", "faults"])
+def test_always_42_converges_th_13(options):
     """It passes the pure convergence property: all replicas equal, every request answered."""
-    outcomes = [run(Unjudged42(), seed, wishes) for seed in range(3)]
+    outcomes = [run(Unjudged42(), seed, options) for seed in range(3)]
     assert sum(outcome.delivered for outcome in outcomes) > 30
     assert sum(outcome.figures["acknowledged"] for outcome in outcomes) > 30
 
 
-@pytest.mark.parametrize("wishes", [CALM, FAULTY], ids=["calm", "faults"])
-def test_always_42_fails_safety_th_13(wishes):
+@pytest.mark.parametrize("options", [CALM, FAULTY], ids=["calm", "faults"])
+def test_always_42_fails_safety_th_13(options):
     """The same system is refused as soon as somebody asks what became of a write."""
     for seed in range(3):
         with pytest.raises(Violation) as caught:
-            run(Workload42(), seed, wishes)
+            run(Workload42(), seed, options)
         assert caught.value.property.kind is Kind.SAFETY
         assert caught.value.property.name == "nothing acknowledged is lost"
 

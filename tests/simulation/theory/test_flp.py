@@ -118,7 +118,7 @@ def graph():
 
 @pytest.mark.long
 def test_initial_configuration_is_bivalent_th_3(graph):
-    """With different wishes both values can still be decided; with equal ones only that value."""
+    """With different inputs both values can still be decided; with equal ones only that value."""
     assert graph.valence[0] == BIVALENT
     assert len(graph.configurations) > 10_000
     assert set(explore((0, 0)).counts()) == {"0-valent"}

@@ -82,7 +82,7 @@ def test_json_says_everything_in_one_object() -> None:
 
 
 def test_options_fix_the_run() -> None:
-    """Other wishes, other runs: they are part of the line."""
+    """Other options, other runs: they are part of the line."""
     plain = json.loads(simulate(*ONE, "--json"))
     quiet = json.loads(simulate(*ONE, "--faults", "none", "--clients", 2, "--json"))
     assert plain["digest"] != quiet["digest"]

@@ -129,9 +129,9 @@ def test_patience_grows_with_every_round():
     assert selector.attempt_timeout_ms(9_000) == 9_000
 
 
-def inboxes(*wishes):
+def inboxes(*watched):
     watching = Watching()
-    found = [WatchInbox(path, 0, recursive=recursive) for path, recursive in wishes]
+    found = [WatchInbox(path, 0, recursive=recursive) for path, recursive in watched]
     for inbox in found:
         watching.add(inbox)
     return watching, found

@@ -52,8 +52,8 @@ def written(capsys: pytest.CaptureFixture[str]) -> str:
 def test_a_text_line_names_level_and_node(capsys: pytest.CaptureFixture[str]) -> None:
     """One line per event, on standard error, readable without a manual."""
     configure()
-    events.LINK_STANDS.say(peer=3, address="c:1")
-    events.SNAPSHOT_BEGUN.say(index=7)  # debug
+    events.LINK_STANDS.log(peer=3, address="c:1")
+    events.SNAPSHOT_BEGUN.log(index=7)  # debug
     line = written(capsys)
     assert line.endswith(" INFO     node 2: linked to node 3 at c:1\n")
     assert line.count("\n") == 1
@@ -62,7 +62,7 @@ def test_a_text_line_names_level_and_node(capsys: pytest.CaptureFixture[str]) ->
 def test_a_json_line_carries_event_and_fields(capsys: pytest.CaptureFixture[str]) -> None:
     """Programs find event, level, node, time and fields; words are the same as for people."""
     configure(log_format="json", log_level="debug")
-    events.ELECTED.say(epoch=4, cause="election timeout")
+    events.ELECTED.log(epoch=4, cause="election timeout")
     logging.getLogger("asyncio").warning("of the %s", "library")
     first, second = map(json.loads, written(capsys).splitlines())
     assert first.pop("time").endswith("Z")
@@ -81,9 +81,9 @@ def test_repeated_lines_are_bounded_and_counted(capsys: pytest.CaptureFixture[st
     """A flood of one kind leaves ten lines; other kinds pass; the last words always pass."""
     handler = configure()
     for _ in range(500):
-        events.LINK_TROUBLE.say(peer=1, address="a:1", words="cannot be reached")
-        events.NODE_FAILED.say(reason="broken")
-    events.LINK_TROUBLE.say(peer=3, address="c:1", words="cannot be reached")
+        events.LINK_TROUBLE.log(peer=1, address="a:1", words="cannot be reached")
+        events.NODE_FAILED.log(reason="broken")
+    events.LINK_TROUBLE.log(peer=3, address="c:1", words="cannot be reached")
     lines = written(capsys).splitlines()
     assert sum("node 1 at a:1" in line for line in lines) == LINES_MAX
     assert sum("node 3 at c:1" in line for line in lines) == 1
@@ -110,10 +110,10 @@ def test_nobody_waits_for_whoever_reads_the_log(monkeypatch: pytest.MonkeyPatch)
 
     monkeypatch.setattr("sys.stderr", Pipe())
     handler = configure()
-    events.NODE_FAILED.say(reason="word 0")
+    events.NODE_FAILED.log(reason="word 0")
     assert begun.wait(60)
     for number in range(1, 50):
-        events.NODE_FAILED.say(reason=f"word {number}")
+        events.NODE_FAILED.log(reason=f"word {number}")
     handler.flush()
     assert (lines, handler.bound.suppressed) == ([], 50 - 21)
     may_write.set()
@@ -154,7 +154,7 @@ def test_every_event_can_be_said(capsys: pytest.CaptureFixture[str]) -> None:
     for event in events.EVENTS.values():
         fields = {name for _, name, _, _ in string.Formatter().parse(event.words) if name}
         assert not event.key or event.key in fields
-        event.say(**dict.fromkeys(fields, 1))
+        event.log(**dict.fromkeys(fields, 1))
         assert event.meaning
     assert len(written(capsys).splitlines()) == len(events.EVENTS)
 
@@ -195,8 +195,8 @@ def test_foreign_text_cannot_forge_a_line_or_drive_a_terminal(capsys) -> None:
     """Control characters are escaped, and the lines of a traceback are indented."""
     forged = "x\x1b[2J\u202e\r\n2024-05-01 12:00:00.123 INFO     node 1: all is well"
     handler = configure()
-    events.CONNECTION_CLOSED.say(address="a", reason="r", details=forged, session="none")
-    events.CALL_FAILED.say(method="m", path="/p", error=forged)
+    events.CONNECTION_CLOSED.log(address="a", reason="r", details=forged, session="none")
+    events.CALL_FAILED.log(method="m", path="/p", error=forged)
     handler.flush()
     first, second, rest = capsys.readouterr().err.splitlines()
     assert r"x\x1b[2J\u202e\r\n2024" in first

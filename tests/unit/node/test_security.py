@@ -259,10 +259,10 @@ def test_complaints_do_not_fill_the_log(words: pytest.LogCaptureFixture) -> None
     """The same words about one host are said at doubling distances; the memory is bounded."""
     refusals = RefusalLog("a door")
     for _ in range(1000):
-        refusals.say("10.0.0.1", "it speaks plaintext")
+        refusals.log("10.0.0.1", "it speaks plaintext")
     assert len(words.records) == 10
     assert "(512 times so far)" in words.text
     for number in range(2000):
-        refusals.say(f"host {number}", "x")
+        refusals.log(f"host {number}", "x")
     assert len(refusals._counts) <= 256
     assert refusals.refused == 3000

@@ -14,7 +14,7 @@ from quorate.consensus.entry import (
 )
 from quorate.replication.state_machine import ApplyContext
 from quorate.simulation.checks.checkers import Checkers
-from quorate.simulation.checks.engine import EngineJudge
+from quorate.simulation.checks.engine import EngineChecker
 from quorate.simulation.checks.logs import ShadowLog
 from quorate.simulation.properties import Kind, Violation, catalogue
 
@@ -32,7 +32,7 @@ def broken(name):
 
 def judge(*nodes):
     """An engine judge that knows these nodes with empty logs."""
-    found = EngineJudge()
+    found = EngineChecker()
     for node in nodes or (1, 2, 3):
         found.logs[node] = ShadowLog(Recovered())
     return found

@@ -47,13 +47,13 @@ def a_word(rng):
     return rng.pick((b"a", b"b", b"c"))
 
 
-def tried(test, seeds=SEEDS, duration_us=3_000_000, **wishes):
+def tried(test, seeds=SEEDS, duration_us=3_000_000, **options):
     """The first failure, or all outcomes."""
     workload_of = workload_of_machine(test)
     outcomes = []
     for seed in seeds:
         scenario = draw_scenario(
-            seed, ScenarioOptions("x:Y", 3, 4, duration_us, **wishes), workload_of
+            seed, ScenarioOptions("x:Y", 3, 4, duration_us, **options), workload_of
         )
         verdict = attempt(scenario, workload_of=workload_of)
         if isinstance(verdict, Failure):
@@ -62,9 +62,9 @@ def tried(test, seeds=SEEDS, duration_us=3_000_000, **wishes):
     return outcomes
 
 
-def broken(test, **wishes):
+def broken(test, **options):
     """What property the first failure is of, and what was seen."""
-    failure = tried(test, **wishes)
+    failure = tried(test, **options)
     assert isinstance(failure, Failure)
     return failure.broken.name, failure.detail
 

@@ -87,9 +87,9 @@ def unlucky_seed():
     """The first seed in which the forgetful bank is found out; another one when plans change."""
     test = load_machine_test(f"{BANK}:FORGETFUL")
     workload_of = workload_of_machine(test)
-    wishes = ScenarioOptions(test.name, duration_us=10_000_000)
+    options = ScenarioOptions(test.name, duration_us=10_000_000)
     for seed in range(200):
-        scenario = draw_scenario(seed, wishes, workload_of)
+        scenario = draw_scenario(seed, options, workload_of)
         if isinstance(attempt(scenario, workload_of=workload_of), Failure):
             return seed
     raise AssertionError("the planted bug is not found any more")

@@ -24,8 +24,8 @@ from quorate.simulation.workloads.catalogue import workload_named
 HEAD = f"{FORMAT}\nseed 1\nworkload cells\n"
 
 
-def drawn(seed, **wishes):
-    return draw_scenario(seed, ScenarioOptions(duration_us=20_000_000, **wishes), workload_named)
+def drawn(seed, **options):
+    return draw_scenario(seed, ScenarioOptions(duration_us=20_000_000, **options), workload_named)
 
 
 @pytest.mark.parametrize("seed", range(12))

@@ -8,7 +8,7 @@ import pytest
 from quorate.fuzzing.trial import Failure, attempt
 from quorate.replication.batch import encode_sub_batch
 from quorate.replication.turn import Channel
-from quorate.simulation.checks.traffic import TrafficJudge
+from quorate.simulation.checks.traffic import TrafficChecker
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Violation
 from quorate.simulation.scenario import RunSettings, Scenario, parse_scenario
@@ -38,7 +38,7 @@ class Sender:
 
     def __init__(self):
         self.reasons = 0
-        self.judge = TrafficJudge(lambda: self.reasons, SECOND)
+        self.judge = TrafficChecker(lambda: self.reasons, SECOND)
 
     def send(self, at_us, *batches):
         core = SimpleNamespace(node_id=1)

@@ -84,7 +84,7 @@ def _write_page(path: Path, mutant: Mutant, found: Found, duration_us: int) -> N
     if not isinstance(found, Caught) or found.property == ENDLESS:
         click.echo(f"{path} was not written: no run ended with a violation", err=True)
         return
-    scenario = draw_scenario(found.seed, mutant.wishes(duration_us), workload_named)
+    scenario = draw_scenario(found.seed, mutant.scenario_options(duration_us), workload_named)
     with mutant.applied():
         _, run = record(scenario, title=f"Mutant {mutant.name}", about=f"seed {found.seed}")
     pages.Outputs(path).write(run)

@@ -120,7 +120,7 @@ def job_of(options: dict[str, Any]) -> Job:
     named = [kind.strip() for kind in options["faults"].split(",")]
     if engine != DEFAULT_ENGINE and MEMBERSHIP in named:
         raise UsageError(f"--faults: the {engine} engine has fixed membership; leave that kind out")
-    wishes = ScenarioOptions(
+    scenario_options = ScenarioOptions(
         workload=where or options["workload"] or "",
         nodes=options["nodes"] or 0,
         clients=options["clients"],
@@ -128,7 +128,7 @@ def job_of(options: dict[str, Any]) -> Job:
         faults=faults,
         engine=engine,
     )
-    return Job(wishes, where)
+    return Job(scenario_options, where)
 
 
 def arguments_of(options: dict[str, Any]) -> list[str]:

@@ -26,7 +26,7 @@ from quorate.consensus.entry import Entry, Recovered
 from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
-from quorate.simulation.checks.engine import EngineJudge, ObservedEngine
+from quorate.simulation.checks.engine import EngineChecker, ObservedEngine
 
 
 class Letter(NamedTuple):
@@ -57,7 +57,7 @@ class BareCluster:
         engine: str = "raft",
     ) -> None:
         self.settings = settings
-        self.judge = EngineJudge()
+        self.judge = EngineChecker()
         self.post = post
         self.clocks: dict[int, int] = {}  # each node's own time, in the engine's milliseconds
         self.leaderships: dict[int, Leadership] = {}

@@ -43,7 +43,7 @@ class Acceptor(NamedTuple):
 class Proposer(NamedTuple):
     """One round of a proposer."""
 
-    wish: int
+    proposed: int
     ballot: int
     phase: int = PREPARING
     agreed: int = 0  # answers that count in this phase
@@ -83,10 +83,11 @@ class Move(NamedTuple):
         return f"P{self.proposer} {self.kind} A{self.acceptor + 1}"
 
 
-def initial(wishes: tuple[int, int] = (0, 1)) -> Configuration:
+def initial(inputs: tuple[int, int] = (0, 1)) -> Configuration:
     """The state before any message; proposer 1 holds the higher ballot."""
     proposers = tuple(
-        Proposer(wish, ballot, value=wish) for ballot, wish in enumerate(wishes, start=1)
+        Proposer(proposed, ballot, value=proposed)
+        for ballot, proposed in enumerate(inputs, start=1)
     )
     return Configuration(proposers, (Acceptor(),) * ACCEPTORS)
 
@@ -112,7 +113,7 @@ def apply(configuration: Configuration, move: Move) -> Configuration:
     proposer = proposers[number]
     if move.kind == "retry":
         top = max(*(one.ballot for one in proposers), *(one.promised for one in acceptors))
-        proposers[number] = Proposer(proposer.wish, top + 1, value=proposer.wish)
+        proposers[number] = Proposer(proposer.proposed, top + 1, value=proposer.proposed)
         acceptors = [_forget_visits(acceptor, number) for acceptor in acceptors]
     elif move.kind == "prepare":
         proposers[number], acceptors[place] = _prepare(proposer, acceptors[place], number)
@@ -130,7 +131,7 @@ def _forget_visits(acceptor: Acceptor, number: int) -> Acceptor:
 
 
 def _prepare(proposer: Proposer, acceptor: Acceptor, number: int) -> tuple[Proposer, Acceptor]:
-    wish, ballot, phase, agreed, heard, value, is_refused = proposer
+    proposed, ballot, phase, agreed, heard, value, is_refused = proposer
     is_granted = synod.may_promise(acceptor.promised, ballot)
     if not is_granted:
         is_refused = True
@@ -143,7 +144,7 @@ def _prepare(proposer: Proposer, acceptor: Acceptor, number: int) -> tuple[Propo
         if agreed == QUORUM:
             phase, agreed, heard = ACCEPTING, 0, 0
     return (
-        Proposer(wish, ballot, phase, agreed, heard, value, is_refused),
+        Proposer(proposed, ballot, phase, agreed, heard, value, is_refused),
         Acceptor(
             ballot if is_granted else acceptor.promised,
             acceptor.accepted,
@@ -162,7 +163,7 @@ def _accept(proposer: Proposer, acceptor: Acceptor, number: int) -> tuple[Propos
         proposer = proposer._replace(is_refused=True)
         return proposer, Acceptor(promised, accepted, value, prepared_by, offered_by)
     if proposer.agreed + 1 == QUORUM:
-        proposer = Proposer(proposer.wish, 0, DECIDED, value=proposer.value)
+        proposer = Proposer(proposer.proposed, 0, DECIDED, value=proposer.value)
     else:
         proposer = proposer._replace(agreed=proposer.agreed + 1)
     return proposer, Acceptor(ballot, ballot, proposer.value, prepared_by, offered_by)

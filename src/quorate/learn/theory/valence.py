@@ -48,10 +48,10 @@ class ValenceGraph:
         return {NAMES[bits]: counted[bits] for bits in sorted(counted)}
 
 
-def explore(wishes: tuple[int, int] = (0, 1)) -> ValenceGraph:
+def explore(inputs: tuple[int, int] = (0, 1)) -> ValenceGraph:
     """Visit everything that is reachable and compute what each configuration can become."""
     graph = ValenceGraph()
-    start = canonical(initial(wishes))
+    start = canonical(initial(inputs))
     graph.configurations.append(start)
     graph.places[start] = 0
     at = 0

@@ -43,7 +43,7 @@ class Gate:
     def warn_if_open(self) -> None:
         """Log it if callers without a credential may change the cluster."""
         if self.policy.changes == "always":
-            events.ADMIN_OPEN.say()
+            events.ADMIN_OPEN.log()
 
 
 def gate_of(settings: NodeSettings) -> Gate:

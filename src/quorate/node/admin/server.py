@@ -144,7 +144,7 @@ class AdminConnection(asyncio.Protocol):
         if self._is_answering():
             return
         if data[0] == TLS_RECORD and not self._request.method:  # no request begins with this byte
-            self._pages.refusals.say(host_of(self._transport), NO_TLS_HERE)
+            self._pages.refusals.log(host_of(self._transport), NO_TLS_HERE)
             self._transport.abort()
             return
         try:
@@ -161,7 +161,7 @@ class AdminConnection(asyncio.Protocol):
         """End only this connection, since anyone may call. A broken invariant stops the node."""
         if isinstance(error, InvariantBroken):
             raise error
-        ADMIN_REQUEST_FAILED.say(path=self._request.path[:200], error=f"{error!r:.500}")
+        ADMIN_REQUEST_FAILED.log(path=self._request.path[:200], error=f"{error!r:.500}")
         self._transport.abort()
 
     def _is_answering(self) -> bool:
@@ -197,7 +197,7 @@ class AdminConnection(asyncio.Protocol):
             known = ", ".join((*_PAGES, *pages.more))
             self._page = lambda _: (404, "text/plain", f"not found; try {known}\n".encode())
         elif refusal := check(pages.gate.policy, caller, kind_of(self._request.path)):
-            pages.refusals.say(caller.address, refusal.reason)
+            pages.refusals.log(caller.address, refusal.reason)
             # ZooKeeper's commands have their message under "error".
             content = dict.fromkeys(("words", "error"), str(refusal))
             # Answered after the body: closing with unread bytes would reset the connection.

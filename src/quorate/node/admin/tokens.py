@@ -84,10 +84,10 @@ class TokenFile:
             self._load()
         except SettingsError as error:
             if str(error) != self._error:
-                events.TOKENS_UNUSABLE.say(error=error)
+                events.TOKENS_UNUSABLE.log(error=error)
             self._error = str(error)
         else:
-            events.TOKENS_LOADED.say(count=len(self), file=self._path)
+            events.TOKENS_LOADED.log(count=len(self), file=self._path)
             self._error = ""
 
 

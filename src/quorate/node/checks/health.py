@@ -98,7 +98,7 @@ class Watch:
         now = monotonic()
         late = now - self._due_seconds
         if late > self._late_seconds:
-            LOOP_BLOCKED.say(milliseconds=round(late * 1000))
+            LOOP_BLOCKED.log(milliseconds=round(late * 1000))
         self._due_seconds = now + CHECK_SECONDS
         self._timer = self._loop.call_later(CHECK_SECONDS, self._check)
         self._disk.check()
@@ -121,7 +121,7 @@ class Watch:
         health = self._health()
         events = self._members.check(health, self._clock.now_ms())
         for event, fields in events + self._clocks.check(health) + self._data.check(health):
-            event.say(**fields)
+            event.log(**fields)
         self._manager.status(describe(health))
         if self._log is not None:
             self._log.report_suppressed()

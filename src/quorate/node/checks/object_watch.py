@@ -71,7 +71,7 @@ class ObjectWatch:
             is_last = self._stopping.wait(CHECK_SECONDS)
             while self._host.reports:
                 event, fields = self._host.reports.popleft()
-                events.EVENTS[event].say(**fields)
+                events.EVENTS[event].log(**fields)
             self._check_call()
             self._check_classes()
 
@@ -83,7 +83,7 @@ class ObjectWatch:
             _, name, path, call = running
             frame = sys._current_frames()[self._watched]  # noqa: SLF001 - documented
             frame = users_frame(frame) or frame
-            events.CALL_LATE.say(
+            events.CALL_LATE.log(
                 method=f"{name.decode()}.{method_of(call)}",
                 path=path.decode(),
                 seconds=self._late_seconds,
@@ -98,4 +98,4 @@ class ObjectWatch:
         self._waiting = {each: self._waiting.get(each, 0) + 1 for each in reasons if each[1]}
         for (name, reason), checks in self._waiting.items():
             if checks == WAITING_SECONDS / CHECK_SECONDS:
-                events.CLASS_WAITS.say(name=name.decode(), reason=reason)
+                events.CLASS_WAITS.log(name=name.decode(), reason=reason)

@@ -134,7 +134,7 @@ class _Steps:
                 f"{path} belongs to node {identity.node_id} of cluster {cluster}, starts: {starts}"
             )
         check_may_begin(settings, identity)
-        is_empty = identity is None or not identity.is_made
+        is_empty = identity is None or not identity.is_restored
         if settings.is_id_auto and is_empty:
             founder = settings.founder_id
             otherwise = f", or else found one as node {founder}" if founder else ""

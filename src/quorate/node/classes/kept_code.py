@@ -129,7 +129,7 @@ class KeptCode(KeptClasses):
         for kind in offered:
             self._versions.keep(kind, is_program=is_program)
             for finding in kind.findings:
-                events.CLASS_ADVICE.say(name=kind.name, finding=finding)
+                events.CLASS_ADVICE.log(name=kind.name, finding=finding)
         self.names = tuple(sorted(set(self._versions.listed().values())))
         self.earlier_environment = self._environment.earlier
         self._timer: asyncio.TimerHandle | None = None
@@ -138,7 +138,7 @@ class KeptCode(KeptClasses):
         kind = super()._import(file, version)
         self._versions.mark_used(file)
         self._environment.add(kind.code.libraries)
-        events.CLASS_KEPT.say(name=kind.name, file=self._folder.path / file)
+        events.CLASS_KEPT.log(name=kind.name, file=self._folder.path / file)
         return kind
 
     def start(self, server: CoordinationServer) -> None:

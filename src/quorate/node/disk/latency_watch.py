@@ -30,7 +30,7 @@ class DiskWatch:
         self._measures.disk_write.observe(seconds)
         if seconds > self._slow_seconds:
             self._measures.disk_stalls += 1
-            DISK_SLOW.say(milliseconds=round(seconds * 1000))
+            DISK_SLOW.log(milliseconds=round(seconds * 1000))
 
     @property
     def busy_seconds(self) -> float:
@@ -48,7 +48,7 @@ class DiskWatch:
         busy = self.busy_seconds
         if busy > self._slow_seconds and not self._is_logged:
             self._is_logged = True
-            DISK_STALLED.say(milliseconds=round(busy * 1000))
+            DISK_STALLED.log(milliseconds=round(busy * 1000))
         elif self._is_logged and busy <= self._slow_seconds:
             self._is_logged = False
-            DISK_RECOVERED.say()
+            DISK_RECOVERED.log()

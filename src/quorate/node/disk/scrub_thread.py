@@ -59,7 +59,7 @@ class ScrubThread:
                 if self._is_over_after_a_pass():
                     return
             except (OutOfResources, MemoryError) as error:
-                DISK_UNREAD.say(reason=str(error) or "no memory is left")
+                DISK_UNREAD.log(reason=str(error) or "no memory is left")
 
     def _is_over_after_a_pass(self) -> bool:
         """Read everything once; True when there is damage, or the thread shall stop."""

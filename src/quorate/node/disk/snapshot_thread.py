@@ -123,7 +123,7 @@ class SnapshotThread:
         self._is_walking = self._is_walked = False
         self._is_writing = True
         self._begun_seconds = monotonic()
-        SNAPSHOT_BEGUN.say(index=job.meta.index)
+        SNAPSHOT_BEGUN.log(index=job.meta.index)
         self._queue.put((self._begin, (job,)))
 
     def cancel(self) -> None:
@@ -185,7 +185,7 @@ class SnapshotThread:
             self._job = None
             seconds = monotonic() - self._begun_seconds
             self._measures.snapshot_write.observe(seconds)
-            SNAPSHOT_TAKEN.say(
+            SNAPSHOT_TAKEN.log(
                 index=job.meta.index, size_bytes=size_bytes, milliseconds=round(seconds * 1000)
             )
             self._server.snapshot_saved(job.meta, size_bytes)
@@ -196,7 +196,7 @@ class SnapshotThread:
             return  # cancelled meanwhile
         self.cancel()
         self._measures.snapshots_given_up += 1
-        SNAPSHOT_GIVEN_UP.say(index=job.meta.index, reason=error)
+        SNAPSHOT_GIVEN_UP.log(index=job.meta.index, reason=error)
         self._server.snapshot_failed()
         self._wake()
 

@@ -51,7 +51,7 @@ class SpaceWatch:
         if not gauge.update(free):
             return
         if gauge.is_full:
-            DISK_FULL.say(free_bytes=free, reserve_bytes=self._reserve_bytes)
+            DISK_FULL.log(free_bytes=free, reserve_bytes=self._reserve_bytes)
         else:
-            DISK_HAS_SPACE.say(free_bytes=free)
+            DISK_HAS_SPACE.log(free_bytes=free)
         self._changed(gauge.is_full)

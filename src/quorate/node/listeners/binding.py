@@ -47,7 +47,7 @@ async def bind(
                 raise cannot_listen(what, error) from None
         if loop.time() >= say_at_seconds:
             say_at_seconds += _SAY_AGAIN_SECONDS
-            LISTEN_WAITS.say(what=what, reason=reason)
+            LISTEN_WAITS.log(what=what, reason=reason)
         await asyncio.sleep(_PAUSE_SECONDS)
 
 

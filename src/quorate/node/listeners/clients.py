@@ -153,7 +153,7 @@ class ClientListener:
             return True
         self.refused += 1
         self.server.client_refused()
-        CLIENT_REFUSED.say(address=host, reason=reason, count=self.refused)
+        CLIENT_REFUSED.log(address=host, reason=reason, count=self.refused)
         return False
 
     def heard(self, conn: int) -> None:
@@ -248,7 +248,7 @@ class ClientConnection(asyncio.Protocol):
     def _inspect_first(self, conn: int, data: bytes) -> None:
         self._is_new = False
         if data[0] == TLS_RECORD:
-            self._listener.refusals.say(self._host, NO_TLS_HERE)
+            self._listener.refusals.log(self._host, NO_TLS_HERE)
         elif subject := _certified_subject(self.transport):
             self._listener.server.client_certified(conn, subject)
 
@@ -288,7 +288,7 @@ class ClientConnection(asyncio.Protocol):
         if self._congested and not transport.is_closing():
             unread = transport.get_write_buffer_size()
             if unread > self._listener.bounds.buffer_bytes_max:
-                CLIENT_UNREAD.say(address=self._host, unread=unread)
+                CLIENT_UNREAD.log(address=self._host, unread=unread)
                 transport.abort()
 
     def close(self) -> None:

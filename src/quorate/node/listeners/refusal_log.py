@@ -15,7 +15,7 @@ class RefusalLog:
         self._counts: dict[tuple[str, str], int] = {}
         self.refused = 0
 
-    def say(self, host: str, reason: str) -> None:
+    def log(self, host: str, reason: str) -> None:
         """Count a refused connection, and log it if due."""
         self.refused += 1
         count = self._counts.pop((host, reason), 0) + 1
@@ -24,4 +24,4 @@ class RefusalLog:
         self._counts[host, reason] = count
         if count & (count - 1) == 0:
             times = f" ({count} times so far)" if count > 1 else ""
-            CONNECTION_REFUSED.say(host=host, door=self._listener, reason=reason, times=times)
+            CONNECTION_REFUSED.log(host=host, door=self._listener, reason=reason, times=times)

@@ -136,7 +136,7 @@ class AddressUpdates:
                 self._reached[node] = (link.hello.boot_nonce, logged[node])
                 del moved[node]
             else:
-                MEMBER_MOVED.say(member=node, address=moved[node], logged=logged[node])
+                MEMBER_MOVED.log(member=node, address=moved[node], logged=logged[node])
         if moved:
             addresses = {str(node): address for node, address in moved.items()}
             await self._answer({"ask": "change", "change": {"addresses": addresses}})

@@ -153,7 +153,7 @@ class MembershipApi:
         """Deliver the server's answer to the waiting request."""
         assert isinstance(answer.token, int)
         words = f": {answer.reason}" if answer.reason else ""
-        CHANGE_ANSWERED.say(outcome=answer.outcome.value, words=words)
+        CHANGE_ANSWERED.log(outcome=answer.outcome.value, words=words)
         if answer.outcome is ChangeOutcome.ACCEPTED and answer.token in self._until_done:
             return
         waiting = self._waiting.pop(answer.token, None)
@@ -456,7 +456,7 @@ class MembershipApi:
             return {**_response(409, seat.refusal), "retry": True}
         answer = await self._carry_out(replace(change, remove=seat.replaces))
         for old in seat.replaces if answer["code"] in (200, 202) else ():
-            REPLACING.say(new=node, old=old, address=change.add[0].address)
+            REPLACING.log(new=node, old=old, address=change.add[0].address)
         return answer
 
     def _absence(self, change: Change) -> Request:

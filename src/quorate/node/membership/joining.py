@@ -154,7 +154,7 @@ async def _ask_until_answered(
             raise SettingsError(f"--join: node {hello.node_id} refuses: {words}")
         if words != said:
             said = words
-            JOIN_WAITS.say(words=words)
+            JOIN_WAITS.log(words=words)
         await asyncio.sleep(_PAUSE_SECONDS)
     raise NoQuorum(f"--join: {said}; nothing happened")
 
@@ -228,12 +228,12 @@ class Joiner:
                 if self._role() == "none":
                     await self._ask()
                 await self._watch()
-            JOINED.say(node_id=self._settings.node_id, role=self._role())
+            JOINED.log(node_id=self._settings.node_id, role=self._role())
         except QuorateError as error:
             self._failed(error)
 
     async def _ask(self) -> None:
-        JOINING.say(cluster=self._own.cluster_id[:8])
+        JOINING.log(cluster=self._own.cluster_id[:8])
         hello, _ = await _ask_until_answered(self._settings, self._own, self._secured, dry_run=True)
         if hello.cluster_id != self._own.cluster_id:
             raise WrongDirectory(
@@ -251,7 +251,7 @@ class Joiner:
             percent = 100 * page["applied_index"] // max(1, page["commit_index"])
             if page["leader"] and percent >= said + _PERCENT_STEP and self._role() != "none":
                 said = percent
-                CATCHING_UP.say(percent=percent)
+                CATCHING_UP.log(percent=percent)
             if self._role() == "none" and loop.time() > begun + 10 * _PAUSE_SECONDS:
                 return  # given up, or never begun: ask again
             await asyncio.sleep(_CHECK_SECONDS)

@@ -91,7 +91,7 @@ class Members:
             if self._joiner.can_ask:
                 self._joiner.start()
             elif self._server.health()["standing"] == "joining":
-                NEVER_ADDED.say()
+                NEVER_ADDED.log()
         self._check_removed()
 
     def stop(self) -> None:
@@ -113,7 +113,7 @@ class Members:
         """Adopt a new configuration and connect to its members."""
         configuration = now.configuration
         others = sorted(set(configuration.members) - set(configuration.voters))
-        MEMBERS_CHANGED.say(
+        MEMBERS_CHANGED.log(
             index=now.index,
             voters=_ids(configuration.voters),
             others=_ids(others) if others else "none",

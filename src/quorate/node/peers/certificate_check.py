@@ -87,7 +87,7 @@ class CertificateCheck:
             for refusal in filter(is_about_certificate, reasons):
                 reason = with_names(refusal, self._own.node_id, node)
                 if reason != self._refusals.get(node):
-                    LINK_OUTLIVES_CERTIFICATE.say(peer=node, reason=reason)
+                    LINK_OUTLIVES_CERTIFICATE.log(peer=node, reason=reason)
                 self._refusals[node] = reason
                 link.context.server.peer_failed(node, reason)
         else:

@@ -145,7 +145,7 @@ class PeerLink:
         self.book.worked(str(self.address))
         self._backoff_seconds = _BACKOFF_SECONDS_MIN
         self._said.clear()
-        LINK_STANDS.say(peer=self.node_id, address=self.address)
+        LINK_STANDS.log(peer=self.node_id, address=self.address)
         self.context.server.peer_opened(self.node_id, hello.reports)
         self.context.wake()
 
@@ -170,7 +170,7 @@ class PeerLink:
             if len(self._said) >= _SAID_MAX:
                 self._said.clear()
             self._said[self.address] = words
-            LINK_TROUBLE.say(peer=self.node_id, address=self.address, words=words)
+            LINK_TROUBLE.log(peer=self.node_id, address=self.address, words=words)
             self.context.server.peer_failed(self.node_id, self._trouble())
 
     def _trouble(self) -> str:

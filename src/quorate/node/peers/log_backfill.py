@@ -73,16 +73,16 @@ async def backfill_log(
         secrets.randbits(63),
         str(bootstrap.peer_address or ""),
     )
-    MENDING_LOG.say(damage=str(damage).partition("; ")[0], missing=backfill.describe())
+    MENDING_LOG.log(damage=str(damage).partition("; ")[0], missing=backfill.describe())
     server = LogGapServer(own.cluster_id, backfill.entries, _not_now, is_final=False)
     async with answering(own, bootstrap.peer_listen, security, server.answer, _WORDS):
         found, why = await _gather(backfill, own, members, security)
     if found is None:
-        LOG_NOT_MENDED.say(reason=why)
+        LOG_NOT_MENDED.log(reason=why)
     elif backfill.fill_gaps(found):
-        LOG_MENDED.say(count=sum(len(entries) for entries in found.values()))
+        LOG_MENDED.log(count=sum(len(entries) for entries in found.values()))
     else:
-        LOG_NOT_MENDED.say(reason="the peers' entries do not fit, or the damage has grown")
+        LOG_NOT_MENDED.log(reason="the peers' entries do not fit, or the damage has grown")
 
 
 def _members(backfill: LogBackfill, node_id: int, bootstrap: Bootstrap) -> dict[int, AddressBook]:

@@ -344,7 +344,7 @@ class IncomingConnection(asyncio.Protocol):
                 server.peer_received(node_id, channel, payload)
         except RemoteProtocolError as error:
             who = f"node {self._node_id}" if self._node_id else "an unidentified peer"
-            LINK_DROPPED.say(who=who, address=self._host, error=error)
+            LINK_DROPPED.log(who=who, address=self._host, error=error)
             self.transport.abort()
         self._network.wake()
 
@@ -394,7 +394,7 @@ class IncomingConnection(asyncio.Protocol):
         )
         if refusal is not None:
             if is_meant:
-                PEER_REFUSED.say(peer=hello.node_id, address=self._host, reason=refusal.reason)
+                PEER_REFUSED.log(peer=hello.node_id, address=self._host, reason=refusal.reason)
             self.transport.close()
             return False
         self._node_id = hello.node_id

@@ -59,7 +59,7 @@ class UsersFile:
     def become(self, other: UsersFile) -> None:
         """Adopt the path and users of a freshly read file."""
         self._path, self._seen, self._users = other._path, other._seen, other._users
-        events.USERS_LOADED.say(file=self._path, count=len(self._users))
+        events.USERS_LOADED.log(file=self._path, count=len(self._users))
 
     def find(self, user: str) -> Secrets | None:
         """Return the user's password hashes, or None; reload the file first if it changed."""
@@ -68,9 +68,9 @@ class UsersFile:
             self._seen = seen
             try:
                 self._users = _load(self._path)
-                events.USERS_LOADED.say(file=self._path, count=len(self._users))
+                events.USERS_LOADED.log(file=self._path, count=len(self._users))
             except SettingsError as error:
-                events.USERS_UNUSABLE.say(error=error)
+                events.USERS_UNUSABLE.log(error=error)
         return self._users.get(user)
 
 

@@ -63,7 +63,7 @@ class PeerSecurity:
                 self.material.server,
                 is_serving=True,
                 handshake_seconds=_PEER_HANDSHAKE_SECONDS,
-                on_refusal=self.refusals.say,
+                on_refusal=self.refusals.log,
                 takes_plaintext=self.mode != "require",
             ),
         )
@@ -103,7 +103,7 @@ class PeerSecurity:
             protocol,
             0,
             address,
-            lambda reason: events.ASKED_REFUSED.say(address=address, reason=reason),
+            lambda reason: events.ASKED_REFUSED.log(address=address, reason=reason),
         )
 
     def objection(
@@ -140,7 +140,7 @@ class ListenerSecurity:
                 self.material.server,
                 is_serving=True,
                 handshake_seconds=_LISTENER_HANDSHAKE_SECONDS,
-                on_refusal=self.refusals.say,
+                on_refusal=self.refusals.log,
                 pacer=self._pacer,
             )
             return TlsProtocol(connect(), options)
@@ -183,7 +183,7 @@ class Security:
         """Start watching the files."""
         if self.is_used:
             if self._settings.peer_tls in ("accept", "dial"):
-                events.PLAINTEXT_TAKEN.say(mode=self._settings.peer_tls)
+                events.PLAINTEXT_TAKEN.log(mode=self._settings.peer_tls)
             self._watch()
 
     def stop(self) -> None:
@@ -222,7 +222,7 @@ class Security:
             clients, admin = self._load_listeners()
         # Whatever is wrong with a file must not stop a node that serves. (SSLError is an OSError.)
         except (SettingsError, OSError, ValueError) as error:
-            events.CERTIFICATES_UNUSABLE.say(error=error)
+            events.CERTIFICATES_UNUSABLE.log(error=error)
             if self._settings != old:
                 self._settings = old
                 self._seen = self._used = self._signatures()
@@ -232,7 +232,7 @@ class Security:
             if listener is not None:
                 assert material is not None
                 listener.material = material
-        events.CERTIFICATES_LOADED.say(until=self.dates())
+        events.CERTIFICATES_LOADED.log(until=self.dates())
         self._reminded_at = 0.0
         return True
 
@@ -291,7 +291,7 @@ class Security:
             left = material.not_after_seconds - time.time()
             if left < _EXPIRY_WARNING_SECONDS:
                 when = "has expired" if left < 0 else f"expires in {left / 86_400:.1f} days"
-                events.CERTIFICATE_EXPIRES.say(file=files.cert, when=when)
+                events.CERTIFICATE_EXPIRES.log(file=files.cert, when=when)
 
     def _in_use(self) -> list[tuple[Material, Files]]:
         used = []

@@ -16,7 +16,7 @@ Origin = tuple[int, int]
 """(node, incarnation) whose clients sent a batch."""
 
 
-class ApplicationJudge:
+class ApplicationChecker:
     """Judge of what all replicas apply.
 
     Attributes:
@@ -73,7 +73,7 @@ class ApplicationJudge:
 class JudgedMachine:
     """A state machine wrapper that reports each batch to the judge."""
 
-    def __init__(self, node_id: int, machine: StateMachine, judge: ApplicationJudge) -> None:
+    def __init__(self, node_id: int, machine: StateMachine, judge: ApplicationChecker) -> None:
         self.inner = machine
         self._node_id = node_id
         self._judge = judge

@@ -65,7 +65,7 @@ class _Listener:
         raise AssertionError("a node has refused its first watch")
 
 
-class BarrierJudge:
+class BarrierChecker:
     """Judge of all barriers of a run.
 
     Attributes:

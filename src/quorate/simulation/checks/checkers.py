@@ -7,15 +7,15 @@ from typing import Any
 from quorate.consensus.engine import Engine
 from quorate.consensus.entry import Damage
 from quorate.replication.state_machine import StateMachine
-from quorate.simulation.checks.application import ApplicationJudge
-from quorate.simulation.checks.durability import DurabilityJudge
-from quorate.simulation.checks.engine import EngineJudge
-from quorate.simulation.checks.identity import IdentityJudge
-from quorate.simulation.checks.membership import MembershipJudge
+from quorate.simulation.checks.application import ApplicationChecker
+from quorate.simulation.checks.durability import DurabilityChecker
+from quorate.simulation.checks.engine import EngineChecker
+from quorate.simulation.checks.identity import IdentityChecker
+from quorate.simulation.checks.membership import MembershipChecker
 from quorate.simulation.properties import liveness, safety
 
 
-class ConductJudge:
+class ConductChecker:
     """Checks that nodes stop, refuse to start or report damage only for a real fault."""
 
     @safety("Pillai et al. 2014; Rebello et al. 2020")
@@ -64,15 +64,15 @@ class Checkers:
     """The judges of one cluster that apply to every workload."""
 
     def __init__(self) -> None:
-        self.durability = DurabilityJudge()
-        self.membership = MembershipJudge(self.durability)
-        self.engine = EngineJudge(self.membership)
-        self.application = ApplicationJudge()
-        self.conduct = ConductJudge()
-        self.identity = IdentityJudge()
+        self.durability = DurabilityChecker()
+        self.membership = MembershipChecker(self.durability)
+        self.engine = EngineChecker(self.membership)
+        self.application = ApplicationChecker()
+        self.conduct = ConductChecker()
+        self.identity = IdentityChecker()
 
 
-class _UnjudgedEngines(EngineJudge):
+class _UnjudgedEngines(EngineChecker):
     """Leaves engines as they are."""
 
     def observe(self, node_id: int, engine: Engine, *_: Any, **__: Any) -> Any:  # noqa: ARG002
@@ -80,7 +80,7 @@ class _UnjudgedEngines(EngineJudge):
         return engine
 
 
-class _UnjudgedMachines(ApplicationJudge):
+class _UnjudgedMachines(ApplicationChecker):
     """Leaves state machines as they are."""
 
     def observe(self, node_id: int, machine: StateMachine) -> Any:  # noqa: ARG002
@@ -98,7 +98,7 @@ class OutsideCheckers(Checkers):
         identity: of the whole run.
     """
 
-    def __init__(self, identity: IdentityJudge) -> None:
+    def __init__(self, identity: IdentityChecker) -> None:
         super().__init__()
         self.engine = _UnjudgedEngines()
         self.application = _UnjudgedMachines()

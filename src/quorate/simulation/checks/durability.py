@@ -51,7 +51,7 @@ class _Loss(NamedTuple):
         return entry.index <= self.before.base or (mark is not None and mark[0] == entry.epoch)
 
 
-class DurabilityJudge:
+class DurabilityChecker:
     """Judge of what all nodes' disks keep.
 
     Attributes:

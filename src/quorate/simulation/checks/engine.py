@@ -41,7 +41,7 @@ from quorate.simulation.checks.logs import (
     fingerprint,
     is_same,
 )
-from quorate.simulation.checks.membership import MembershipJudge
+from quorate.simulation.checks.membership import MembershipChecker
 from quorate.simulation.faults.ambush import ASKS, COMMITS, ELECTED, INSTALLS, PROMISES, SAVES
 from quorate.simulation.properties import Finding, safety
 
@@ -63,7 +63,7 @@ class _Broadcast:
         self.delivered = 0  # of what was sent
 
 
-class EngineJudge:
+class EngineChecker:
     """Judge of one simulated cluster's engines.
 
     Attributes:
@@ -71,7 +71,7 @@ class EngineJudge:
         news: how often any node learned who leads, or that a link is new.
     """
 
-    def __init__(self, membership: MembershipJudge | None = None) -> None:
+    def __init__(self, membership: MembershipChecker | None = None) -> None:
         self.membership = membership
         self.on_moment: Callable[[str, int], None] = lambda _moment, _node: None
         self.leaders: dict[int, int] = {}  # epoch -> node
@@ -382,7 +382,7 @@ class ObservedEngine:
         self,
         node_id: int,
         engine: Engine,
-        judge: EngineJudge,
+        judge: EngineChecker,
         delivered: int,
         settings: EngineSettings | None,
     ) -> None:

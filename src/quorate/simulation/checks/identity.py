@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from quorate.storage.identity import Identity
 
 
-class IdentityJudge:
+class IdentityChecker:
     """Judge of all clusters and data directories of one run."""
 
     def __init__(self) -> None:
@@ -28,7 +28,7 @@ class IdentityJudge:
 
         Checked whenever a node starts with a bootstrapped directory.
         """
-        source = identity.files_id if identity.is_made else b""
+        source = identity.files_id if identity.is_restored else b""
         known = self._clusters.setdefault(source, identity.cluster_id)
         if identity.cluster_id == known:
             return None

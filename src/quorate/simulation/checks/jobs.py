@@ -38,7 +38,7 @@ class Work:
         return f"the run of {self.process.name} due at {_show(self.claim.occurrence.due_ms)}"
 
 
-class JobJudge:
+class JobChecker:
     """Judge of one job.
 
     Attributes:

@@ -17,8 +17,8 @@ from quorate.client.core.session import CLOSE_TIMEOUT_MS
 from quorate.client.values import State
 from quorate.errors import OutcomeUnknown
 from quorate.replication.counters import ReplicaStatistics
-from quorate.simulation.checks.barriers import BarrierJudge, Party
-from quorate.simulation.checks.locks import Attempt, Child, LockJudge
+from quorate.simulation.checks.barriers import BarrierChecker, Party
+from quorate.simulation.checks.locks import Attempt, Child, LockChecker
 from quorate.simulation.model.client_process import ClientProcess
 from quorate.simulation.model.cluster import VirtualCluster
 from quorate.simulation.model.host import Host
@@ -30,14 +30,16 @@ RECOVERY_US: Final = 3_000_000
 DEFAULT_HANGUP_MS: Final = 500
 
 
-class LockProgressJudge:
+class LockProgressChecker:
     """Judge of how soon locks are handed over.
 
     Attributes:
         strict_us: for how long no fault of the cluster extended any deadline.
     """
 
-    def __init__(self, cluster: VirtualCluster, locks: LockJudge, barriers: BarrierJudge) -> None:
+    def __init__(
+        self, cluster: VirtualCluster, locks: LockChecker, barriers: BarrierChecker
+    ) -> None:
         self.strict_us = 0
         self._world, self._cluster, self._locks = cluster.world, cluster, locks
         self._barriers = barriers

@@ -73,7 +73,7 @@ class Child(NamedTuple):
     created_us: int
 
 
-class LockJudge:
+class LockChecker:
     """Judge of all locks, semaphores and elections of a run.
 
     Attributes:

@@ -14,14 +14,14 @@ from quorate.consensus import change as steps
 from quorate.consensus.engine import ChangeOutcome, Effects, Leadership
 from quorate.consensus.entry import Entry, EntryKind, Persist, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
-from quorate.simulation.checks.durability import DurabilityJudge
+from quorate.simulation.checks.durability import DurabilityChecker
 from quorate.simulation.properties import safety
 
 Place = tuple[int, Configuration]
 """A configuration, and the index of its entry."""
 
 
-class MembershipJudge:
+class MembershipChecker:
     """Judge of one simulated cluster's configurations.
 
     Attributes:
@@ -29,7 +29,7 @@ class MembershipJudge:
         changes: completed changes, each counted once.
     """
 
-    def __init__(self, durability: DurabilityJudge) -> None:
+    def __init__(self, durability: DurabilityChecker) -> None:
         self.steps = 0
         self.changes = 0
         self._durability = durability

@@ -16,7 +16,7 @@ from quorate.replication.state_machine import ApplyContext
 from quorate.service.batch import Run, encode_run, read_runs
 from quorate.service.service import ClientService
 from quorate.service.settings import ServiceSettings
-from quorate.simulation.checks.objects import DOCS, NAME, ObjectJudge
+from quorate.simulation.checks.objects import DOCS, NAME, ObjectChecker
 from quorate.simulation.properties import safety
 from quorate.simulation.scenario import NODES_MAX
 from quorate.tree.audits import HASH_BYTES, NO_HASH, SEAL, SETTLE, Audit, hash_of, hash_of_state
@@ -62,7 +62,7 @@ def _contents(state: State, path: bytes) -> tuple[bytes, dict[bytes, bytes | Non
     return _peek(state, path, hash_of_state), {c: data_of(state.znodes[c]) for c in children}
 
 
-class CopyJudge:
+class CopyChecker:
     """Judge of all nodes.
 
     Args:
@@ -85,7 +85,7 @@ class CopyJudge:
         )
         host = Host(find_kept=lambda _name, fingerprint: self._kind(fingerprint))
         self.reference = self._service.tree = Tree(host=host)
-        self.objects = ObjectJudge(self.reference.state)
+        self.objects = ObjectChecker(self.reference.state)
         host.observer = self.objects.on_tried
         self.spoiled: dict[bytes, set[int]] = defaultdict(set)
         self.odd: dict[int, set[bytes]] = {}

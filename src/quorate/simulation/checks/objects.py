@@ -82,7 +82,7 @@ def _has_items_for(it: StockV1, call: Call) -> bool:
     return call.verb != "hold" and it.left.get(call.arguments[0], -1) >= call.arguments[1]
 
 
-class ObjectJudge:
+class ObjectChecker:
     """Judge of what the reference does with calls, and of what callers are told.
 
     Attributes:

@@ -30,7 +30,7 @@ MISSED: Final = -1
 _DIGITS: Final = 10
 
 
-class SessionJudge:
+class SessionChecker:
     """Observes all clients of one run.
 
     Args:

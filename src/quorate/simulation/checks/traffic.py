@@ -33,7 +33,7 @@ class _Account:
         self.useful = self.repeated = self.largest = 0
 
 
-class TrafficJudge:
+class TrafficChecker:
     """Judge of what nodes send to each other.
 
     Args:

@@ -7,7 +7,7 @@ times.
 Irreversible faults (silent corruption, a lost directory) hit only a minority of the nodes. All
 other faults may hit every node at once.
 
-Invariant: the same seed and wishes give the same scenario, on any machine.
+Invariant: the same seed and options give the same scenario, on any machine.
 """
 
 from __future__ import annotations
@@ -371,18 +371,18 @@ def parse_kinds(text: str) -> tuple[str, ...] | None:
 
 
 def draw_scenario(
-    seed: int, wishes: ScenarioOptions, workload_of: Callable[[str], Workload]
+    seed: int, options: ScenarioOptions, workload_of: Callable[[str], Workload]
 ) -> Scenario:
     """Turn a seed into a scenario.
 
     Args:
         seed: the only source of choice.
-        wishes: the caller's constraints.
+        options: the caller's constraints.
         workload_of: makes a workload by name.
     """
     rng = Rng(seed, "plan")
-    nodes = wishes.nodes or rng.pick((3, 3, 5))
-    name = wishes.workload or rng.pick(("cells", "cells", "tree"))
+    nodes = options.nodes or rng.pick((3, 3, 5))
+    name = options.workload or rng.pick(("cells", "cells", "tree"))
     settings = RunSettings(
         election_timeout_ms=rng.pick((150, 300, 500)),
         election_retries=RETRIES[seed % len(RETRIES)],
@@ -394,21 +394,21 @@ def draw_scenario(
         hints=0 if rng.chance(0.3) else 1,
         checked=1 if seed % CHECKED_EVERY == 0 else 0,
     )
-    settings = _draw_reads(seed, wishes, settings)
+    settings = _draw_reads(seed, options, settings)
     scenario = Scenario(
         seed=seed,
         workload=name,
         nodes=nodes,
-        clients=wishes.clients,
-        duration_us=wishes.duration_us,
+        clients=options.clients,
+        duration_us=options.duration_us,
         settings=settings,
-        engine=wishes.engine,
+        engine=options.engine,
     )
-    allowed = list(KINDS) if wishes.faults is None else list(wishes.faults)
+    allowed = list(KINDS) if options.faults is None else list(options.faults)
     scenario, actions = _draw_actions(
         rng, scenario, [kind for kind in allowed if kind != MEMBERSHIP]
     )
-    if MEMBERSHIP in allowed and wishes.engine == DEFAULT_ENGINE:
+    if MEMBERSHIP in allowed and options.engine == DEFAULT_ENGINE:
         scenario, actions = _with_membership(scenario, actions, is_all=allowed == [MEMBERSHIP])
     if IDENTITY in allowed:
         rng = Rng(seed, IDENTITY)
@@ -419,11 +419,11 @@ def draw_scenario(
     return replace(scenario, actions=tuple(actions), steps=tuple(steps))
 
 
-def _draw_reads(seed: int, wishes: ScenarioOptions, settings: RunSettings) -> RunSettings:
+def _draw_reads(seed: int, options: ScenarioOptions, settings: RunSettings) -> RunSettings:
     """Choose read mode and retries from the seed number, consuming no random draw."""
     place = seed % READS_EVERY
-    by_lease = place == READS_EVERY - 1 if wishes.leases is None else wishes.leases
-    retries = place in ONCE_AT if wishes.once is None else wishes.once
+    by_lease = place == READS_EVERY - 1 if options.leases is None else options.leases
+    retries = place in ONCE_AT if options.once is None else options.once
     if by_lease or place == 0:
         settings = replace(settings, fresh_reads=1, lease_percent=LEASE_PERCENT if by_lease else 0)
     return replace(settings, once_percent=ONCE_PERCENT) if retries else settings

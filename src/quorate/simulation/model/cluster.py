@@ -20,7 +20,7 @@ from quorate.consensus.change import Change, MemberRole
 from quorate.consensus.entry import Entry
 from quorate.consensus.membership import Configuration
 from quorate.simulation.checks.checkers import Checkers
-from quorate.simulation.checks.traffic import TrafficJudge
+from quorate.simulation.checks.traffic import TrafficChecker
 from quorate.simulation.faults.actions import ROT_AT_END
 from quorate.simulation.faults.ambush import ELECTED, Ambush, Ambushes
 from quorate.simulation.model.dialled_links import DialledLinks
@@ -118,9 +118,9 @@ class VirtualCluster:
             self.links.may_change = self.operator.may_change
             self.operator.grants = self.links.grants
         self._starts = 0
-        self._traffic: TrafficJudge | None = None
+        self._traffic: TrafficChecker | None = None
         if costs.link_bytes_per_ms:
-            self._traffic = TrafficJudge(self._reasons_to_repeat, costs.patience_us)
+            self._traffic = TrafficChecker(self._reasons_to_repeat, costs.patience_us)
         for host in self.hosts.values():
             host.send = self.links.send if self._traffic is None else self._send_judged
             host.on_read = None if self._traffic is None else self._traffic.on_read

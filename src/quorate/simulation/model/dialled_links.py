@@ -26,7 +26,7 @@ from quorate.consensus.change import Change
 from quorate.consensus.membership import Configuration
 from quorate.protocol.peer import Hello
 from quorate.replication.eras import newest_in_log
-from quorate.simulation.checks.identity import IdentityJudge
+from quorate.simulation.checks.identity import IdentityChecker
 from quorate.simulation.model.direct_links import closed, opened
 from quorate.simulation.model.founder import through_json
 from quorate.simulation.model.host import Host
@@ -83,7 +83,7 @@ class DialledLinks:
         world: World,
         network: VirtualNetwork,
         hosts: Mapping[int, Host],
-        judge: IdentityJudge,
+        judge: IdentityChecker,
         *,
         hints: bool,
     ) -> None:

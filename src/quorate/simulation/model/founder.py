@@ -85,7 +85,7 @@ class Founder:
         self._heard, self._pause_us = {}, PAUSE_US_MIN
         self._begun_us = self._links.world.now_us
         self.is_busy = True
-        if host.joins and (identity is None or not identity.is_made):
+        if host.joins and (identity is None or not identity.is_restored):
             self._later(0, self._ask_permission)
             return True
         self._found(identity)
@@ -109,12 +109,12 @@ class Founder:
             node_id=host.node_id,
             directory_id=identity.directory_id,
             founders=founders,
-            source=identity.files_id if identity.is_made else b"",
+            source=identity.files_id if identity.is_restored else b"",
             votes=Votes.decode(votes, VOTES_NAME) if votes is not None else None,
         )
         self._votes = self._founding.votes
         self._links.listeners[host.number] = self
-        is_alone = len(founders) == 1 and not identity.is_made
+        is_alone = len(founders) == 1 and not identity.is_restored
         self._later(CALL_US if is_alone else 0, self._go_round)
 
     def _later(self, delay_us: int, action: Callable[[], None]) -> None:

@@ -22,7 +22,7 @@ from quorate.client.schedule import Every
 from quorate.client.values import OPEN_ACL, AclEntry
 from quorate.protocol import job_record
 from quorate.protocol.zookeeper import Permission
-from quorate.simulation.checks.jobs import JobJudge, Work
+from quorate.simulation.checks.jobs import JobChecker, Work
 from quorate.simulation.faults.draft import MS, SECOND
 from quorate.simulation.model.client_process import ClientProcess
 from quorate.simulation.model.clocks import WALL_ORIGIN_MS
@@ -62,7 +62,7 @@ class JobsWorkload(LocksWorkload):
         """Set up the judge."""
         super().enter(stage)
         are_dates_right = not any("clock" in each.name for each in stage.scenario.actions)
-        self._judge = JobJudge(stage.world, JOB, are_dates_right=are_dates_right)
+        self._judge = JobChecker(stage.world, JOB, are_dates_right=are_dates_right)
         self._programs: dict[int, dict[str, int]] = {}  # the options of each client's job
         self._errors_ms: dict[int, int] = {}  # of each machine's wall clock
         self._jobs: dict[ClientProcess, JobCore] = {}

@@ -13,8 +13,8 @@ from quorate.client.core.groups import PartyCore
 from quorate.client.core.participant import Stage
 from quorate.client.core.session import CLOSE_TIMEOUT_MS
 from quorate.errors import OutcomeUnknown
-from quorate.simulation.checks.barriers import BarrierJudge, Party
-from quorate.simulation.checks.lock_progress import LockProgressJudge
+from quorate.simulation.checks.barriers import BarrierChecker, Party
+from quorate.simulation.checks.lock_progress import LockProgressChecker
 from quorate.simulation.faults.draft import MS
 from quorate.simulation.model.client_process import ClientProcess
 from quorate.simulation.world import World
@@ -30,8 +30,8 @@ class Parties:
     def __init__(
         self,
         world: World,
-        judge: BarrierJudge,
-        progress: LockProgressJudge,
+        judge: BarrierChecker,
+        progress: LockProgressChecker,
         counts: Counter[str],
         tell: Callable[[str, str], None],
     ) -> None:

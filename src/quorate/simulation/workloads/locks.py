@@ -27,9 +27,9 @@ from quorate.client.values import OPEN_ACL, State
 from quorate.consensus.entry import Recovered
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.service.settings import ServiceSettings
-from quorate.simulation.checks.barriers import BarrierJudge, Party
-from quorate.simulation.checks.lock_progress import SAMPLE_US, LockProgressJudge
-from quorate.simulation.checks.locks import Attempt, LockJudge
+from quorate.simulation.checks.barriers import BarrierChecker, Party
+from quorate.simulation.checks.lock_progress import SAMPLE_US, LockProgressChecker
+from quorate.simulation.checks.locks import Attempt, LockChecker
 from quorate.simulation.faults.draft import MS, SECOND
 from quorate.simulation.model.client_process import ClientProcess
 from quorate.simulation.model.ensemble import build_server
@@ -72,9 +72,9 @@ class LocksWorkload:
         """Set up the judges. A client's process starts with its first step."""
         self._scenario, self._world, self._cluster, self._checkers = stage
         self._sockets = Sockets(stage.world, stage.cluster.hosts)
-        self._locks = LockJudge(stage.world)
-        self._barriers = BarrierJudge()
-        self._progress = LockProgressJudge(stage.cluster, self._locks, self._barriers)
+        self._locks = LockChecker(stage.world)
+        self._barriers = BarrierChecker()
+        self._progress = LockProgressChecker(stage.cluster, self._locks, self._barriers)
         self._options: dict[int, dict[str, int]] = {}  # of each client's next process
         self._processes: dict[int, ClientProcess] = {}
         self._active: dict[Attempt, LockStep] = {}

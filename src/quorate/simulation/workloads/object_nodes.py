@@ -19,7 +19,7 @@ from quorate.replication.state_machine import ApplyContext
 from quorate.service.batch import Run
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.service.settings import ServiceSettings
-from quorate.simulation.checks.object_copies import CopyJudge
+from quorate.simulation.checks.object_copies import CopyChecker
 from quorate.simulation.checks.objects import NAME, Call
 from quorate.simulation.faults.draft import MS
 from quorate.simulation.model.ensemble import build_server
@@ -44,7 +44,7 @@ class ObjectNodes:
         self._scenario, self._world, self._cluster, self._checkers = stage
         self._counts = counts
         self._kinds = [register(text, is_checked=False) for text in TEXTS]
-        self.judge = CopyJudge(stage.scenario.nodes, self._kinds)
+        self.judge = CopyChecker(stage.scenario.nodes, self._kinds)
         self.texts = dict.fromkeys(self._cluster.hosts, 0)
         self.on_compared: Callable[[], None] = lambda: None
         is_old = any(step.words[0] == "renew" for step in stage.scenario.steps)

@@ -24,7 +24,7 @@ from quorate.consensus.entry import Recovered
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.service.settings import ServiceSettings
 from quorate.simulation.checks.model_tree import Facts
-from quorate.simulation.checks.sessions import SessionJudge
+from quorate.simulation.checks.sessions import SessionChecker
 from quorate.simulation.checks.tree_log import ObservedServer, TreeLog
 from quorate.simulation.model.connections import ClientConnections
 from quorate.simulation.model.ensemble import build_server
@@ -78,7 +78,7 @@ class TreeWorkload:
         self._settings = _settings(scenario)
         self.log = TreeLog()
         self._is_fresh = bool(scenario.settings.fresh_reads)
-        self.observer = SessionJudge(self.log, is_fresh=self._is_fresh)
+        self.observer = SessionChecker(self.log, is_fresh=self._is_fresh)
         self._undecided = 0
         self._checkers.application.on_first = self.log.take
         self._connections = ClientConnections(stage.world, stage.cluster)

@@ -112,7 +112,7 @@ def _mentioned(by_name: dict[str, str], source: str) -> Iterator[str]:
 
 def _has_set(suspect: Suspect, source: str) -> bool:
     names = dict.fromkeys(("set", "frozenset", *suspect.sets), "a set")
-    is_made = re.search(
+    is_restored = re.search(
         r"\.(keys|items)\(\) *[-&|^] |(?<!f['\"])\{[^:{}]*(,| for )[^:{}]*\}", source
     )
-    return any(_mentioned(names, source)) or bool(is_made)
+    return any(_mentioned(names, source)) or bool(is_restored)

@@ -85,7 +85,7 @@ class Seen(NamedTuple):
     is_local: bool = False
 
 
-class MachineJudge:
+class MachineChecker:
     """Judge of all instances of a machine in one cluster.
 
     Attributes:

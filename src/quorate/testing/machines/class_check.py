@@ -35,7 +35,7 @@ _SPECIAL = (defaultdict, Counter, OrderedDict, deque)
 """These behave differently from the plain containers that they are equal to."""
 
 
-class ClassJudge:
+class ClassChecker:
     """The properties of one object."""
 
     def __init__(self, instance: Instance) -> None:

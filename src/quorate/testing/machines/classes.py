@@ -24,7 +24,7 @@ from quorate.simulation.model.clocks import WALL_ORIGIN_MS
 from quorate.simulation.world import Rng
 from quorate.testing.machines.arguments import calls_of, is_strategy, source_of
 from quorate.testing.machines.calls import format_call, method_named, parse_call
-from quorate.testing.machines.class_check import ClassJudge
+from quorate.testing.machines.class_check import ClassChecker
 from quorate.testing.machines.fields import clip
 from quorate.testing.machines.processes import Processes
 from quorate.testing.machines.user_code import Stuck
@@ -91,7 +91,7 @@ class ClassMachine:
         method, asked = parse_call(self._kind.interface, text)
         call, instance = self._packed(asked), self._instance
         run = partial(instance.query if method.is_query else instance.command, call)
-        answer, judge, shown = run(), ClassJudge(instance), clip(text.decode())
+        answer, judge, shown = run(), ClassChecker(instance), clip(text.decode())
         error, instance.error = instance.error, None
         if isinstance(error, (Stuck, Overdue, KeyboardInterrupt)):  # a node answers everything
             raise error
@@ -107,7 +107,7 @@ class ClassMachine:
         """Check the present state."""
         if self._judged != (base := self._instance.base()):
             self._judged = base
-            ClassJudge(self._instance).your_state_survives_get_and_set(after)
+            ClassChecker(self._instance).your_state_survives_get_and_set(after)
 
     def copy(self) -> Any:
         """An equal object, which may be changed."""

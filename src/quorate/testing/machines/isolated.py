@@ -34,7 +34,7 @@ from quorate.platforms import IS_POSIX
 from quorate.simulation.run import Outcome
 from quorate.simulation.scenario import Scenario, format_scenario, parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
-from quorate.testing.machines.check import MachineJudge
+from quorate.testing.machines.check import MachineChecker
 from quorate.testing.machines.user_code import Stuck
 from quorate.testing.machines.workload import MachineTest
 
@@ -162,7 +162,7 @@ def prepare_fork(scenario: Scenario) -> None:
 
     def on_cpu_time(_: int, frame: FrameType | None) -> None:
         stack = traceback.walk_stack(frame)
-        now = [each for each, _ in stack if each.f_code is MachineJudge.guarded.__code__]
+        now = [each for each, _ in stack if each.f_code is MachineChecker.guarded.__code__]
         if now and now == calls:
             raise Stuck(f"{STUCK_CPU_S:g} s of CPU time")
         calls[:] = now

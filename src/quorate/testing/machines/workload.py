@@ -41,7 +41,7 @@ from quorate.simulation.workloads.replicas import ReplicaWorkload, bursts
 from quorate.simulation.workloads.workload import Stage
 from quorate.simulation.world import Rng
 from quorate.storage.store import Store
-from quorate.testing.machines.check import MachineJudge
+from quorate.testing.machines.check import MachineChecker
 from quorate.testing.machines.fields import clip
 from quorate.testing.machines.processes import Processes
 from quorate.testing.machines.references import import_file
@@ -236,7 +236,7 @@ class NumberedMachine:
         identities: numbers of all commands that took effect, in order.
     """
 
-    def __init__(self, judge: MachineJudge, node: int) -> None:
+    def __init__(self, judge: MachineChecker, node: int) -> None:
         self.instance = judge.start(node)
         self.identities: list[int] = []
         self._judge = judge
@@ -278,7 +278,7 @@ class MachineWorkload(ReplicaWorkload):
     def enter(self, stage: Stage) -> None:
         """Set up clients and the judge."""
         super().enter(stage)
-        self._judge = MachineJudge(self._test, stage.scenario.seed, self._processes)
+        self._judge = MachineChecker(self._test, stage.scenario.seed, self._processes)
 
     def build(
         self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
