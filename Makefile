@@ -56,7 +56,7 @@ $(VENV)/.conformance: $(VENV)/.test
 	@$(PIP) -e '.[test,conformance]' && touch $@ || \
 	  echo "the extra 'conformance' cannot be installed here: kazoo's suite will be skipped" >&2
 
-# The modules on the request path. Nodes use them as long as they match the sources: sources.py.
+# The modules on the request path. Nodes use them while they match: compiling/sources.py.
 compiled: $(VENV)/.run
 	@$(BIN)/python deploy/compile_modules.py
 

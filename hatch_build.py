@@ -1,12 +1,12 @@
 """Hatch build hook: adds the commit hash and, optionally, compiled modules to a distribution.
 
-The commit appears in ``quorate --version``, the log and the metrics (``quorate.build_info``). To
+The commit appears in ``quorate --version``, the log and the metrics (``build_info.py``). To
 compile the modules with mypyc:
 
     HATCH_BUILD_HOOK_ENABLE_CUSTOM=true pip install '.[fast]'
 
 This needs a C compiler, Python's headers and about a minute. The wheel also contains the sources;
-``src/quorate/sources.py`` selects which run. ``make wheel`` builds such a wheel.
+``src/quorate/compiling/sources.py`` selects which run. ``make wheel`` builds such a wheel.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 sys.path.insert(0, str(Path(__file__).parent / "src"))  # quorate is not installed yet
 
-from quorate import sources
-from quorate.build_info import COMMIT_FILE, newest_commit
+from quorate.compiling import sources
 from quorate.compiling.build import TOOLS, build
+from quorate.compiling.build_info import COMMIT_FILE, newest_commit
 
 COMPILE_VARIABLE = "HATCH_BUILD_HOOK_ENABLE_CUSTOM"
 

@@ -23,7 +23,7 @@ from compare import WORKS
 from run_load import BUILD, Load
 from systems import ROOT
 
-from quorate import sources
+from quorate.compiling import sources
 
 SITE = BUILD / "installed"
 LOADS = (Load(1, 1), Load(64, 16))

@@ -23,7 +23,7 @@ from typing import Any, Self
 import machine
 
 import quorate
-from quorate.sources import is_compiled
+from quorate.compiling.sources import is_compiled
 from support.harness import Cluster, end_on_sigterm, wait_until
 from support.ports import HOST, free_ports
 

@@ -17,7 +17,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from quorate.compiling import cache
-from quorate.sources import fits
+from quorate.compiling.sources import fits
 
 ROOT = Path(__file__).resolve().parents[1]
 LOG = cache.RESULT.with_name("compiling.log")

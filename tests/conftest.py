@@ -13,7 +13,7 @@ import os
 import pytest
 from hypothesis import settings
 
-from quorate.sources import VARIABLE, use_sources
+from quorate.compiling.sources import VARIABLE, use_sources
 
 if os.environ.setdefault(VARIABLE, "1"):  # for processes that are started from here, too
     use_sources()

@@ -37,7 +37,7 @@ _CONDA_FORGE = ("--override-channels", "--channel", "conda-forge")
 # interpreter in the same ways.
 _COMPILE = """
 import pathlib, shutil, subprocess, sys, tempfile
-from quorate import sources
+from quorate.compiling import sources
 from quorate.compiling import build
 
 if not sources.fits():

@@ -14,7 +14,7 @@ guard_start()
 
 from typing import TYPE_CHECKING, Any
 
-from quorate.sources import choose
+from quorate.compiling.sources import choose
 
 choose()
 

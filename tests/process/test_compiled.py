@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 import quorate
-from quorate.sources import VARIABLE
+from quorate.compiling.sources import VARIABLE
 from support import ROOT
 from support.harness import SOURCE, Cluster, wait_until
 

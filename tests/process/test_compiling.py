@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from quorate.compiling import build, cache
-from quorate.sources import PACKAGE
+from quorate.compiling.sources import PACKAGE
 from support import ROOT
 from support.harness import is_alive
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate import sources
+from quorate.compiling import sources
 from quorate.compiling.build import write_checksums
 from support.harness import environment
 
@@ -50,7 +50,7 @@ def cache(tmp_path: Path) -> Path:
     subprocess.run(command, input=CODE, text=True, check=True)
     (cache / SHIM).write_bytes(b"a\nshim\n")
     (cache / MANIFEST).write_text(
-        "".join(map(sources.describe_source, ("errors.py", "sources.py")))
+        "".join(map(sources.describe_source, ("errors.py", "compiling/sources.py")))
     )
     write_checksums(cache)
     return cache

@@ -35,7 +35,7 @@ def can_be_pid_1() -> bool:
 @pytest.mark.parametrize(
     ("moment", "number"),
     [
-        ("import quorate.sources", signal.SIGTERM),
+        ("import quorate.compiling.sources", signal.SIGTERM),
         ("import click", signal.SIGINT),
         ("open wal-", signal.SIGTERM),  # after a step that waited for peers
         ("import quorate.node.node", signal.SIGINT),  # the loop runs

@@ -15,7 +15,7 @@ from newest_python import differences, package_in
 from packaging.requirements import Requirement
 
 from quorate.compiling.build import manifest
-from quorate.sources import MANIFEST
+from quorate.compiling.sources import MANIFEST
 from support.harness import PATIENCE, SOURCE, Cluster, Node, SteadyCluster, environment, wait_until
 
 _NO_CHECKOUT = {"PYTHONPATH": ""}

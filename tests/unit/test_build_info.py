@@ -7,8 +7,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from quorate import __version__, build_info
+from quorate import __version__
 from quorate.cli.main import cli
+from quorate.compiling import build_info
 
 OLD, NEW = "0" * 39 + "1", "0" * 39 + "2"
 

@@ -10,8 +10,7 @@ from pathlib import Path
 
 import click
 
-from quorate import sources
-from quorate.compiling import cache
+from quorate.compiling import cache, sources
 
 
 @click.command("compile")

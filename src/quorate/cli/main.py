@@ -110,7 +110,7 @@ quorate learn election                 see how a leader is elected, step by step
 def _show_version(context: click.Context, _: click.Parameter, is_asked: bool) -> None:
     if not is_asked:
         return
-    from quorate.build_info import details  # noqa: PLC0415 - reads files
+    from quorate.compiling.build_info import details  # noqa: PLC0415 - reads files
 
     # Programs read the first line.
     click.echo(f"quorate, version {__version__}\n{details()}, Python {platform.python_version()}")

@@ -13,9 +13,9 @@ from typing import Any
 
 import click
 
+from quorate.compiling.sources import reexec_with_sources
 from quorate.errors import UsageError
 from quorate.node.settings.node_settings import SETTINGS, NodeSettings
-from quorate.sources import reexec_with_sources
 from quorate.stop_signals import exit_on_stop, hold_stop
 
 _HELP = """Run one node in the foreground until SIGTERM.

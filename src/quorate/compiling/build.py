@@ -21,7 +21,7 @@ from importlib.machinery import EXTENSION_SUFFIXES
 from pathlib import Path
 from typing import Any
 
-from quorate.sources import (
+from quorate.compiling.sources import (
     CHECKSUMS,
     COMPILED_PARTS,
     INTERPRETED_PARTS,
@@ -69,7 +69,7 @@ def modules(package: Path) -> list[str]:
 
 def manifest(package: Path) -> str:
     """Describe the compiled files, this recipe, and the files whose constants mypyc may inline."""
-    names = {"sources.py", "compiling/build.py", *modules(package)}
+    names = {"compiling/sources.py", "compiling/build.py", *modules(package)}
     for name in sorted(names):
         for module in re.findall(r"from quorate\.([\w.]+)", (package / name).read_text("utf-8")):
             imported = module.replace(".", "/") + ".py"

@@ -24,9 +24,9 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from quorate.compiling.build import RESULT_NAME, TOOLS, say
+from quorate.compiling.sources import COMPILED, PACKAGE, VARIABLE, fits
 from quorate.errors import QuorateError
 from quorate.platforms import sync_path
-from quorate.sources import COMPILED, PACKAGE, VARIABLE, fits
 
 RESULT = Path(COMPILED)
 POLL_SECONDS = 0.2

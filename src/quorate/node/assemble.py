@@ -9,8 +9,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from quorate import __version__
-from quorate.build_info import short_commit
 from quorate.cluster.addresses import fingerprint
+from quorate.compiling.build_info import short_commit
 from quorate.consensus.entry import Recovered
 from quorate.consensus.registry import DEFAULT_ENGINE
 from quorate.consensus.settings import EngineSettings

@@ -17,10 +17,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from quorate import __version__, build_info
+from quorate import __version__
 from quorate.cluster.founding import answer_founded
 from quorate.cluster.incarnations import start_of
 from quorate.cluster.peer_checks import OLD_COPY, PeerChecks
+from quorate.compiling import build_info
 from quorate.consensus.entry import Recovered
 from quorate.errors import ClassMissing, CorruptData, DiskFull, QuorateError
 from quorate.node import events, exit_codes

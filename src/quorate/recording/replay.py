@@ -13,7 +13,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from quorate import sources
+from quorate.compiling import sources
 from quorate.errors import BadInput, QuorateError, RemoteProtocolError, UsageError
 from quorate.recording import tape
 from quorate.recording.checkpoint import CheckpointLoader

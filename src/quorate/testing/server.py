@@ -22,11 +22,11 @@ from pathlib import Path
 from typing import Final, Self
 from weakref import WeakKeyDictionary
 
+from quorate.compiling.sources import VARIABLE
 from quorate.errors import QuorateError, UsageError
 from quorate.platforms import require_posix
 from quorate.protocol.handshake import encode_connect, parse_connected
 from quorate.protocol.zookeeper import OpCode, encode_request
-from quorate.sources import VARIABLE
 from quorate.testing.client_link import ClientLink
 from quorate.testing.relay import HOST, Link, Relay, Selector
 

@@ -14,13 +14,13 @@ import click
 
 from quorate.cli.learn import terminal
 from quorate.cli.simulate.progress import Line
+from quorate.compiling.sources import reexec_with_sources
 from quorate.errors import UsageError
 from quorate.learn.catalogue import LESSONS, lesson_named
 from quorate.learn.experiment import render_result
 from quorate.learn.figures import draw
 from quorate.learn.story import Story, tell
 from quorate.runpage.page import render
-from quorate.sources import reexec_with_sources
 
 _FILE = click.Path(dir_okay=False, path_type=Path)
 

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import click
 
-from quorate import sources
 from quorate.cli.columns import Painted, print_table
 from quorate.cli.replay.page import PageObserver, first_shown_us
 from quorate.cli.replay.text import Trace, date, describe_failure
 from quorate.cli.simulate.progress import Line
+from quorate.compiling import sources
 from quorate.errors import UsageError
 from quorate.node.classes.kept_code import KeptClasses
 from quorate.node.settings.units import parse_duration_ms

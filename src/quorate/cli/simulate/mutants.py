@@ -12,6 +12,7 @@ from quorate.cli.simulate import options as given
 from quorate.cli.simulate import pages
 from quorate.cli.simulate.progress import Line
 from quorate.cli.simulate.report import show_table
+from quorate.compiling.sources import reexec_with_sources
 from quorate.errors import SettingsError, UsageError
 from quorate.fuzzing.pages import ENDLESS, record
 from quorate.mutants.campaign import Campaign, CampaignBudget, CampaignProgress
@@ -20,7 +21,6 @@ from quorate.mutants.hunt import UNMUTATED, Caught, Found
 from quorate.mutants.mutant import Mutant
 from quorate.simulation.faults.plan import draw_scenario
 from quorate.simulation.workloads.catalogue import workload_named
-from quorate.sources import reexec_with_sources
 
 
 @click.command("mutants", short_help="Check that removing any safety rule is detected.")

@@ -9,7 +9,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
-from quorate import __version__, build_info
+from quorate import __version__
+from quorate.compiling import build_info
 from quorate.node.admin.cluster import ClusterPages
 from quorate.node.admin.gate import gate_of
 from quorate.node.admin.server import AdminPages

@@ -16,13 +16,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from quorate import __version__
-from quorate.build_info import commit
+from quorate.compiling.build_info import commit
+from quorate.compiling.sources import is_compiled
 from quorate.node.admin.measures import Histogram, Measures
 from quorate.node.admin.metrics import Metric, Samples
 from quorate.node.admin.process_usage import ProcessUsage
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.replication.tolerance import CHANGE, CONDITIONS, LINK, QUORUM
-from quorate.sources import is_compiled
 from quorate.storage.store import StoreStatistics
 
 ROLES = ("leader", "follower", "candidate", "learner", "witness", "repairing")

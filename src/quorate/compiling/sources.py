@@ -1,6 +1,6 @@
 """Import hooks that select compiled modules or Python sources.
 
-``compiling/`` compiles the modules on the request path with mypyc. The result is in one of:
+``build.py`` compiles the modules on the request path with mypyc. The result is in one of:
 
 * a compiled wheel, where Python prefers a compiled module to the source beside it;
 * ``COMPILED``, where ``quorate compile`` puts it. It is used only while it matches the sources and
@@ -49,7 +49,7 @@ INTERPRETED_PARTS = (
 )
 """Exceptions within them."""
 
-PACKAGE = os.path.dirname(__file__)
+PACKAGE = os.path.dirname(os.path.dirname(__file__))
 _ROOT = os.path.dirname(os.path.dirname(PACKAGE))
 IS_CHECKOUT = os.path.isfile(os.path.join(_ROOT, "hatch_build.py"))
 BUILD = os.path.join(_ROOT, "build") if IS_CHECKOUT else f"{PACKAGE}.build"

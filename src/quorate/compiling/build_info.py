@@ -11,12 +11,11 @@ import re
 from functools import cache
 from pathlib import Path
 
-from quorate.sources import OUTDATED, VARIABLE, is_compiled, why_unfit
+from quorate.compiling.sources import OUTDATED, PACKAGE, VARIABLE, is_compiled, why_unfit
 
 COMMIT_FILE = "commit.txt"
 """In the package's directory."""
 
-_PACKAGE = Path(__file__).parent
 _HASH = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
 _SHORT = 10
 
@@ -27,7 +26,7 @@ def commit() -> str:
 
     Cached, because a checkout may be updated while the process runs.
     """
-    return find_commit(_PACKAGE)
+    return find_commit(Path(PACKAGE))
 
 
 def find_commit(package: Path) -> str:
