@@ -57,7 +57,7 @@ def unfinished(source: Source) -> list[Finding]:
 
 
 def glossary(source: Source) -> list[Finding]:
-    """Identifiers in the rooms that decide and store use the words of ARCHITECTURE.md."""
+    """Identifiers in the packages that decide and store use the terms of docs/glossary.md."""
     found = []
     for node, name in _defined_names(source.tree):
         words = [word.lower() for word in re.findall(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+", name)]
