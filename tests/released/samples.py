@@ -10,11 +10,10 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.cluster.peer_checks import Refusal, decode_verdict, encode_verdict
-from quorate.consensus.common.codec import decode_hard_state, encode_hard_state
 from quorate.consensus.entry import Damage, Entry, EntryKind, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.consensus.raft import messages as raft
-from quorate.consensus.raft.codec import decode, encode
+from quorate.consensus.raft.codec import decode, decode_hard_state, encode, encode_hard_state
 from quorate.protocol.peer import Hello, PeerConnection, encode_frame
 from quorate.replication.batch import encode_entry, encode_sub_batch, iterate_sub_batches
 from quorate.service.batch import (

@@ -14,8 +14,6 @@ from dataclasses import dataclass, field, fields
 from zlib import crc32
 
 from quorate.consensus.change import Change, MemberRole, NewMember
-from quorate.consensus.common import invariants
-from quorate.consensus.common.codec import encode_hard_state
 from quorate.consensus.engine import (
     ChangeMembership,
     ChangeOutcome,
@@ -48,6 +46,8 @@ from quorate.consensus.entry import (
     SnapshotMeta,
 )
 from quorate.consensus.membership import Configuration
+from quorate.consensus.raft import invariants
+from quorate.consensus.raft.codec import encode_hard_state
 from quorate.consensus.raft.engine import RaftEngine
 from quorate.consensus.raft.messages import RaftMessage
 from quorate.consensus.raft.state import RaftState, Role

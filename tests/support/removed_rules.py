@@ -11,18 +11,16 @@ from typing import Any
 
 import pytest
 
-from quorate.consensus.common import reads, snapshots
-from quorate.consensus.common.state import EngineState
 from quorate.consensus.membership import Configuration
-from quorate.consensus.paxos import engine as paxos
-from quorate.consensus.paxos.acceptances import Mark, still_needed
 from quorate.consensus.quorum import Quorum
-from quorate.consensus.raft import leader, membership
+from quorate.consensus.raft import leader, membership, reads, snapshots
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.study.engine import StudyEngine
 from quorate.consensus.study.history import History
 from quorate.consensus.study.messages import Fetched
-from quorate.consensus.zab.engine import ZabEngine
+from quorate.consensus.study.paxos import engine as paxos
+from quorate.consensus.study.paxos.acceptances import Mark, still_needed
+from quorate.consensus.study.zab.engine import ZabEngine
 
 
 def commits_old_terms_by_counting(patch: pytest.MonkeyPatch) -> None:
@@ -131,7 +129,7 @@ def forgets_a_change_that_it_finds(patch: pytest.MonkeyPatch) -> None:
 
 
 def drops_marks_at_a_promise(patch: pytest.MonkeyPatch) -> None:
-    def of_this_ballot(marks: list[Mark], state: EngineState) -> list[Mark]:
+    def of_this_ballot(marks: list[Mark], state: RaftState) -> list[Mark]:
         return [mark for mark in still_needed(marks, state) if mark.ballot == state.term]
 
     patch.setattr(paxos, "still_needed", of_this_ballot)

@@ -43,10 +43,7 @@ COMPILED_PARTS = (
     *("recording/credentials", "recording/recorded_server", "recording/tape"),
 )
 """The packages and modules on the request path."""
-INTERPRETED_PARTS = (
-    *("consensus/paxos", "consensus/study", "consensus/zab"),
-    "replication/state_machine",
-)
+INTERPRETED_PARTS = ("consensus/study", "replication/state_machine")
 """Exceptions within them."""
 
 PACKAGE = os.path.dirname(os.path.dirname(__file__))

@@ -9,15 +9,19 @@ from __future__ import annotations
 from importlib import import_module
 from typing import Final, cast
 
-from quorate.consensus.common import codec
 from quorate.consensus.engine import Draw, Engine
 from quorate.consensus.entry import Recovered
 from quorate.consensus.inspection import Inspector
 from quorate.consensus.membership import Configuration
+from quorate.consensus.raft import codec
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import CorruptData, SettingsError, WrongDirectory
 
-ENGINES: Final = {"raft": "RaftEngine", "paxos": "PaxosEngine", "zab": "ZabEngine"}
+ENGINES: Final = {
+    "raft": ("quorate.consensus.raft", "RaftEngine"),
+    "paxos": ("quorate.consensus.study.paxos", "PaxosEngine"),
+    "zab": ("quorate.consensus.study.zab", "ZabEngine"),
+}
 """Each engine's package, and the class in its ``engine.py``."""
 
 DEFAULT_ENGINE: Final = "raft"
@@ -52,7 +56,8 @@ def create_engine(
         raise SettingsError(f"unknown engine {name!r}; known engines: {', '.join(ENGINES)}")
     check_writer(name, recovered.hard_state)
     # By name, so that only the engine in use is loaded.
-    engine_class = getattr(import_module(f"quorate.consensus.{name}.engine"), ENGINES[name])
+    package, class_name = ENGINES[name]
+    engine_class = getattr(import_module(f"{package}.engine"), class_name)
     engine: Engine = engine_class(
         node_id=node_id,
         configuration=configuration,
@@ -85,7 +90,7 @@ def inspector(name: str) -> Inspector:
     """What describes the state and messages of the engine called ``name``."""
     if name not in ENGINES:
         return Inspector()
-    found: Inspector = import_module(f"quorate.consensus.{name}.inspection").INSPECTOR
+    found: Inspector = import_module(f"{ENGINES[name][0]}.inspection").INSPECTOR
     return found
 
 
@@ -102,7 +107,7 @@ def engine_of(hard_state: bytes | None) -> str | None:
 
 def check_steps(engine: Engine) -> Engine:
     """Wrap an engine in its invariants, checked around every step: slow, for tests."""
-    from quorate.consensus.common.invariants import CheckedEngine  # noqa: PLC0415 - tests only
+    from quorate.consensus.raft.invariants import CheckedEngine  # noqa: PLC0415 - tests only
 
     return cast("Engine", CheckedEngine(engine))
 
@@ -114,5 +119,5 @@ def describe_hard_state(data: bytes | None) -> str:
     name, promised = engine_of(data), codec.decode_hard_state(codec.split_hard_state(data)[0])
     if promised is not None and name in ENGINES and name != DEFAULT_ENGINE:
         return f"{name} engine, promised epoch {promised[0]}"
-    words = codec.describe_hard_state(data)
-    return words or f"a state of {len(data)} bytes that no known engine wrote"
+    description = codec.describe_hard_state(data)
+    return description or f"a state of {len(data)} bytes that no known engine wrote"

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from quorate.consensus.common import follower
 from quorate.consensus.quorum import Quorum
-from quorate.consensus.raft import leader
+from quorate.consensus.raft import follower, leader
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.mutants.mutant import Group, Patches
 

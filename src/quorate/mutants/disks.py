@@ -7,10 +7,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from quorate.consensus.common import repair
 from quorate.consensus.engine import HardStatePersisted
 from quorate.consensus.entry import Persist, SnapshotChunk
-from quorate.consensus.raft import engine
+from quorate.consensus.raft import engine, repair
 from quorate.consensus.raft.messages import Append, AppendReply, RepairQuery, VoteRequest
 from quorate.consensus.raft.state import RaftState
 from quorate.errors import DiskFailed

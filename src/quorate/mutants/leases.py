@@ -7,10 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from quorate.consensus.common import follower, reads, state
-from quorate.consensus.common.leases import Lease, Promise
 from quorate.consensus.entry import Recovered
-from quorate.consensus.raft import election
+from quorate.consensus.raft import election, follower, reads, state
+from quorate.consensus.raft.leases import Lease, Promise
 from quorate.consensus.raft.state import RaftState
 from quorate.mutants.mutant import Group, Patches
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from quorate.consensus.common import sending
 from quorate.consensus.progress import PROBE
+from quorate.consensus.raft import sending
 from quorate.consensus.raft.state import RaftState
 from quorate.mutants.mutant import Group, Patches
 from quorate.replication.outbox import Outbox

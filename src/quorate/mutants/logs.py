@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from quorate.consensus.common import follower
 from quorate.consensus.entry import Entry
-from quorate.consensus.raft import engine, leader
+from quorate.consensus.raft import engine, follower, leader
 from quorate.consensus.raft.messages import Append, AppendReply, Heartbeat
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.mutants.mutant import Group, Patches

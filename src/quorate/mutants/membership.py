@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from quorate.consensus import change as steps
-from quorate.consensus.common import timers, transfer
-from quorate.consensus.common.state import EngineState
 from quorate.consensus.membership import Configuration
 from quorate.consensus.quorum import Quorum
-from quorate.consensus.raft import membership
+from quorate.consensus.raft import membership, timers, transfer
 from quorate.consensus.raft.state import RaftState
 from quorate.mutants.mutant import Group, Patches
 
@@ -126,7 +124,7 @@ def forgets_its_predecessors_change(patches: Patches) -> None:
 def follows_a_silent_leader(patches: Patches) -> None:
     """A member that may not campaign forgets a silent leader too."""
 
-    def wait(state: EngineState, *, may_campaign: bool) -> bool:
+    def wait(state: RaftState, *, may_campaign: bool) -> bool:
         if not may_campaign:
             state.reset_election_timer()
         return may_campaign and bool(on_timeout(state, may_campaign=True))

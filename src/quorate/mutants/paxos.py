@@ -1,19 +1,19 @@
 """Mutants of the Multi-Paxos engine.
 
-The rules that it shares with Raft (``consensus/common/``) have their mutants in the other groups.
+The rules that it shares with Raft (``consensus/raft/``) have their mutants in the other groups.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from quorate.consensus.common.state import Role
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.entry import Entry, EntryKind
-from quorate.consensus.paxos import recovery, synod
-from quorate.consensus.paxos.engine import PaxosEngine
-from quorate.consensus.paxos.messages import Accept, Accepted, Promise
+from quorate.consensus.raft.state import Role
 from quorate.consensus.study.engine import Adoption, StudyEngine
+from quorate.consensus.study.paxos import recovery, synod
+from quorate.consensus.study.paxos.engine import PaxosEngine
+from quorate.consensus.study.paxos.messages import Accept, Accepted, Promise
 from quorate.mutants.mutant import Group, Patches
 
 GROUP = Group("paxos", engine="paxos", faults=("ambush", "unrest", "distance"))

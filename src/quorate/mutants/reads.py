@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Any
 
-from quorate.consensus.common import reads
+from quorate.consensus.raft import reads
 from quorate.consensus.raft.state import RaftState
 from quorate.mutants.mutant import Group, Patches
 from quorate.replication.replica import Replica

@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from quorate.consensus.common import snapshots
-from quorate.consensus.common.state import IncomingSnapshot
 from quorate.consensus.entry import SnapshotMeta
-from quorate.consensus.raft import engine
+from quorate.consensus.raft import engine, snapshots
 from quorate.consensus.raft.messages import InstallChunk
-from quorate.consensus.raft.state import RaftState
+from quorate.consensus.raft.state import IncomingSnapshot, RaftState
 from quorate.mutants.mutant import Group, Patches
 from quorate.replication import replicated
 from quorate.replication.log_state import LogState

@@ -1,14 +1,14 @@
 """Mutants of the ZAB engine.
 
-The rules that it shares with Raft (``consensus/common/``) have their mutants in the other groups.
+The rules that it shares with Raft (``consensus/raft/``) have their mutants in the other groups.
 """
 
 from __future__ import annotations
 
 from quorate.consensus.engine import Message
-from quorate.consensus.zab import engine
-from quorate.consensus.zab.engine import ZabEngine
-from quorate.consensus.zab.messages import Proposal
+from quorate.consensus.study.zab import engine
+from quorate.consensus.study.zab.engine import ZabEngine
+from quorate.consensus.study.zab.messages import Proposal
 from quorate.mutants.mutant import Group, Patches
 from quorate.mutants.paxos import LATE, OVERWRITTEN, break_promise, own_log
 

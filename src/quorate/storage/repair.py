@@ -2,7 +2,7 @@
 
 The log is not trusted beyond the damage and is never truncated silently: first a *marker*,
 ``repair.q``, durably records that acknowledged data was lost. While it exists, every start enters
-repair mode (``consensus/common/repair.py`` has the safety argument).
+repair mode (``consensus/raft/repair.py`` has the safety argument).
 
 With the marker durable, any valid prefix of the log is safe, so the next steps tolerate crashes:
 files from the damage on are renamed to ``damaged-...`` for the operator, and the prefix stays. Only

@@ -7,13 +7,12 @@ from typing import Any
 
 import pytest
 
-from quorate.consensus.common import follower
 from quorate.consensus.engine import Propose, Received
 from quorate.consensus.entry import Entry, EntryKind, Persist, SnapshotMeta
 from quorate.consensus.log import Log
 from quorate.consensus.progress import Progress
 from quorate.consensus.quorum import Quorum, VoteResult
-from quorate.consensus.raft import election, engine, leader
+from quorate.consensus.raft import election, engine, follower, leader
 from quorate.consensus.raft.messages import (
     Append,
     AppendRejected,

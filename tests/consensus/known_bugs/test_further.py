@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.consensus.common import follower, snapshots
 from quorate.consensus.engine import Received
 from quorate.consensus.entry import SnapshotMeta
-from quorate.consensus.raft import election, engine
+from quorate.consensus.raft import election, engine, follower, snapshots
 from quorate.consensus.raft.messages import (
     Append,
     AppendReply,

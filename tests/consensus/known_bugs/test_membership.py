@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.consensus.common.codec import encode_hard_state
 from quorate.consensus.engine import ChangeOutcome, Received
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.membership import Configuration
 from quorate.consensus.quorum import Quorum
 from quorate.consensus.raft import election, engine, leader, membership
+from quorate.consensus.raft.codec import encode_hard_state
 from quorate.consensus.raft.leader_state import Round
 from quorate.consensus.raft.messages import Append, AppendReply, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role

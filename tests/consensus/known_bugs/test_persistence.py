@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.consensus.common.codec import decode_hard_state, encode_hard_state
 from quorate.consensus.engine import Received, SnapshotSaved
 from quorate.consensus.entry import Persist, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.consensus.raft import codec
+from quorate.consensus.raft.codec import decode_hard_state, encode_hard_state
 from quorate.consensus.raft.messages import Append, AppendReply, Heartbeat, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.registry import create_engine

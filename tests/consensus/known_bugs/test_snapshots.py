@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.consensus.common import follower, snapshots
 from quorate.consensus.engine import Propose, Received
 from quorate.consensus.entry import Entry, EntryKind, Persist, SnapshotChunk, SnapshotMeta
 from quorate.consensus.log import Log
 from quorate.consensus.membership import Configuration
 from quorate.consensus.progress import Progress
-from quorate.consensus.raft import engine
+from quorate.consensus.raft import engine, follower, snapshots
 from quorate.consensus.raft.messages import Append, AppendReply, InstallChunk, InstallReply
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings

@@ -4,10 +4,10 @@ from itertools import combinations
 
 import pytest
 
-from quorate.consensus.common.messages import TermNotice
 from quorate.consensus.entry import Entry, EntryKind
-from quorate.consensus.paxos import synod
-from quorate.consensus.paxos.messages import Accept, Accepted, Prepare, Promise
+from quorate.consensus.raft.messages import TermNotice
+from quorate.consensus.study.paxos import synod
+from quorate.consensus.study.paxos.messages import Accept, Accepted, Prepare, Promise
 from support.raft_cluster import RaftCluster
 from support.study_cluster import answers, led_by_1, propose_to, restart, sent, take_over
 

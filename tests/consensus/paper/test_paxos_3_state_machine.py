@@ -4,10 +4,10 @@ from contextlib import nullcontext
 
 import pytest
 
-from quorate.consensus.paxos import recovery
-from quorate.consensus.paxos.engine import WINDOW
-from quorate.consensus.paxos.messages import Accept
-from quorate.consensus.paxos.synod import Proposal
+from quorate.consensus.study.paxos import recovery
+from quorate.consensus.study.paxos.engine import WINDOW
+from quorate.consensus.study.paxos.messages import Accept
+from quorate.consensus.study.paxos.synod import Proposal
 from quorate.mutants.catalogue import mutant_named
 from support.study_cluster import kinds, led_by_1, propose_to, take_over
 

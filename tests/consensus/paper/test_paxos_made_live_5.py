@@ -2,9 +2,9 @@
 
 import pytest
 
-from quorate.consensus.paxos.engine import WINDOW, PaxosEngine
-from quorate.consensus.paxos.messages import Prepare
 from quorate.consensus.settings import EngineSettings
+from quorate.consensus.study.paxos.engine import WINDOW, PaxosEngine
+from quorate.consensus.study.paxos.messages import Prepare
 from support.raft_cluster import RaftCluster
 from support.study_cluster import answers, led_by_1, propose_to
 

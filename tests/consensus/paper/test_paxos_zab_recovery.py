@@ -7,9 +7,9 @@ lose data. Each scenario runs once as it is, and once without the rule that it i
 import pytest
 
 from quorate.consensus.engine import Received
-from quorate.consensus.paxos.messages import Accept, Prepare, Promise
 from quorate.consensus.study.messages import Fetch, Fetched
-from quorate.consensus.zab.messages import AckEpoch, NewLeader
+from quorate.consensus.study.paxos.messages import Accept, Prepare, Promise
+from quorate.consensus.study.zab.messages import AckEpoch, NewLeader
 from support import removed_rules
 from support.known_bugs import settle_with_disks
 from support.raft_cluster import RaftCluster

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from quorate.consensus.change import Change, MemberRole, NewMember
-from quorate.consensus.common import sending, snapshots, transfer
 from quorate.consensus.engine import ChangeOutcome
 from quorate.consensus.entry import WITHHELD_BODY, EntryKind
 from quorate.consensus.membership import Configuration
+from quorate.consensus.raft import sending, snapshots, transfer
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import UsageError

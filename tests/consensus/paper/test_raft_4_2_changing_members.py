@@ -5,12 +5,11 @@ from __future__ import annotations
 import pytest
 
 from quorate.consensus.change import Change, MemberRole
-from quorate.consensus.common import transfer
 from quorate.consensus.engine import ChangeOutcome, Received
 from quorate.consensus.entry import EntryKind
 from quorate.consensus.membership import Configuration
 from quorate.consensus.quorum import Quorum
-from quorate.consensus.raft import election, membership
+from quorate.consensus.raft import election, membership, transfer
 from quorate.consensus.raft.messages import Append, RemovalNotice, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings

@@ -6,11 +6,11 @@ import pytest
 
 from quorate.consensus import change as steps
 from quorate.consensus.change import Change, NewMember
-from quorate.consensus.common import sending
 from quorate.consensus.engine import ChangeOutcome, Received
 from quorate.consensus.entry import EntryKind
 from quorate.consensus.membership import Configuration
 from quorate.consensus.quorum import Quorum
+from quorate.consensus.raft import sending
 from quorate.consensus.raft.messages import AppendReply, VoteReply
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings

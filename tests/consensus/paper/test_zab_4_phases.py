@@ -2,10 +2,10 @@
 
 import pytest
 
-from quorate.consensus.common.messages import TermNotice
 from quorate.consensus.entry import Entry, EntryKind
-from quorate.consensus.zab.engine import ZabEngine
-from quorate.consensus.zab.messages import AckEpoch, AckNewLeader, Diff, NewEpoch, NewLeader
+from quorate.consensus.raft.messages import TermNotice
+from quorate.consensus.study.zab.engine import ZabEngine
+from quorate.consensus.study.zab.messages import AckEpoch, AckNewLeader, Diff, NewEpoch, NewLeader
 from support.raft_cluster import RaftCluster
 from support.study_cluster import answers, kinds, led_by_1, propose_to, restart, sent, take_over
 

@@ -17,7 +17,9 @@ LINT_IMPORTS = Path(sys.executable).with_name("lint-imports")
 PLANTED = {
     "client": "import quorate.tree",
     "consensus": "import quorate.storage",
-    "consensus/zab": "import quorate.consensus.raft",
+    "consensus/raft": "import quorate.consensus.study",
+    "consensus/study/zab": "from quorate.consensus.study import paxos\n"
+    "import quorate.consensus.raft.election",
     "node": "import quorate.consensus.raft",
     "protocol": "import quorate.consensus.entry",
     "replication": "import click\nimport quorate.consensus.raft",

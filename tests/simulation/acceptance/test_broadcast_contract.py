@@ -13,10 +13,10 @@ import pytest
 
 from quorate.consensus.engine import Effects, Engine, Event, Leadership, Propose
 from quorate.consensus.entry import Entry, EntryKind
-from quorate.consensus.paxos.engine import WINDOW
 from quorate.consensus.raft.messages import Append
 from quorate.consensus.registry import ENGINES
 from quorate.consensus.settings import EngineSettings
+from quorate.consensus.study.paxos.engine import WINDOW
 from quorate.errors import InvariantBroken
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get, set_data

@@ -13,9 +13,9 @@ from collections.abc import Iterable
 
 import pytest
 
-from quorate.consensus.common import follower
-from quorate.consensus.common.codec import decode_hard_state
 from quorate.consensus.entry import Entry
+from quorate.consensus.raft import follower
+from quorate.consensus.raft.codec import decode_hard_state
 from quorate.consensus.raft.messages import AppendReply, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings

@@ -15,11 +15,10 @@ from quorate.checking.history import UNKNOWN_RETURN, History, Operation
 from quorate.checking.linearizability import check
 from quorate.checking.models.catalogue import model_named
 from quorate.checking.verdict import Answer, Budget
-from quorate.consensus.common import follower, leases, reads
-from quorate.consensus.common import state as raft_state
-from quorate.consensus.common.leases import Lease, Promise
 from quorate.consensus.engine import PeerClosed, Received
-from quorate.consensus.raft import election
+from quorate.consensus.raft import election, follower, leases, reads
+from quorate.consensus.raft import state as raft_state
+from quorate.consensus.raft.leases import Lease, Promise
 from quorate.consensus.raft.messages import (
     AppendReply,
     HeartbeatReply,
@@ -593,5 +592,5 @@ def test_ra_8_beyond_the_bound_the_judge_of_engines_sees_leases_overlap() -> Non
 @pytest.mark.usefixtures("_only_the_checker_looks")
 def test_ra_8_lease_without_a_drift_bound_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     """RA-8 can fail: a lease as long as the promise is too long for clocks that drift."""
-    monkeypatch.setattr("quorate.consensus.common.state.lease_ms", lambda timeout_ms, _: timeout_ms)
+    monkeypatch.setattr("quorate.consensus.raft.state.lease_ms", lambda timeout_ms, _: timeout_ms)
     assert not all(is_linearizable(history_under_drift(seed, WITHIN)) for seed in range(8))

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.consensus.common import follower
 from quorate.consensus.entry import Entry
+from quorate.consensus.raft import follower
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
 from support.raft_cluster import Generator, RaftCluster

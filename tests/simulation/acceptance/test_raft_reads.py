@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.consensus.common import reads
 from quorate.consensus.engine import Received, Tick
+from quorate.consensus.raft import reads
 from quorate.consensus.raft.messages import Append, HeartbeatReply, ReadReply
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get, set_data

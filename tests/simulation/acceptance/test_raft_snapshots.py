@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from quorate.consensus.common import snapshots
+from quorate.consensus.raft import snapshots
 from quorate.consensus.raft.codec import decode
 from quorate.consensus.raft.messages import InstallChunk
 from quorate.consensus.settings import EngineSettings

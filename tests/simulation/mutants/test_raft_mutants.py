@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.consensus.common import follower, reads, sending, snapshots
 from quorate.consensus.engine import Received
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
 from quorate.consensus.progress import Progress
 from quorate.consensus.quorum import VoteResult
-from quorate.consensus.raft import election, engine, leader
+from quorate.consensus.raft import election, engine, follower, leader, reads, sending, snapshots
 from quorate.consensus.raft.messages import (
     Append,
     AppendReply,

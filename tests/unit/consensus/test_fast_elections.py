@@ -4,12 +4,12 @@ import random
 
 import pytest
 
-from quorate.consensus.common.messages import TermNotice
-from quorate.consensus.common.state import NEWER_EPOCH, Role
 from quorate.consensus.engine import PeerClosed, PeerOpened, Received
-from quorate.consensus.paxos.messages import Prepare
+from quorate.consensus.raft.messages import TermNotice
+from quorate.consensus.raft.state import NEWER_EPOCH, Role
 from quorate.consensus.registry import ENGINES
 from quorate.consensus.settings import EngineSettings
+from quorate.consensus.study.paxos.messages import Prepare
 from support.raft_cluster import RaftCluster
 
 PATIENT = EngineSettings(election_timeout_ms=60_000, heartbeat_ms=6_000)

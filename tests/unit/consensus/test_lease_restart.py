@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.consensus.common.codec import encode_hard_state
-from quorate.consensus.common.lease_restart import may_have_promised
 from quorate.consensus.entry import Damage, Entry, EntryKind, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
+from quorate.consensus.raft.codec import encode_hard_state
+from quorate.consensus.raft.lease_restart import may_have_promised
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
 from support.raft_cluster import RaftCluster

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.consensus.common.leases import ROUNDING_MS, Lease, Promise, lease_ms
+from quorate.consensus.raft.leases import ROUNDING_MS, Lease, Promise, lease_ms
 
 
 def held(length_ms=100, sent=((1, 50),), confirmed=1):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.consensus.common.codec import encode_hard_state
 from quorate.consensus.engine import (
     Leadership,
     PeerOpened,
@@ -15,6 +14,7 @@ from quorate.consensus.engine import (
 )
 from quorate.consensus.entry import Entry, EntryKind, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
+from quorate.consensus.raft.codec import encode_hard_state
 from quorate.consensus.raft.engine import RaftEngine
 from quorate.consensus.raft.messages import VoteRequest
 from quorate.consensus.registry import create_engine

@@ -1,6 +1,6 @@
 """A node whose disk lost something: what it holds back, and how it gets everything back.
 
-The rules and the argument are in ``consensus/common/repair.py``. Each rule is seen to matter: with
+The rules and the argument are in ``consensus/raft/repair.py``. Each rule is seen to matter: with
 the rule taken away, the last tests lose a committed entry or elect two leaders.
 """
 
@@ -8,11 +8,10 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.consensus.common import repair
-from quorate.consensus.common.codec import encode_hard_state
 from quorate.consensus.entry import Damage, Recovered
 from quorate.consensus.membership import Configuration
-from quorate.consensus.raft import election, engine
+from quorate.consensus.raft import election, engine, repair
+from quorate.consensus.raft.codec import encode_hard_state
 from quorate.consensus.raft.messages import (
     AppendReply,
     RepairAnswer,

@@ -1,6 +1,6 @@
 """Why leadership moved, as the engine tells it: for logs and metrics, never for a decision."""
 
-from quorate.consensus.common.state import ROLE_CHANGES
+from quorate.consensus.raft.state import ROLE_CHANGES
 from support.raft_cluster import RaftCluster
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from quorate.consensus.common.messages import RepairAnswer
 from quorate.consensus.membership import Configuration
+from quorate.consensus.raft.messages import RepairAnswer
 from quorate.consensus.registry import ENGINES
 from support.raft_cluster import RaftCluster
 

@@ -5,8 +5,8 @@ from itertools import permutations
 
 import pytest
 
-from quorate.consensus.common.messages import TimeoutNow
 from quorate.consensus.engine import ChangeOutcome, Received
+from quorate.consensus.raft.messages import TimeoutNow
 from quorate.consensus.registry import ENGINES, describe_hard_state
 from quorate.errors import RemoteProtocolError, WrongDirectory
 from support.raft_cluster import RaftCluster, add

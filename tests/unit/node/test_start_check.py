@@ -13,8 +13,8 @@ from click.testing import CliRunner, Result
 
 from quorate.cli.dev_authority import DevAuthority
 from quorate.cli.main import cli
-from quorate.consensus.common.codec import encode_hard_state
 from quorate.consensus.entry import Persist
+from quorate.consensus.raft.codec import encode_hard_state
 from quorate.errors import DiskFailed
 from quorate.node import data_directory
 from quorate.node.checks.start_check import lock_holder

@@ -6,11 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.consensus.common.codec import decode_hard_state, encode_hard_state
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.consensus.raft import messages as m
-from quorate.consensus.raft.codec import decode, encode
+from quorate.consensus.raft.codec import decode, decode_hard_state, encode, encode_hard_state
 from quorate.errors import RemoteProtocolError
 
 U64 = st.integers(0, (1 << 64) - 1)

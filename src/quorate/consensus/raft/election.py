@@ -25,13 +25,12 @@ Invariants:
 
 from __future__ import annotations
 
-from quorate.consensus.common import timers
-from quorate.consensus.common.timers import has_live_leader
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.quorum import VoteResult
-from quorate.consensus.raft import leader, membership
+from quorate.consensus.raft import leader, membership, timers
 from quorate.consensus.raft.messages import TimeoutNow, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
+from quorate.consensus.raft.timers import has_live_leader
 
 # ---- starting ----------------------------------------------------------------------------------
 

@@ -1,7 +1,7 @@
 """The Raft engine: dispatches events to handlers and collects each turn's effects.
 
 This is the only way in and out; all state is in ``state.py`` and all rules are in the modules
-beside it and in ``common/``::
+beside it::
 
     step(event) --by type--> election | leader | follower | reads | snapshots | membership |
                              transfer | space
@@ -21,17 +21,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from quorate.consensus.common import (
-    follower,
-    reads,
-    repair,
-    sending,
-    snapshots,
-    space,
-    status,
-    timers,
-    transfer,
-)
 from quorate.consensus.engine import (
     Announce,
     ChangeMembership,
@@ -58,7 +47,21 @@ from quorate.consensus.engine import (
 )
 from quorate.consensus.entry import Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
-from quorate.consensus.raft import codec, election, leader, membership
+from quorate.consensus.raft import (
+    codec,
+    election,
+    follower,
+    leader,
+    membership,
+    reads,
+    repair,
+    sending,
+    snapshots,
+    space,
+    status,
+    timers,
+    transfer,
+)
 from quorate.consensus.raft.messages import (
     Append,
     AppendRejected,

@@ -1,18 +1,33 @@
-"""Raft's rules and messages in the words of its paper, for tools that show a run.
+"""Raft's state, rules and messages in the words of its paper, for tools that show a run.
 
-Nothing in an engine depends on this module. The messages of ``common/`` are described in
-``common/inspection.py``.
+The study engines extend ``TableInspector``. Nothing in an engine depends on this module.
+
+Invariant: inspecting an engine does not change it.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final, NamedTuple
 
-from quorate.consensus.common.inspection import Kind, TableInspector
-from quorate.consensus.common.messages import Append, AppendReply
 from quorate.consensus.engine import Message
-from quorate.consensus.inspection import MessageView, Purpose
+from quorate.consensus.inspection import Inspector, MessageView, NodeView, Purpose
 from quorate.consensus.raft import messages
+
+
+class Kind(NamedTuple):
+    """How to show a class of messages. ``fields`` names the values; a list counts as its length."""
+
+    name: str
+    purpose: Purpose
+    text: str
+    fields: str = ""
+
+    def view(self, message: Message, epoch: int) -> MessageView:
+        """One message of this class."""
+        found = [getattr(message, name) for name in self.fields.split()]
+        values = tuple(len(each) if isinstance(each, list) else each for each in found)
+        return MessageView(self.name, self.purpose, self.text, epoch, values)
+
 
 _VOCABULARY: Final = {
     "epoch": "term",
@@ -26,21 +41,93 @@ _VOCABULARY: Final = {
     "leader": "Only the leader appends entries. Its heartbeats reset the followers' timers.",
     "truncate": "The leader's log wins. No client was told that these entries were committed.",
 }
-_KINDS: Final[dict[type, Kind]] = {
-    Append: Kind(
-        "append",
-        Purpose.DATA,
-        "AppendEntries in term {epoch}: {1} after entry {0}",
-        "prev_index entries",
-    ),
-    AppendReply: Kind("has", Purpose.DATA, "The log is on disk up to entry {0}", "match_index"),
-}
 _ASKS: Final = "for term {epoch}; the log ends with entry {0} of term {1}"
 _END: Final = "last_index last_term"
 _PRE_VOTE_REQUEST: Final = Kind("prevote?", Purpose.PRE_VOTE_REQUEST, f"PreVote {_ASKS}", _END)
 _VOTE_REQUEST: Final = Kind("vote?", Purpose.VOTE_REQUEST, f"RequestVote {_ASKS}", _END)
 _PRE_VOTE: Final = Kind("prevote", Purpose.PRE_VOTE, "Pre-vote for term {epoch}: {0}", "is_granted")
 _VOTE: Final = Kind("vote", Purpose.VOTE, "Vote in term {epoch}: {0}", "is_granted")
+_ECHO: Final = Kind("echo", Purpose.ROUTINE, "Heartbeat reply")
+_PROBE: Final = Kind("probe", Purpose.ROUTINE, "Probe: does entry {0} match?", "prev_index")
+_KINDS: Final[dict[type, Kind]] = {
+    messages.Append: Kind(
+        "append",
+        Purpose.DATA,
+        "AppendEntries in term {epoch}: {1} after entry {0}",
+        "prev_index entries",
+    ),
+    messages.AppendReply: Kind(
+        "has", Purpose.DATA, "The log is on disk up to entry {0}", "match_index"
+    ),
+    messages.Heartbeat: Kind(
+        "beat", Purpose.ROUTINE, "Heartbeat; committed up to entry {0}", "commit_index"
+    ),
+    messages.HeartbeatReply: _ECHO,
+    messages.LeasePromise: _ECHO,
+    messages.AppendRejected: Kind(
+        "differs",
+        Purpose.REPAIR,
+        "Entry {0} is missing or different; try entry {1}",
+        "rejected_index conflict_index",
+    ),
+    messages.InstallChunk: Kind(
+        "snapshot", Purpose.REPAIR, "Snapshot from byte {0} on; last chunk: {1}", "offset is_last"
+    ),
+    messages.InstallReply: Kind(
+        "got", Purpose.REPAIR, "Receiving the snapshot at entry {0}; complete: {1}", "index is_done"
+    ),
+    messages.TimeoutNow: Kind("lead!", Purpose.ELECTION, "TimeoutNow, to transfer leadership"),
+    messages.TermNotice: Kind(
+        "TermNotice", Purpose.REPAIR, "Refused as outdated; the current number is {epoch}"
+    ),
+    messages.ReadRequest: Kind("ReadRequest", Purpose.DATA, "Request for a read index"),
+    messages.ReadReply: Kind(
+        "ReadReply", Purpose.DATA, "The read index is {0} (0: try again)", "index"
+    ),
+    messages.RepairQuery: Kind(
+        "RepairQuery", Purpose.REPAIR, "The damaged log ends with entry {0}", "last_index"
+    ),
+    messages.RepairAnswer: Kind(
+        "RepairAnswer", Purpose.REPAIR, "Reply to a node with a damaged log"
+    ),
+}
+
+
+class TableInspector(Inspector):
+    """Describes an engine from its vocabulary and its own kinds of messages."""
+
+    def __init__(self, vocabulary: dict[str, str], kinds: dict[type, Kind]) -> None:
+        self._vocabulary = vocabulary
+        self._kinds = {**_KINDS, **kinds}
+
+    def vocabulary(self) -> dict[str, str]:
+        """The engine's words and rules."""
+        return dict(self._vocabulary)
+
+    def node(self, engine: Any) -> NodeView:
+        """The state, with vote and election timer."""
+        state = engine.state
+        role = state.role.value
+        deadline_ms = 0 if role == "leader" else state.election_deadline_ms
+        return NodeView(
+            role,
+            state.term,
+            state.leader,
+            state.commit_index,
+            state.voted_for,
+            deadline_ms,
+            state.now_ms,
+        )
+
+    def message(self, message: Message) -> MessageView:
+        """A message as its row in the table describes it."""
+        kind = self._kinds.get(type(message))
+        if kind is None:
+            return super().message(message)
+        if kind.purpose is Purpose.DATA and getattr(message, "entries", None) == []:
+            kind = _PROBE
+        epoch = max(getattr(message, name, 0) for name in ("term", "ballot", "epoch"))
+        return kind.view(message, epoch)
 
 
 class _RaftInspector(TableInspector):
@@ -55,4 +142,4 @@ class _RaftInspector(TableInspector):
         return super().message(message)
 
 
-INSPECTOR: Final = _RaftInspector(_VOCABULARY, _KINDS)
+INSPECTOR: Final = _RaftInspector(_VOCABULARY, {})

@@ -1,6 +1,6 @@
 """The Raft leader: its first entry, proposals and commitment.
 
-``common/sending.py`` ships the log; this module decides what the acknowledgements commit.
+``raft/sending.py`` ships the log; this module decides what the acknowledgements commit.
 
 Invariants:
     * a leader only appends to its own log (Fig. 3: Leader Append-Only)
@@ -11,10 +11,9 @@ Invariants:
 
 from __future__ import annotations
 
-from quorate.consensus.common import log_paging, sending, snapshots, transfer
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.progress import DISK, PROBE, SNAPSHOT, Progress
-from quorate.consensus.raft import membership
+from quorate.consensus.raft import log_paging, membership, sending, snapshots, transfer
 from quorate.consensus.raft.messages import (
     AppendReply,
     InstallReply,

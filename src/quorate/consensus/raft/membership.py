@@ -28,8 +28,6 @@ from __future__ import annotations
 from collections.abc import Hashable
 
 from quorate.consensus import change as steps
-from quorate.consensus.common import reads, sending, transfer
-from quorate.consensus.common.configurations import configuration_at
 from quorate.consensus.engine import (
     CatchUp,
     ChangeMembership,
@@ -40,6 +38,8 @@ from quorate.consensus.engine import (
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.membership import Configuration
 from quorate.consensus.progress import Progress
+from quorate.consensus.raft import reads, sending, transfer
+from quorate.consensus.raft.configurations import configuration_at
 from quorate.consensus.raft.leader_state import Round
 from quorate.consensus.raft.messages import RemovalNotice
 from quorate.consensus.raft.state import RaftState, Role

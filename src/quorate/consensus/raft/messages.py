@@ -1,7 +1,11 @@
-"""All messages of Raft: those of ``common/``, and its own for elections and removals.
+"""Raft's messages.
 
-``term`` is the sender's current term, with one exception: a request for a pre-vote carries the term
-that its sender *would* campaign in.
+Plain values with one common field, ``term``: the sender's current term (dissertation §3.3). Only a
+request for a pre-vote carries the term that its sender *would* campaign in. ``codec.py`` encodes
+them; the sender's id travels outside the message.
+
+The classes are mutable only because frozen dataclasses are three times slower to build; a message
+is never modified. Frequent messages have explicit constructors, which mypyc compiles.
 """
 
 from __future__ import annotations
@@ -9,43 +13,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TypeAlias
 
-from quorate.consensus.common.messages import (
-    Append,
-    AppendRejected,
-    AppendReply,
-    Heartbeat,
-    HeartbeatReply,
-    InstallChunk,
-    InstallReply,
-    LeasePromise,
-    ReadReply,
-    ReadRequest,
-    RepairAnswer,
-    RepairQuery,
-    TermNotice,
-    TimeoutNow,
-)
-
-__all__ = [
-    "Append",
-    "AppendRejected",
-    "AppendReply",
-    "Heartbeat",
-    "HeartbeatReply",
-    "InstallChunk",
-    "InstallReply",
-    "LeasePromise",
-    "RaftMessage",
-    "ReadReply",
-    "ReadRequest",
-    "RemovalNotice",
-    "RepairAnswer",
-    "RepairQuery",
-    "TermNotice",
-    "TimeoutNow",
-    "VoteReply",
-    "VoteRequest",
-]
+from quorate.consensus.entry import Entry, SnapshotMeta
 
 
 @dataclass(slots=True)
@@ -71,6 +39,165 @@ class VoteReply:
     request_term: int
     is_pre_vote: bool
     is_granted: bool
+
+
+@dataclass(slots=True, init=False)
+class Append:
+    """Entries that follow ``prev_index`` (AppendEntries, §5.3)."""
+
+    term: int
+    prev_index: int
+    prev_term: int
+    commit_index: int
+    entries: list[Entry]
+
+    def __init__(
+        self, term: int, prev_index: int, prev_term: int, commit_index: int, entries: list[Entry]
+    ) -> None:
+        self.term = term
+        self.prev_index = prev_index
+        self.prev_term = prev_term
+        self.commit_index = commit_index
+        self.entries = entries
+
+
+@dataclass(slots=True, init=False)
+class AppendReply:
+    """Everything up to ``match_index`` equals the leader's log *and is on this node's disk*."""
+
+    term: int
+    match_index: int
+
+    def __init__(self, term: int, match_index: int) -> None:
+        self.term = term
+        self.match_index = match_index
+
+
+@dataclass(slots=True)
+class AppendRejected:
+    """No agreement at ``rejected_index``; where to try next (end of §5.3).
+
+    ``conflict_term`` is the term found there and ``conflict_index`` its first index; a log that is
+    too short answers term 0 and the index after its end.
+    """
+
+    term: int
+    rejected_index: int
+    conflict_term: int
+    conflict_index: int
+
+
+@dataclass(slots=True, init=False)
+class Heartbeat:
+    """Asserts leadership and carries the commit index. Rounds other than 0 are echoed (§6.4)."""
+
+    term: int
+    commit_index: int
+    round: int
+
+    def __init__(self, term: int, commit_index: int, round: int) -> None:  # noqa: A002
+        self.term = term
+        self.commit_index = commit_index
+        self.round = round
+
+
+@dataclass(slots=True)
+class HeartbeatReply:
+    """Echo of a heartbeat's round: at some time after it was sent, ``term`` was current here."""
+
+    term: int
+    round: int
+
+
+@dataclass(slots=True)
+class LeasePromise:
+    """A HeartbeatReply, and a promise: no vote from here for ``length_ms`` on this node's clock."""
+
+    term: int
+    round: int
+    length_ms: int
+
+
+@dataclass(slots=True)
+class TermNotice:
+    """Reply to a message from an older term, carrying the current one."""
+
+    term: int
+
+
+@dataclass(slots=True)
+class ReadRequest:
+    """A follower asks for a linearizable read point. ``number`` is never used twice."""
+
+    term: int
+    number: int
+
+
+@dataclass(slots=True)
+class ReadReply:
+    """The read point for request ``number``; ``index`` 0: leadership is unconfirmed, retry."""
+
+    term: int
+    number: int
+    index: int
+
+
+@dataclass(slots=True)
+class InstallChunk:
+    """A chunk of the leader's snapshot (InstallSnapshot, Fig. 13).
+
+    ``identity`` fingerprints the bytes, which may differ between two nodes' snapshots of one index.
+    """
+
+    term: int
+    meta: SnapshotMeta
+    offset: int
+    data: bytes
+    is_last: bool
+    identity: bytes = b""
+
+
+@dataclass(slots=True)
+class InstallReply:
+    """How much of the snapshot at ``index`` is stored; ``is_done``: it is installed."""
+
+    term: int
+    index: int
+    next_offset: int
+    is_done: bool
+
+
+@dataclass(slots=True)
+class TimeoutNow:
+    """Tells the target of a leadership transfer to campaign at once (dissertation §3.10)."""
+
+    term: int
+
+
+@dataclass(slots=True)
+class RepairQuery:
+    """A damaged node's request for a peer's term and last index (``repair.py``).
+
+    ``number`` is a nonce drawn at each start; ``last_index`` is the end of the sender's log.
+    """
+
+    term: int
+    number: int
+    last_index: int
+
+    @property
+    def reports_data_loss(self) -> bool:
+        """Marks this message as a report of data loss, for engine-neutral checkers."""
+        return True
+
+
+@dataclass(slots=True)
+class RepairAnswer:
+    """Reply to a RepairQuery; ``end_index`` is a leader's last index, and 0 from other nodes."""
+
+    term: int
+    number: int
+    end_index: int
 
 
 @dataclass(slots=True)

@@ -1,7 +1,7 @@
 """Wire encoding of the study engines' messages, derived from their fields.
 
 One byte of kind, then each field as big-endian u64 values; a table begins with its number of rows.
-A message with ``entries`` has the layout of ``common/codec.py``'s Append.
+A message with ``entries`` has the layout of ``raft/codec.py``'s Append.
 
 Invariants:
     * ``decode(encode(m)) == m``
@@ -16,14 +16,16 @@ from dataclasses import fields
 from itertools import chain, pairwise
 from typing import Any
 
-from quorate.consensus.common import codec as common
-from quorate.consensus.common.messages import Append
 from quorate.consensus.engine import Message
+from quorate.consensus.raft import codec as raft
+from quorate.consensus.raft.messages import Append
 from quorate.consensus.study.history import History
 from quorate.consensus.study.messages import Canvass, Fetch, Fetched
 from quorate.errors import RemoteProtocolError
 
 _NUMBER_BYTES = 8
+_RAFT_KINDS = (*range(5, 14), 15, 40, 41)
+"""The messages of Raft that these engines use too: not its votes, appends or removal notices."""
 
 
 def pack_numbers(numbers: list[int]) -> bytes:
@@ -37,7 +39,7 @@ def unpack_numbers(data: bytes) -> tuple[int, ...]:
 
 
 def as_append(message: Message) -> Append:
-    """A message with entries, in the form that ``common/`` stores."""
+    """A message with entries, in the form that ``raft/`` stores."""
     return Append(*[getattr(message, name) for name in message.__slots__])
 
 
@@ -59,9 +61,9 @@ class Codec:
         """Turn a message into bytes."""
         kind = self._kinds.get(type(message))
         if kind is None:
-            return common.ENCODERS[type(message)](message)
+            return raft.encode(message)
         if "entries" in message.__slots__:
-            return kind + common.encode_append(as_append(message))[1:]
+            return kind + raft.encode_append(as_append(message))[1:]
         numbers: list[int] = []
         for name in message.__slots__:
             value = getattr(message, name)
@@ -82,11 +84,11 @@ class Codec:
             raise RemoteProtocolError("an empty message")
         cls = self._classes.get(data[0])
         if cls is None:
-            if data[0] not in common.DECODERS:
+            if data[0] not in _RAFT_KINDS:
                 raise RemoteProtocolError(f"unknown kind of message {data[0]}")
-            return common.DECODERS[data[0]](data)
+            return raft.decode(data)
         if "entries" in cls.__annotations__:
-            return from_append(cls, common.decode_append(data))
+            return from_append(cls, raft.decode_append(data))
         try:
             numbers = iter(unpack_numbers(data[1:]))
             values = [_read(str(field.type), numbers) for field in fields(cls)]

@@ -1,7 +1,7 @@
 """The frame of an engine for study: events, the leader oracle, and adopting a history.
 
 Multi-Paxos and ZAB supply the rules of their papers as the abstract methods below. Everything that
-the papers leave open is here or in ``common/``: timers, flow control, snapshots, reads and repair.
+the papers leave open is here or in ``raft/``: timers, flow control, snapshots, reads and repair.
 
     FOLLOWER --timeout--> PRE_CANDIDATE --a majority would follow--> CANDIDATE
     CANDIDATE --a majority promised, and the history to continue is on our disk--> LEADER
@@ -23,7 +23,12 @@ from typing import Any, ClassVar, NamedTuple
 
 from quorate.consensus import engine as events
 from quorate.consensus.change import fixed_membership
-from quorate.consensus.common import (
+from quorate.consensus.engine import NO_LEADER, Draw, Effects, EngineStatistics, Event, Message
+from quorate.consensus.entry import Entry, EntryKind, Recovered, SnapshotMeta
+from quorate.consensus.membership import Configuration
+from quorate.consensus.progress import DISK, PROBE, SNAPSHOT
+from quorate.consensus.quorum import VoteResult
+from quorate.consensus.raft import (
     follower,
     log_paging,
     reads,
@@ -35,13 +40,8 @@ from quorate.consensus.common import (
     timers,
     transfer,
 )
-from quorate.consensus.common import messages as common
-from quorate.consensus.common.state import EngineState, Role
-from quorate.consensus.engine import NO_LEADER, Draw, Effects, EngineStatistics, Event, Message
-from quorate.consensus.entry import Entry, EntryKind, Recovered, SnapshotMeta
-from quorate.consensus.membership import Configuration
-from quorate.consensus.progress import DISK, PROBE, SNAPSHOT
-from quorate.consensus.quorum import VoteResult
+from quorate.consensus.raft import messages as raft
+from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
 from quorate.consensus.study.codec import pack_numbers, unpack_numbers
 from quorate.consensus.study.history import History
@@ -72,7 +72,7 @@ class StudyEngine(ABC):
         draw: Draw,
         now_ms: int,
     ) -> None:
-        self.state = state = EngineState(
+        self.state = state = RaftState(
             node_id=node_id,
             configuration=configuration,
             recovered=recovered,
@@ -142,7 +142,7 @@ class StudyEngine(ABC):
         """What a follower tells its leader about the entries on its disk."""
 
     @abstractmethod
-    def carry(self, peer: int, append: common.Append) -> Message:
+    def carry(self, peer: int, append: raft.Append) -> Message:
         """The message that takes these entries to a member."""
 
     @abstractmethod
@@ -266,12 +266,12 @@ class StudyEngine(ABC):
             state.ignore("message from ourselves or from a non-member")
         elif state.repair is not None and not repair.may_hear(state, type(message)):
             state.ignore("message while the disk may have lost our vote")
-        elif isinstance(message, common.RepairQuery) and message.term < state.term:
+        elif isinstance(message, raft.RepairQuery) and message.term < state.term:
             repair.on_query(state, sender, message)
         elif hasattr(message, "term"):
             is_request = isinstance(message, _REQUESTS)
             if self.is_current(message.term, tell=sender if is_request else 0):
-                self._on_common(sender, message)
+                self._on_raft_message(sender, message)
         elif isinstance(message, Canvass):
             self._on_canvass(sender, message)
         elif isinstance(message, Fetch):
@@ -294,22 +294,22 @@ class StudyEngine(ABC):
         """Drop a message of an older epoch; tell ``sender``, unless 0, so that it gives up."""
         self.state.ignore("older epoch")
         if sender:
-            self.state.send(sender, common.TermNotice(self.state.term))
+            self.state.send(sender, raft.TermNotice(self.state.term))
 
-    def _on_common(self, sender: int, message: Message) -> None:
+    def _on_raft_message(self, sender: int, message: Message) -> None:
         state = self.state
-        if isinstance(message, common.TimeoutNow):
+        if isinstance(message, raft.TimeoutNow):
             if sender == state.leader and self._may_campaign() and not state.is_disk_full:
                 state.campaign_cause = "leadership handed over"
                 state.note_role("candidate", state.campaign_cause)
                 self.campaign(state.term, is_forced=True)
-        elif isinstance(message, common.InstallReply):
+        elif isinstance(message, raft.InstallReply):
             if message.is_done:
                 self.note_progress(sender, message.index)
             elif (peer := sending.answering(state, sender)) is not None:
                 snapshots.stored_up_to(state, peer, message.index, message.next_offset)
-        elif not isinstance(message, common.TermNotice):
-            _ON_COMMON[type(message)](state, sender, message)
+        elif not isinstance(message, raft.TermNotice):
+            _ON_RAFT_MESSAGE[type(message)](state, sender, message)
 
     # ---- the leader oracle ---------------------------------------------------------------------
 
@@ -568,9 +568,9 @@ class StudyEngine(ABC):
         state.announce()
         out, state.out = state.out, Effects()
         for position, (peer, message) in enumerate(out.messages):
-            if isinstance(message, common.Append):
+            if isinstance(message, raft.Append):
                 out.messages[position] = (peer, self.carry(peer, message))
-            elif isinstance(message, common.Heartbeat) and not message.round:
+            elif isinstance(message, raft.Heartbeat) and not message.round:
                 out.messages[position] = (peer, self.commit_notice(message.commit_index))
         return out
 
@@ -607,16 +607,16 @@ class StudyEngine(ABC):
         return "\n".join([head, f"  log {state.log.describe()}", *peers])
 
 
-_REQUESTS = (common.Heartbeat, common.InstallChunk, common.ReadRequest)
+_REQUESTS = (raft.Heartbeat, raft.InstallChunk, raft.ReadRequest)
 
-_ON_COMMON: dict[type[Any], Callable[[EngineState, int, Any], None]] = {
-    common.AppendRejected: sending.on_append_rejected,
-    common.Heartbeat: follower.on_heartbeat,
-    common.HeartbeatReply: sending.on_heartbeat_reply,
-    common.LeasePromise: sending.on_lease_promise,
-    common.ReadRequest: reads.on_read_request,
-    common.ReadReply: reads.on_read_reply,
-    common.InstallChunk: snapshots.on_chunk,
-    common.RepairQuery: repair.on_query,
-    common.RepairAnswer: repair.on_answer,
+_ON_RAFT_MESSAGE: dict[type[Any], Callable[[RaftState, int, Any], None]] = {
+    raft.AppendRejected: sending.on_append_rejected,
+    raft.Heartbeat: follower.on_heartbeat,
+    raft.HeartbeatReply: sending.on_heartbeat_reply,
+    raft.LeasePromise: sending.on_lease_promise,
+    raft.ReadRequest: reads.on_read_request,
+    raft.ReadReply: reads.on_read_reply,
+    raft.InstallChunk: snapshots.on_chunk,
+    raft.RepairQuery: repair.on_query,
+    raft.RepairAnswer: repair.on_answer,
 }

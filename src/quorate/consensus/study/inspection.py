@@ -1,15 +1,15 @@
 """The messages that Multi-Paxos and ZAB share, for tools that show a run.
 
-Nothing in an engine depends on this module. The messages of ``common/`` are described in
-``common/inspection.py``.
+Nothing in an engine depends on this module. Raft's messages are described in
+``raft/inspection.py``.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from quorate.consensus.common.inspection import Kind
 from quorate.consensus.inspection import Purpose
+from quorate.consensus.raft.inspection import Kind
 from quorate.consensus.study import messages
 
 STUDY_KINDS: Final[dict[type, Kind]] = {

@@ -1,6 +1,6 @@
 """Single-decree Paxos with two proposers and three acceptors, as a graph of configurations.
 
-The rules are the engine's (``consensus/paxos/synod.py``); this module schedules them. Proposer 0
+The rules are those of ``consensus/study/paxos/synod.py``; this module schedules them. Proposer 0
 wants value 0, proposer 1 wants value 1. A step is one *visit*: a proposer's question travels to one
 acceptor, is answered, and the answer travels back, all at once; asynchrony is that visits happen
 in any order and arbitrarily late. Each proposer runs rounds:
@@ -23,7 +23,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from quorate.consensus.paxos import synod
+from quorate.consensus.study.paxos import synod
 
 ACCEPTORS = 3
 QUORUM = 2

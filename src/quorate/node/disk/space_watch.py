@@ -1,6 +1,6 @@
 """The free space monitor: notifies the server when the disk becomes full or has space again.
 
-Polled ten times a second. The policy is in ``storage/space.py`` and ``consensus/common/space.py``.
+Polled ten times a second. The policy is in ``storage/space.py`` and ``consensus/raft/space.py``.
 """
 
 from __future__ import annotations

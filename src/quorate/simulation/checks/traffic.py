@@ -3,7 +3,7 @@
 A lost or rejected message, a broken connection or a new leader justifies resending.
 Between two such events a node may repeat everything once, plus one probe per election timeout. A
 node with a full disk drops what it receives and asks again; that rate has its own rule
-(``consensus/common/space.py``) and is not checked here.
+(``consensus/raft/space.py``) and is not checked here.
 
 Forwarded batches, entries and snapshot chunks count; heartbeats and votes do not. The judge decodes
 every message, so it runs only when bandwidth is limited.

@@ -19,14 +19,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from quorate.consensus.common.configurations import configuration_at
 from quorate.consensus.entry import Recovered
+from quorate.consensus.raft.configurations import configuration_at
 
 if TYPE_CHECKING:
-    from quorate.consensus.common.state import EngineState
+    from quorate.consensus.raft.state import RaftState
 
 
-def may_have_promised(state: EngineState, recovered: Recovered) -> bool:
+def may_have_promised(state: RaftState, recovered: Recovered) -> bool:
     """Whether a leader may still hold a lease based on a promise from before this restart."""
     log, term, node_id = state.log, state.term, state.node_id
     if recovered.damage is not None or (term and state.voted_for != node_id):

@@ -17,10 +17,10 @@ Invariants:
 
 from __future__ import annotations
 
-from quorate.consensus.common.state import EngineState
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.progress import Progress
+from quorate.consensus.raft.state import RaftState
 
 REJECT_TIMEOUTS = 4
 """Election timeouts between a full follower's rejections, each of which triggers a resend."""
@@ -29,13 +29,13 @@ NEXT_TIMEOUTS = 2
 """Election timeouts that a full leader waits before it asks the next voter to take over."""
 
 
-def on_disk_space(state: EngineState, *, is_full: bool) -> None:
+def on_disk_space(state: RaftState, *, is_full: bool) -> None:
     """Record whether the disk is full."""
     state.is_disk_full = is_full
     state.transfer.declined.clear()
 
 
-def storable_count(state: EngineState, entries: list[Entry]) -> int:
+def storable_count(state: RaftState, entries: list[Entry]) -> int:
     """How many of these entries a full node may store: those up to the first new batch."""
     assert state.is_disk_full, "all entries fit elsewhere"
     log = state.log
@@ -47,7 +47,7 @@ def storable_count(state: EngineState, entries: list[Entry]) -> int:
     return len(entries)
 
 
-def may_ask_for_more(state: EngineState) -> bool:
+def may_ask_for_more(state: RaftState) -> bool:
     """Whether to tell the leader that entries are missing here."""
     if not state.is_disk_full:
         return True
@@ -58,7 +58,7 @@ def may_ask_for_more(state: EngineState) -> bool:
     return True
 
 
-def successor(state: EngineState, able: list[Progress]) -> int:
+def successor(state: RaftState, able: list[Progress]) -> int:
     """The next transfer target of a leader with a full disk; 0 if there is none now."""
     declined = state.transfer.declined
     active_since = state.now_ms - state.settings.election_timeout_ms

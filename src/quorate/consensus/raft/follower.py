@@ -17,8 +17,9 @@ Invariants:
 
 from __future__ import annotations
 
-from quorate.consensus.common import space
-from quorate.consensus.common.messages import (
+from quorate.consensus.entry import Entry
+from quorate.consensus.raft import space
+from quorate.consensus.raft.messages import (
     Append,
     AppendRejected,
     AppendReply,
@@ -26,12 +27,11 @@ from quorate.consensus.common.messages import (
     HeartbeatReply,
     LeasePromise,
 )
-from quorate.consensus.common.state import EngineState, Role
-from quorate.consensus.entry import Entry
+from quorate.consensus.raft.state import RaftState, Role
 from quorate.errors import InvariantBroken
 
 
-def hear_leader(state: EngineState, sender: int) -> None:
+def hear_leader(state: RaftState, sender: int) -> None:
     """A message of this term's leader arrived: follow it and wait a full timeout again."""
     if state.role is Role.LEADER:
         raise InvariantBroken(
@@ -51,7 +51,7 @@ def hear_leader(state: EngineState, sender: int) -> None:
     state.election_deadline_ms = state.now_ms + state.election_timeout_ms
 
 
-def on_append(state: EngineState, sender: int, message: Append) -> None:
+def on_append(state: RaftState, sender: int, message: Append) -> None:
     """Handle AppendEntries; duplicated and reordered messages are harmless."""
     assert message.term == state.term, "terms are settled before"
     hear_leader(state, sender)
@@ -83,7 +83,7 @@ def on_append(state: EngineState, sender: int, message: Append) -> None:
         state.is_ack_due = True  # otherwise Persisted will make it so
 
 
-def store(state: EngineState, entries: list[Entry]) -> None:
+def store(state: RaftState, entries: list[Entry]) -> None:
     """Add what is new, keep what is already there, remove what conflicts (§5.3)."""
     log = state.log
     first = entries[0].index
@@ -100,7 +100,7 @@ def store(state: EngineState, entries: list[Entry]) -> None:
         state.append_entry(entry)
 
 
-def first_difference(state: EngineState, entries: list[Entry]) -> int:
+def first_difference(state: RaftState, entries: list[Entry]) -> int:
     """Return the position of the first entry that our log does not have with the same term."""
     log = state.log
     for position, entry in enumerate(entries):
@@ -109,7 +109,7 @@ def first_difference(state: EngineState, entries: list[Entry]) -> int:
     return len(entries)
 
 
-def advance_commit(state: EngineState) -> None:
+def advance_commit(state: RaftState) -> None:
     """Commit what the leader has committed *and* our log is known to share with it."""
     index = min(state.leader_commit, state.verified_index)
     if index > state.commit_index:
@@ -117,7 +117,7 @@ def advance_commit(state: EngineState) -> None:
         state.commit_index = index
 
 
-def _reject(state: EngineState, sender: int, index: int) -> None:
+def _reject(state: RaftState, sender: int, index: int) -> None:
     """Reject an Append at ``index``, with a hint that lets the leader skip a whole term."""
     log = state.log
     conflict_term = log.epoch_at(index)
@@ -130,7 +130,7 @@ def _reject(state: EngineState, sender: int, index: int) -> None:
     state.send(sender, reply)
 
 
-def on_heartbeat(state: EngineState, sender: int, message: Heartbeat) -> None:
+def on_heartbeat(state: RaftState, sender: int, message: Heartbeat) -> None:
     """Reset the election timer, echo the round and advance the commit index."""
     assert message.term == state.term, "terms are settled before"
     hear_leader(state, sender)
@@ -141,7 +141,7 @@ def on_heartbeat(state: EngineState, sender: int, message: Heartbeat) -> None:
         advance_commit(state)
 
 
-def _echo(state: EngineState, sender: int, round_: int) -> None:
+def _echo(state: RaftState, sender: int, round_: int) -> None:
     promise = state.promise
     if promise.length_ms:
         promise.give()  # before the leader can rely on it
@@ -150,13 +150,13 @@ def _echo(state: EngineState, sender: int, round_: int) -> None:
         state.send(sender, HeartbeatReply(state.term, round_))
 
 
-def on_durable(state: EngineState) -> None:
+def on_durable(state: RaftState) -> None:
     """Schedule an acknowledgement of newly durable entries that match the leader's log."""
     if min(state.verified_index, state.durable_index) > state.acknowledged_index:
         state.is_ack_due = True
 
 
-def flush(state: EngineState) -> None:
+def flush(state: RaftState) -> None:
     """Once per turn: acknowledge everything that is verified and durable."""
     if not state.is_ack_due:
         return

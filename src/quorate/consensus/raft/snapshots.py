@@ -19,13 +19,13 @@ Invariants:
 
 from __future__ import annotations
 
-from quorate.consensus.common import follower
-from quorate.consensus.common.configurations import forget_before
-from quorate.consensus.common.messages import InstallChunk, InstallReply
-from quorate.consensus.common.state import EngineState, IncomingSnapshot, Installing, Role
 from quorate.consensus.engine import ReadSnapshot, SnapshotRead, SnapshotSaved
 from quorate.consensus.entry import WITHHELD_BODY, SnapshotChunk, SnapshotMeta
 from quorate.consensus.progress import SNAPSHOT, Progress
+from quorate.consensus.raft import follower
+from quorate.consensus.raft.configurations import forget_before
+from quorate.consensus.raft.messages import InstallChunk, InstallReply
+from quorate.consensus.raft.state import IncomingSnapshot, Installing, RaftState, Role
 
 BUDGET_MS_MAX = 100
 """Maximum burst of the rate limiter, in milliseconds of sending."""
@@ -33,7 +33,7 @@ BUDGET_MS_MAX = 100
 # ---- our own snapshots -------------------------------------------------------------------------
 
 
-def meta_at(state: EngineState, index: int) -> SnapshotMeta:
+def meta_at(state: RaftState, index: int) -> SnapshotMeta:
     """Describe a snapshot of the state at the applied ``index``."""
     assert state.log.base_index <= index <= state.delivered_index, "only what was delivered"
     epoch = state.log.epoch_at(index)
@@ -41,7 +41,7 @@ def meta_at(state: EngineState, index: int) -> SnapshotMeta:
     return SnapshotMeta(index, epoch, state.configuration_at(index).encode())
 
 
-def on_saved(state: EngineState, event: SnapshotSaved) -> None:
+def on_saved(state: RaftState, event: SnapshotSaved) -> None:
     """Compact the log covered by our new durable snapshot, keeping a short tail."""
     meta = event.meta
     if state.snapshot is not None and meta.index <= state.snapshot.index:
@@ -64,7 +64,7 @@ def on_saved(state: EngineState, event: SnapshotSaved) -> None:
 # ---- sending (leader) --------------------------------------------------------------------------
 
 
-def begin_sending(state: EngineState, peer: Progress) -> None:
+def begin_sending(state: RaftState, peer: Progress) -> None:
     """The entries this member needs are compacted: send our newest snapshot."""
     meta = state.snapshot
     assert meta is not None, "a compacted log has a snapshot"
@@ -73,7 +73,7 @@ def begin_sending(state: EngineState, peer: Progress) -> None:
     read_next(state, peer)
 
 
-def read_next(state: EngineState, peer: Progress) -> None:
+def read_next(state: RaftState, peer: Progress) -> None:
     """Request the next chunk, now or when the rate limit allows."""
     assert peer.snapshot is not None, "a snapshot is being sent"
     if peer.is_witness:  # it keeps no data: the position and the configuration are all it needs
@@ -89,7 +89,7 @@ def read_next(state: EngineState, peer: Progress) -> None:
     state.out.read_snapshot.append(request)
 
 
-def may_send(state: EngineState, peer: Progress, size_bytes: int) -> bool:
+def may_send(state: RaftState, peer: Progress, size_bytes: int) -> bool:
     """Charge a chunk to the rate limit; if no budget is left, queue the member and return False."""
     peer.snapshot_sent_ms = state.now_ms
     if state.settings.snapshot_send_bytes_per_second:
@@ -101,7 +101,7 @@ def may_send(state: EngineState, peer: Progress, size_bytes: int) -> bool:
     return True
 
 
-def refill_budget(state: EngineState) -> None:
+def refill_budget(state: RaftState) -> None:
     """Refill the rate limiter's budget for the elapsed time."""
     rate = state.settings.snapshot_send_bytes_per_second
     elapsed_ms = state.now_ms - state.snapshot_budget_ms
@@ -112,7 +112,7 @@ def refill_budget(state: EngineState) -> None:
     state.snapshot_budget_millibytes = budget
 
 
-def on_read(state: EngineState, event: SnapshotRead) -> None:
+def on_read(state: RaftState, event: SnapshotRead) -> None:
     """Send a member the snapshot chunk that was read for it."""
     peer = state.progress.get(event.peer)
     if (
@@ -139,7 +139,7 @@ def on_read(state: EngineState, event: SnapshotRead) -> None:
     state.out.messages.append((peer.node_id, chunk))
 
 
-def stored_up_to(state: EngineState, peer: Progress, index: int, next_offset: int) -> None:
+def stored_up_to(state: RaftState, peer: Progress, index: int, next_offset: int) -> None:
     """Continue the snapshot at ``index`` from the offset that the member reports."""
     if peer.state is not SNAPSHOT or peer.snapshot is None or index != peer.snapshot.index:
         state.ignore("answer about a snapshot that is not being sent")
@@ -149,7 +149,7 @@ def stored_up_to(state: EngineState, peer: Progress, index: int, next_offset: in
         read_next(state, peer)
 
 
-def resend_if_silent(state: EngineState, peer: Progress) -> None:
+def resend_if_silent(state: RaftState, peer: Progress) -> None:
     """Once per heartbeat: repeat a chunk that was not answered for an election timeout."""
     if state.now_ms - peer.snapshot_sent_ms < state.settings.election_timeout_ms:
         return
@@ -164,7 +164,7 @@ def resend_if_silent(state: EngineState, peer: Progress) -> None:
 # ---- installing (follower) ---------------------------------------------------------------------
 
 
-def on_chunk(state: EngineState, sender: int, message: InstallChunk) -> None:
+def on_chunk(state: RaftState, sender: int, message: InstallChunk) -> None:
     """Handle a chunk of the leader's snapshot (InstallSnapshot)."""
     assert message.term == state.term, "terms are settled before"
     follower.hear_leader(state, sender)
@@ -197,7 +197,7 @@ def on_chunk(state: EngineState, sender: int, message: InstallChunk) -> None:
     _store_chunk(state, incoming, message)
 
 
-def _same_snapshot(state: EngineState, message: InstallChunk) -> IncomingSnapshot | None:
+def _same_snapshot(state: RaftState, message: InstallChunk) -> IncomingSnapshot | None:
     """The partly received snapshot that this chunk belongs to, if any."""
     incoming = state.incoming
     if incoming is None or (incoming.meta, incoming.identity) != (message.meta, message.identity):
@@ -206,7 +206,7 @@ def _same_snapshot(state: EngineState, message: InstallChunk) -> IncomingSnapsho
     return incoming if message.identity or incoming.term == state.term else None
 
 
-def _store_chunk(state: EngineState, incoming: IncomingSnapshot, message: InstallChunk) -> None:
+def _store_chunk(state: RaftState, incoming: IncomingSnapshot, message: InstallChunk) -> None:
     meta = message.meta
     incoming.next_offset += len(message.data)
     discard_log = state.log.epoch_at(meta.index) != meta.epoch
@@ -222,7 +222,7 @@ def _store_chunk(state: EngineState, incoming: IncomingSnapshot, message: Instal
         state.out.messages_after_persist.append((incoming.sender, reply))
 
 
-def on_durable(state: EngineState) -> None:
+def on_durable(state: RaftState) -> None:
     """Install the snapshot in place of state and log, once its last chunk is durable."""
     installing = state.installing
     assert installing is not None, "a snapshot is being stored"
@@ -246,7 +246,7 @@ def on_durable(state: EngineState) -> None:
         state.send(state.leader, InstallReply(state.term, meta.index, 0, is_done=True))
 
 
-def _replace_log(state: EngineState, meta: SnapshotMeta) -> None:
+def _replace_log(state: RaftState, meta: SnapshotMeta) -> None:
     assert state.handed_index == state.log.last_index, "the log is frozen during an install"
     state.log.reset(meta.index, meta.epoch)
     state.compacted_index = meta.index

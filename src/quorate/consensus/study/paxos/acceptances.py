@@ -13,8 +13,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from quorate.consensus.common.state import EngineState
 from quorate.consensus.log import Log
+from quorate.consensus.raft.state import RaftState
 
 
 class Mark(NamedTuple):
@@ -34,12 +34,12 @@ def acceptances(marks: list[Mark], log: Log, last: int) -> tuple[tuple[int, int]
     return tuple(sorted(proven.items()))
 
 
-def durably_accepted(marks: list[Mark], state: EngineState) -> int:
+def durably_accepted(marks: list[Mark], state: RaftState) -> int:
     """The last slot accepted in the current ballot, by the entries on disk and these marks."""
     return dict(acceptances(marks, state.log, state.durable_index)).get(state.term, 0)
 
 
-def still_needed(marks: list[Mark], state: EngineState) -> list[Mark]:
+def still_needed(marks: list[Mark], state: RaftState) -> list[Mark]:
     """The marks that nothing durable supersedes."""
     newest = state.log.epoch_at(state.durable_index) or 0
     accepted = durably_accepted(marks, state)

@@ -35,30 +35,16 @@ files are handled by ``storage/repair.py``.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from typing import Any
 
-from quorate.consensus.common.messages import RepairAnswer, RepairQuery
-from quorate.consensus.common.state import EngineState, Role
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.entry import Damage
+from quorate.consensus.raft.messages import RepairAnswer, RepairQuery
+from quorate.consensus.raft.state import RaftState, Repair, Role
 from quorate.errors import CorruptData
 
 
-@dataclass(slots=True)
-class Repair:
-    """Progress of this node's repair."""
-
-    number: int  # nonce: replies to queries from before the restart do not match
-    is_term_known: bool
-    heard: set[int] = field(default_factory=set)  # voters that reported their term since start
-    ask_at_ms: int = 0
-    goal_term: int = 0  # of the leader whose log we must have
-    goal_leader: int = 0
-    goal_index: int = 0  # up to here
-
-
-def begin(state: EngineState, damage: Damage) -> None:
+def begin(state: RaftState, damage: Damage) -> None:
     """Enter repair mode at start-up.
 
     Raises:
@@ -74,7 +60,7 @@ def begin(state: EngineState, damage: Damage) -> None:
     state.repair = Repair(state.draw(1 << 62), damage.is_hard_state_known)
 
 
-def may_hear(state: EngineState, kind: type[Any]) -> bool:
+def may_hear(state: RaftState, kind: type[Any]) -> bool:
     """Whether to process this kind of message; a mute node ignores almost all."""
     repair = state.repair
     assert repair is not None, "only a damaged node is asked"
@@ -84,7 +70,7 @@ def may_hear(state: EngineState, kind: type[Any]) -> bool:
 # ---- the damaged node ----------------------------------------------------------------------------
 
 
-def on_tick(state: EngineState) -> None:
+def on_tick(state: RaftState) -> None:
     """Send the repair query, once per heartbeat interval."""
     repair = state.repair
     assert repair is not None, "only a damaged node asks"
@@ -94,7 +80,7 @@ def on_tick(state: EngineState) -> None:
     _ask(state)
 
 
-def _ask(state: EngineState) -> None:
+def _ask(state: RaftState) -> None:
     repair = state.repair
     assert repair is not None, "only a damaged node asks"
     query = RepairQuery(state.term, repair.number, state.durable_index)
@@ -105,7 +91,7 @@ def _ask(state: EngineState) -> None:
         state.send(state.leader, query)
 
 
-def _others(state: EngineState) -> set[int]:
+def _others(state: RaftState) -> set[int]:
     """The other voters of every configuration that may be in force."""
     voters: set[int] = set()
     for _, configuration in state.configurations:
@@ -113,7 +99,7 @@ def _others(state: EngineState) -> set[int]:
     return voters - {state.node_id}
 
 
-def on_answer(state: EngineState, sender: int, message: RepairAnswer) -> None:
+def on_answer(state: RaftState, sender: int, message: RepairAnswer) -> None:
     """Record a peer's term and, from a leader, the index to catch up to."""
     assert message.term == state.term, "terms are settled before"
     repair = state.repair
@@ -132,7 +118,7 @@ def on_answer(state: EngineState, sender: int, message: RepairAnswer) -> None:
         repair.goal_index = message.end_index
 
 
-def advance(state: EngineState) -> None:
+def advance(state: RaftState) -> None:
     """Once per turn: end the repair if the goal index is verified and durable."""
     repair = state.repair
     assert repair is not None, "only a damaged node is repaired"
@@ -151,7 +137,7 @@ def advance(state: EngineState) -> None:
 # ---- other nodes ---------------------------------------------------------------------------------
 
 
-def on_query(state: EngineState, sender: int, message: RepairQuery) -> None:
+def on_query(state: RaftState, sender: int, message: RepairQuery) -> None:
     """Report our term to a damaged node; a leader also resets that node's match index."""
     end_index = 0
     if state.role is Role.LEADER:

@@ -25,15 +25,15 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 
-from quorate.consensus.common.messages import ReadReply, ReadRequest
-from quorate.consensus.common.state import EngineState, Role
 from quorate.consensus.engine import NO_LEADER
+from quorate.consensus.raft.messages import ReadReply, ReadRequest
+from quorate.consensus.raft.state import RaftState, Role
 
 READS_WAITING_MAX = 100_000
 """Maximum number of waiting reads; further reads fail at once."""
 
 
-def on_read_barrier(state: EngineState, token: Hashable) -> None:
+def on_read_barrier(state: RaftState, token: Hashable) -> None:
     """Our driver wants a read point."""
     if state.role is Role.LEADER:
         _wait_for_round(state, (0, token))
@@ -46,7 +46,7 @@ def on_read_barrier(state: EngineState, token: Hashable) -> None:
         state.reads_unsent.append(token)
 
 
-def _wait_for_round(state: EngineState, reader: tuple[int, Hashable]) -> None:
+def _wait_for_round(state: RaftState, reader: tuple[int, Hashable]) -> None:
     assert state.role is Role.LEADER, "only a leader confirms reads"
     waiting = len(state.reads_waiting) + sum(len(batch[2]) for batch in state.read_rounds)
     if waiting >= READS_WAITING_MAX:
@@ -59,7 +59,7 @@ def _wait_for_round(state: EngineState, reader: tuple[int, Hashable]) -> None:
 # ---- the leader's part -------------------------------------------------------------------------
 
 
-def on_read_request(state: EngineState, sender: int, message: ReadRequest) -> None:
+def on_read_request(state: RaftState, sender: int, message: ReadRequest) -> None:
     """A follower wants a read point for its clients."""
     if state.role is not Role.LEADER:
         state.ignore("read request to a node that does not lead")
@@ -68,7 +68,7 @@ def on_read_request(state: EngineState, sender: int, message: ReadRequest) -> No
     _wait_for_round(state, (sender, message.number))
 
 
-def begin_round(state: EngineState) -> None:
+def begin_round(state: RaftState) -> None:
     """Once per turn: start a heartbeat round, if reads wait for one or a heartbeat is due."""
     has_reads = bool(state.reads_waiting) and state.is_term_committed
     if not has_reads and not state.is_heartbeat_due:
@@ -84,12 +84,12 @@ def begin_round(state: EngineState) -> None:
     renew_lease(state)
 
 
-def confirmed_round(state: EngineState) -> int:
+def confirmed_round(state: RaftState) -> int:
     """The latest round that a quorum has echoed."""
     return state.quorum.committed(state.rounds)
 
 
-def release_confirmed(state: EngineState) -> None:
+def release_confirmed(state: RaftState) -> None:
     """Answer the reads whose round a quorum has echoed."""
     if not state.read_rounds:
         return
@@ -99,7 +99,7 @@ def release_confirmed(state: EngineState) -> None:
         _answer(state, index, readers)
 
 
-def _answer(state: EngineState, index: int, readers: list[tuple[int, Hashable]]) -> None:
+def _answer(state: RaftState, index: int, readers: list[tuple[int, Hashable]]) -> None:
     assert state.term_start_index <= index <= state.commit_index, "a read point is committed"
     for peer, token in readers:
         if peer:
@@ -112,12 +112,12 @@ def _answer(state: EngineState, index: int, readers: list[tuple[int, Hashable]])
 # ---- leases ------------------------------------------------------------------------------------
 
 
-def renew_lease(state: EngineState) -> None:
+def renew_lease(state: RaftState) -> None:
     """Renew the lease from the latest round that a quorum echoed with promises."""
     state.lease.confirmed(state.quorum.committed(state.promised))
 
 
-def answer_by_lease(state: EngineState, clock_ms: int) -> None:
+def answer_by_lease(state: RaftState, clock_ms: int) -> None:
     """Answer all waiting reads if the lease is valid at ``clock_ms``, read after they arrived."""
     if not state.reads_waiting or not state.is_term_committed:
         return
@@ -129,7 +129,7 @@ def answer_by_lease(state: EngineState, clock_ms: int) -> None:
 # ---- the follower's part -----------------------------------------------------------------------
 
 
-def forward(state: EngineState) -> None:
+def forward(state: RaftState) -> None:
     """Once per turn: ask the leader on behalf of all reads that came in."""
     if not state.reads_unsent:
         return
@@ -141,7 +141,7 @@ def forward(state: EngineState) -> None:
     state.send(state.leader, ReadRequest(state.term, state.read_number))
 
 
-def on_read_reply(state: EngineState, sender: int, message: ReadReply) -> None:
+def on_read_reply(state: RaftState, sender: int, message: ReadReply) -> None:
     """Complete or fail the forwarded reads that this reply answers."""
     del sender  # the number is proof enough: only the leader we asked knows it
     waiting = state.reads_forwarded.pop(message.number, None)
@@ -155,7 +155,7 @@ def on_read_reply(state: EngineState, sender: int, message: ReadReply) -> None:
         state.out.barriers.extend([(token, message.index) for token in tokens])
 
 
-def on_tick(state: EngineState) -> None:
+def on_tick(state: RaftState) -> None:
     """Fail forwarded reads that were not answered: request or answer may be lost."""
     forwarded = state.reads_forwarded
     while forwarded:

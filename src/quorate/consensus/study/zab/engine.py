@@ -18,14 +18,14 @@ and l.1.1 (leader).
 
 from __future__ import annotations
 
-from quorate.consensus.common import follower
-from quorate.consensus.common.messages import Append, Heartbeat
-from quorate.consensus.common.state import Role
 from quorate.consensus.engine import NO_LEADER, Message
+from quorate.consensus.raft import follower
+from quorate.consensus.raft.messages import Append, Heartbeat
+from quorate.consensus.raft.state import Role
 from quorate.consensus.study.codec import as_append, from_append
 from quorate.consensus.study.engine import Adoption, StudyEngine
 from quorate.consensus.study.history import History
-from quorate.consensus.zab.messages import (
+from quorate.consensus.study.zab.messages import (
     CODEC,
     Ack,
     AckDiff,

@@ -18,17 +18,17 @@ Invariants:
 
 from __future__ import annotations
 
-from quorate.consensus.common import space
-from quorate.consensus.common.messages import TimeoutNow
-from quorate.consensus.common.state import EngineState, Role
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.progress import PROBE, REPLICATE, Progress
+from quorate.consensus.raft import space
+from quorate.consensus.raft.messages import TimeoutNow
+from quorate.consensus.raft.state import RaftState, Role
 
 RETRY_TIMEOUTS = 10
 """Election timeouts between a failed transfer and the next automatic one."""
 
 
-def on_transfer(state: EngineState, to: int) -> None:
+def on_transfer(state: RaftState, to: int) -> None:
     """Start a transfer; proposals are refused until it completes or is aborted."""
     if state.role is not Role.LEADER or state.transfer_target:
         state.ignore("transfer while not leading or already handing over")
@@ -40,7 +40,7 @@ def on_transfer(state: EngineState, to: int) -> None:
     _begin(state, target)
 
 
-def _begin(state: EngineState, target: int) -> None:
+def _begin(state: RaftState, target: int) -> None:
     state.transfer_target = target
     state.is_transfer_sent = False
     state.transfer_deadline_ms = state.now_ms + state.settings.election_timeout_ms
@@ -50,13 +50,13 @@ def _begin(state: EngineState, target: int) -> None:
     transfer_if_ready(state)
 
 
-def _may_take_over(state: EngineState, node: int) -> bool:
+def _may_take_over(state: RaftState, node: int) -> bool:
     """Whether this member can lead both now and after any change in progress."""
     configuration = state.configuration
     return node in configuration.voters and configuration.may_lead(node)
 
 
-def best_successor(state: EngineState) -> int:
+def best_successor(state: RaftState) -> int:
     """The most up-to-date voter that answers; 0 if there is none."""
     active_since = state.now_ms - state.settings.election_timeout_ms
 
@@ -70,7 +70,7 @@ def best_successor(state: EngineState) -> int:
     return best.node_id if best is not None else NO_LEADER
 
 
-def transfer_if_ready(state: EngineState) -> None:
+def transfer_if_ready(state: RaftState) -> None:
     """Tell the target to campaign once it has our whole log."""
     target = state.transfer_target
     assert target, "no transfer is in progress"
@@ -83,7 +83,7 @@ def transfer_if_ready(state: EngineState) -> None:
         _stop_leading(state)
 
 
-def abort_transfer(state: EngineState) -> None:
+def abort_transfer(state: RaftState) -> None:
     """Abort the transfer and accept proposals again; a removed leader steps down instead."""
     assert state.transfer_target, "no transfer is in progress"
     transfer, timeouts = state.transfer, RETRY_TIMEOUTS
@@ -101,7 +101,7 @@ def abort_transfer(state: EngineState) -> None:
 # ---- a leader that was removed -----------------------------------------------------------------
 
 
-def begin_resigning(state: EngineState) -> None:
+def begin_resigning(state: RaftState) -> None:
     """Our removal is committed: lead until a successor has our log, for one timeout at most."""
     transfer = state.transfer
     if transfer.is_resigning:
@@ -117,13 +117,13 @@ def begin_resigning(state: EngineState) -> None:
         _begin(state, target)
 
 
-def _stop_leading(state: EngineState) -> None:
+def _stop_leading(state: RaftState) -> None:
     """Broadcast the commit index, then step down at the end of this turn."""
     state.transfer.is_resigned = True
     state.is_heartbeat_due = True
 
 
-def resign(state: EngineState) -> None:
+def resign(state: RaftState) -> None:
     """Step down, now that the final heartbeats are queued."""
     assert state.transfer.is_resigned, "the leader has not resigned"
     state.ignore("stepped down: removed from the cluster")
@@ -133,7 +133,7 @@ def resign(state: EngineState) -> None:
 # ---- automatic transfers -----------------------------------------------------------------------
 
 
-def on_tick(state: EngineState) -> None:
+def on_tick(state: RaftState) -> None:
     """Abort an overdue transfer, or start one if another member should lead."""
     assert state.role is Role.LEADER, "only a leader hands over"
     if state.transfer_target:
@@ -149,7 +149,7 @@ def on_tick(state: EngineState) -> None:
         _prefer(state)
 
 
-def _transfer_for_full_disk(state: EngineState) -> None:
+def _transfer_for_full_disk(state: RaftState) -> None:
     """Our disk is full: ask one voter after the other, until one has space."""
     if state.now_ms < state.transfer.not_before_ms:
         return
@@ -163,7 +163,7 @@ def _transfer_for_full_disk(state: EngineState) -> None:
     on_transfer(state, target)
 
 
-def is_disk_stalled(state: EngineState) -> bool:
+def is_disk_stalled(state: RaftState) -> bool:
     """Whether our disk stalled for an election timeout while the others committed more."""
     durable = state.durable_index
     mark, since_ms = state.transfer.durable_mark
@@ -175,7 +175,7 @@ def is_disk_stalled(state: EngineState) -> bool:
     return state.now_ms >= state.transfer.not_before_ms
 
 
-def _prefer(state: EngineState) -> None:
+def _prefer(state: RaftState) -> None:
     """Transfer to the highest-priority voter once it has been eligible for an election timeout."""
     node = _preferred(state)
     known, since_ms = state.transfer.preferred
@@ -188,7 +188,7 @@ def _prefer(state: EngineState) -> None:
         on_transfer(state, node)
 
 
-def _preferred(state: EngineState) -> int:
+def _preferred(state: RaftState) -> int:
     """The eligible voter with the highest priority above ours; 0 if there is none."""
     if not state.is_established or state.configuration.is_changing:
         return NO_LEADER
@@ -205,7 +205,7 @@ def _preferred(state: EngineState) -> int:
     return max(able, key=lambda node: (rank(node), -node), default=NO_LEADER)
 
 
-def _keeps_up(state: EngineState, peer: Progress) -> bool:
+def _keeps_up(state: RaftState, peer: Progress) -> bool:
     """Whether a member is active and within one window of the commit index."""
     active_since = state.now_ms - 2 * state.settings.heartbeat_ms
     window = state.settings.inflight_messages_max

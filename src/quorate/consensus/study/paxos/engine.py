@@ -2,7 +2,7 @@
 
 Every node is proposer, acceptor and learner. The leader runs phase 1 once for all slots, proposes
 again what it finds, fills the gaps with no-ops, and from then on needs only phase 2. It holds the
-master lease of Paxos Made Live §5.2 (``common/leases.py``). The promised ballot is ``state.term``.
+master lease of Paxos Made Live §5.2 (``raft/leases.py``). The promised ballot is ``state.term``.
 
 Three rules add primary order, which plain Multi-Paxos lacks:
     * an acceptor accepts slots in order, and drops the successors of a value that it replaces
@@ -18,14 +18,22 @@ from __future__ import annotations
 
 from collections import deque
 
-from quorate.consensus.common import follower
-from quorate.consensus.common.messages import Append, Heartbeat
-from quorate.consensus.common.state import Role
 from quorate.consensus.engine import Effects, Message
 from quorate.consensus.entry import Entry, EntryKind
-from quorate.consensus.paxos import recovery, synod
-from quorate.consensus.paxos.acceptances import Mark, acceptances, durably_accepted, still_needed
-from quorate.consensus.paxos.messages import (
+from quorate.consensus.raft import follower
+from quorate.consensus.raft.messages import Append, Heartbeat
+from quorate.consensus.raft.state import Role
+from quorate.consensus.study.codec import as_append, from_append
+from quorate.consensus.study.engine import Adoption, StudyEngine
+from quorate.consensus.study.history import History
+from quorate.consensus.study.paxos import recovery, synod
+from quorate.consensus.study.paxos.acceptances import (
+    Mark,
+    acceptances,
+    durably_accepted,
+    still_needed,
+)
+from quorate.consensus.study.paxos.messages import (
     CODEC,
     Accept,
     Accepted,
@@ -34,9 +42,6 @@ from quorate.consensus.paxos.messages import (
     Promise,
     Support,
 )
-from quorate.consensus.study.codec import as_append, from_append
-from quorate.consensus.study.engine import Adoption, StudyEngine
-from quorate.consensus.study.history import History
 
 WINDOW = 16
 """The paper's alpha (§3): maximum number of batches that are proposed and not yet chosen."""

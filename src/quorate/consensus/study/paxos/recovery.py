@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from quorate.consensus.paxos import synod
-from quorate.consensus.paxos.messages import Promise
-from quorate.consensus.paxos.synod import Proposal, Value
+from quorate.consensus.study.paxos import synod
+from quorate.consensus.study.paxos.messages import Promise
+from quorate.consensus.study.paxos.synod import Proposal, Value
 
 
 class Found(NamedTuple):

@@ -12,23 +12,23 @@ Cost sketch: one proposal = one Append per member, one acknowledgement each, one
 
 from __future__ import annotations
 
-from quorate.consensus.common import log_paging, reads, snapshots, transfer
-from quorate.consensus.common.messages import (
+from quorate.consensus.engine import NO_LEADER, LogRead
+from quorate.consensus.entry import Entry, EntryKind
+from quorate.consensus.progress import DISK, PROBE, REPLICATE, SNAPSHOT, Progress
+from quorate.consensus.raft import log_paging, reads, snapshots, transfer
+from quorate.consensus.raft.messages import (
     Append,
     AppendRejected,
     Heartbeat,
     HeartbeatReply,
     LeasePromise,
 )
-from quorate.consensus.common.state import EngineState, Role
-from quorate.consensus.engine import NO_LEADER, LogRead
-from quorate.consensus.entry import Entry, EntryKind
-from quorate.consensus.progress import DISK, PROBE, REPLICATE, SNAPSHOT, Progress
+from quorate.consensus.raft.state import RaftState, Role
 
 # ---- becoming and ceasing ----------------------------------------------------------------------
 
 
-def begin_leading(state: EngineState) -> None:
+def begin_leading(state: RaftState) -> None:
     """Turn a candidate into the leader; the caller adds the members."""
     assert state.role is Role.CANDIDATE, "only a candidate is elected"
     assert state.is_hard_durable, "term and vote are on disk before we act on them"
@@ -46,7 +46,7 @@ def begin_leading(state: EngineState) -> None:
     state.heartbeat_deadline_ms = now + state.settings.heartbeat_ms
 
 
-def add_member(state: EngineState, node: int, following: int) -> None:
+def add_member(state: RaftState, node: int, following: int) -> None:
     """Track a member, and probe its log before index ``following``."""
     state.progress[node] = Progress(node, following)
     state.matches[node] = 0
@@ -56,7 +56,7 @@ def add_member(state: EngineState, node: int, following: int) -> None:
     state.peers.sort(key=lambda peer: peer.node_id)
 
 
-def schedule_heartbeat(state: EngineState) -> None:
+def schedule_heartbeat(state: RaftState) -> None:
     """Once per tick: note whether a heartbeat or the commit index is due."""
     now = state.now_ms
     state.is_announce_due = any(peer.sent_commit < state.commit_index for peer in state.peers)
@@ -66,7 +66,7 @@ def schedule_heartbeat(state: EngineState) -> None:
         _repair_losses(state)
 
 
-def serve_waiting(state: EngineState) -> None:
+def serve_waiting(state: RaftState) -> None:
     """Resume rate-limited members in FIFO order, while budget remains."""
     waiting = state.snapshots_waiting
     while waiting and state.snapshot_budget_millibytes > 0:
@@ -79,7 +79,7 @@ def serve_waiting(state: EngineState) -> None:
             log_paging.read_next(state, peer)
 
 
-def check_quorum(state: EngineState) -> None:
+def check_quorum(state: RaftState) -> None:
     """Step down when a majority was silent for an election timeout (dissertation §6.2)."""
     actives = state.actives
     actives[state.node_id] = state.now_ms
@@ -94,7 +94,7 @@ def check_quorum(state: EngineState) -> None:
 # ---- sending -----------------------------------------------------------------------------------
 
 
-def flush(state: EngineState) -> None:
+def flush(state: RaftState) -> None:
     """Once per turn: ship entries, the commit index and a heartbeat round, as far as due."""
     assert state.is_hard_durable, "a leader's term is on disk before it speaks"
     reads.begin_round(state)
@@ -123,7 +123,7 @@ def flush(state: EngineState) -> None:
             out.append((peer.node_id, Heartbeat(state.term, commit, 0)))
 
 
-def is_quiet(state: EngineState) -> bool:
+def is_quiet(state: RaftState) -> bool:
     """Whether nothing is due to any member."""
     if state.is_heartbeat_due or state.is_announce_due or state.reads_waiting:
         return False
@@ -135,7 +135,7 @@ def is_quiet(state: EngineState) -> bool:
     )
 
 
-def replicate(state: EngineState, peer: Progress) -> None:
+def replicate(state: RaftState, peer: Progress) -> None:
     """Send one member what it lacks: until it has caught up or the window is full."""
     if peer.state is PROBE:
         if not peer.is_paused:
@@ -152,7 +152,7 @@ def replicate(state: EngineState, peer: Progress) -> None:
         send_append(state, peer)
 
 
-def send_append(state: EngineState, peer: Progress, *, with_entries: bool = True) -> None:
+def send_append(state: RaftState, peer: Progress, *, with_entries: bool = True) -> None:
     """Send one Append that starts at the member's next index; a snapshot if it is compacted.
 
     Members at the same index get the very same object within a turn, so that it need be built
@@ -200,7 +200,7 @@ def withheld(entries: list[Entry], last_index: int) -> list[Entry]:
     ]
 
 
-def witness_bound(state: EngineState) -> int:
+def witness_bound(state: RaftState) -> int:
     """The last index that may be sent to a witness: the leader's durable index.
 
     A witness holding the only copy of an entry would refuse its vote to every possible leader, yet
@@ -209,7 +209,7 @@ def witness_bound(state: EngineState) -> int:
     return state.durable_index
 
 
-def on_log_read(state: EngineState, event: LogRead) -> None:
+def on_log_read(state: RaftState, event: LogRead) -> None:
     """Send a lagging member the entries read from disk for it."""
     append = log_paging.on_read(state, event)
     if append is not None:
@@ -218,7 +218,7 @@ def on_log_read(state: EngineState, event: LogRead) -> None:
         state.out.messages.append((event.peer, append))
 
 
-def _repair_losses(state: EngineState) -> None:
+def _repair_losses(state: RaftState) -> None:
     """Once per heartbeat: ask again where a message or its answer may have been lost."""
     for peer in state.peers:
         if peer.state is PROBE:
@@ -237,7 +237,7 @@ def _repair_losses(state: EngineState) -> None:
 # ---- answers -----------------------------------------------------------------------------------
 
 
-def answering(state: EngineState, sender: int) -> Progress | None:
+def answering(state: RaftState, sender: int) -> Progress | None:
     """Mark the sender active and return its progress; None if we do not track it."""
     peer = state.progress.get(sender)
     if peer is None:
@@ -247,7 +247,7 @@ def answering(state: EngineState, sender: int) -> Progress | None:
     return peer
 
 
-def on_append_rejected(state: EngineState, sender: int, message: AppendRejected) -> None:
+def on_append_rejected(state: RaftState, sender: int, message: AppendRejected) -> None:
     """The logs differ at an index: go back, by whole terms (end of §5.3)."""
     peer = answering(state, sender)
     if peer is None:
@@ -262,7 +262,7 @@ def on_append_rejected(state: EngineState, sender: int, message: AppendRejected)
     peer.become_probe(next_after_rejection(state, message))
 
 
-def next_after_rejection(state: EngineState, message: AppendRejected) -> int:
+def next_after_rejection(state: RaftState, message: AppendRejected) -> int:
     """Where to try next: after our last entry of the conflicting term, or before all of it."""
     following = message.conflict_index
     if message.conflict_term:
@@ -273,7 +273,7 @@ def next_after_rejection(state: EngineState, message: AppendRejected) -> int:
     return max(1, min(following, message.rejected_index))
 
 
-def on_heartbeat_reply(state: EngineState, sender: int, message: HeartbeatReply) -> None:
+def on_heartbeat_reply(state: RaftState, sender: int, message: HeartbeatReply) -> None:
     """A member still follows us, at some time after that round was sent."""
     if answering(state, sender) is None:
         return
@@ -282,7 +282,7 @@ def on_heartbeat_reply(state: EngineState, sender: int, message: HeartbeatReply)
         reads.release_confirmed(state)
 
 
-def on_lease_promise(state: EngineState, sender: int, message: LeasePromise) -> None:
+def on_lease_promise(state: RaftState, sender: int, message: LeasePromise) -> None:
     """Handle a heartbeat reply that also promises not to vote for a while."""
     on_heartbeat_reply(state, sender, HeartbeatReply(message.term, message.round))
     if sender not in state.progress or message.round > state.round:
@@ -298,7 +298,7 @@ def on_lease_promise(state: EngineState, sender: int, message: LeasePromise) -> 
 # ---- connections -------------------------------------------------------------------------------
 
 
-def on_peer_opened(state: EngineState, member: int) -> None:
+def on_peer_opened(state: RaftState, member: int) -> None:
     """Probe a reconnected member now: messages on the old connection may be lost."""
     peer = state.progress.get(member)
     if peer is not None:

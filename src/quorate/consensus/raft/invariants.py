@@ -18,9 +18,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from quorate.consensus.common.state import EngineState, Role
 from quorate.consensus.engine import Engine, Event
 from quorate.consensus.entry import Entry, EntryKind
+from quorate.consensus.raft.state import RaftState, Role
 from quorate.errors import InvariantBroken
 
 
@@ -61,7 +61,7 @@ class StateView:
 
 def snapshot_state(engine: Any) -> StateView:
     """Capture an engine's state for the checks."""
-    state: EngineState = engine.state
+    state: RaftState = engine.state
     return StateView(
         node_id=state.node_id,
         term=state.term,

@@ -1,17 +1,17 @@
 """The rules and messages of Multi-Paxos in Lamport's words, for tools that show a run.
 
-Nothing in an engine depends on this module. The messages of ``common/`` are described in
-``common/inspection.py``.
+Nothing in an engine depends on this module. The messages of ``raft/`` are described in
+``raft/inspection.py``.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from quorate.consensus.common.inspection import Kind, TableInspector
 from quorate.consensus.inspection import Purpose
-from quorate.consensus.paxos import messages
+from quorate.consensus.raft.inspection import Kind, TableInspector
 from quorate.consensus.study.inspection import STUDY_KINDS
+from quorate.consensus.study.paxos import messages
 
 _VOCABULARY: Final = {
     "epoch": "ballot",

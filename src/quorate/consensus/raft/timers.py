@@ -6,9 +6,9 @@ random backoff that doubles. Only leases depend on time for safety.
 
 from __future__ import annotations
 
-from quorate.consensus.common import log_paging
-from quorate.consensus.common.state import NEWER_EPOCH, EngineState, Role
 from quorate.consensus.engine import NO_LEADER
+from quorate.consensus.raft import log_paging
+from quorate.consensus.raft.state import NEWER_EPOCH, RaftState, Role
 
 HINT_STAGGER_MS = 25
 """Maximum delay from a hint to the pre-vote: longer than a round trip, short for a user."""
@@ -17,7 +17,7 @@ FAST_RETRIES = 6
 """Number of fast retries after a hint. After a timeout, ``election_retries`` applies instead."""
 
 
-def advance(state: EngineState, now_ms: int) -> bool:
+def advance(state: RaftState, now_ms: int) -> bool:
     """Take the time of a tick; False if it must be ignored."""
     if now_ms < state.now_ms:
         state.ignore("tick that goes back in time")
@@ -33,7 +33,7 @@ def advance(state: EngineState, now_ms: int) -> bool:
     return True
 
 
-def on_timeout(state: EngineState, *, may_campaign: bool) -> bool:
+def on_timeout(state: RaftState, *, may_campaign: bool) -> bool:
     """The election timer expired: return whether to campaign now, or else restart it."""
     if not may_campaign:
         # A node serves clients while it knows a leader, and no campaign will make this one forget.
@@ -52,7 +52,7 @@ def on_timeout(state: EngineState, *, may_campaign: bool) -> bool:
     return True
 
 
-def begin_fast_retries(state: EngineState, cause: str) -> None:
+def begin_fast_retries(state: RaftState, cause: str) -> None:
     """Let the timer expire within milliseconds, and early for the next few rounds."""
     state.fast_retries_left = FAST_RETRIES
     state.fast_retry_ms = HINT_STAGGER_MS
@@ -61,7 +61,7 @@ def begin_fast_retries(state: EngineState, cause: str) -> None:
     state.election_deadline_ms = min(state.election_deadline_ms, soon)
 
 
-def adopt_epoch(state: EngineState, epoch: int) -> None:
+def adopt_epoch(state: RaftState, epoch: int) -> None:
     """Step down to a newer epoch, whose leader is not known.
 
     A deposed leader campaigns again within milliseconds, because that epoch may never get a leader:
@@ -74,7 +74,7 @@ def adopt_epoch(state: EngineState, epoch: int) -> None:
         begin_fast_retries(state, NEWER_EPOCH)
 
 
-def arm_retry(state: EngineState) -> None:
+def arm_retry(state: RaftState) -> None:
     """Set this round's deadline: short while fast retries remain, else an election timeout."""
     if state.fast_retries_left == 0:
         state.reset_election_timer()
@@ -85,13 +85,13 @@ def arm_retry(state: EngineState) -> None:
     state.election_deadline_ms = state.now_ms + delay + state.draw(delay)
 
 
-def _arm_after_promise(state: EngineState) -> None:
+def _arm_after_promise(state: RaftState) -> None:
     """Campaign soon after this node may vote again."""
     over_ms = state.promise.until_ms(state.now_ms)
     state.election_deadline_ms = over_ms + state.draw(HINT_STAGGER_MS)
 
 
-def has_live_leader(state: EngineState, candidate: int) -> bool:
+def has_live_leader(state: RaftState, candidate: int) -> bool:
     """Whether this node should refuse ``candidate`` because a leader works (stickiness)."""
     if state.role is Role.LEADER:
         return True  # check-quorum makes a leader without a majority step down by itself

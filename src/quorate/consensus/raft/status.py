@@ -6,14 +6,12 @@ them.
 
 from __future__ import annotations
 
-from quorate.consensus.common.state import EngineState, Role
 from quorate.consensus.engine import EngineStatistics, MembershipStatistics, PeerStatistics
 from quorate.consensus.progress import REPLICATE
+from quorate.consensus.raft.state import RaftState, Role
 
 
-def statistics(
-    state: EngineState, engine: str, membership: MembershipStatistics
-) -> EngineStatistics:
+def statistics(state: RaftState, engine: str, membership: MembershipStatistics) -> EngineStatistics:
     """The statistics of the engine with this name."""
     active_since = state.now_ms - state.settings.election_timeout_ms
     return EngineStatistics(
@@ -43,13 +41,13 @@ def statistics(
     )
 
 
-def _commit_heard(state: EngineState) -> int:
+def _commit_heard(state: RaftState) -> int:
     """The highest commit index known from the leader's messages or its snapshot."""
     incoming = state.incoming.meta.index if state.incoming is not None else 0
     return max(state.commit_index, state.leader_commit, incoming)
 
 
-def _role_name(state: EngineState) -> str:
+def _role_name(state: RaftState) -> str:
     if state.repair is not None:
         return "repairing"
     if state.role is Role.PRE_CANDIDATE:

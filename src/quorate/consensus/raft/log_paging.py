@@ -18,15 +18,15 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from quorate.consensus.common import snapshots
-from quorate.consensus.common.messages import Append
-from quorate.consensus.common.state import EngineState
 from quorate.consensus.engine import LogRead, ReadLog
 from quorate.consensus.entry import Entry
 from quorate.consensus.progress import DISK, Progress
+from quorate.consensus.raft import snapshots
+from quorate.consensus.raft.messages import Append
+from quorate.consensus.raft.state import RaftState
 
 
-def evict(state: EngineState) -> None:
+def evict(state: RaftState) -> None:
     """Once per tick: keep the log in memory within its bound, if it can be."""
     log, bytes_max = state.log, state.settings.log_memory_bytes
     if log.size_bytes <= bytes_max or state.installing is not None:
@@ -36,13 +36,13 @@ def evict(state: EngineState) -> None:
     log.compact(log.oldest_beyond(bytes_max - bytes_max // 4, safe))
 
 
-def begin_sending(state: EngineState, peer: Progress) -> None:
+def begin_sending(state: RaftState, peer: Progress) -> None:
     """Start sending this member entries that are only on disk."""
     peer.become_disk()
     read_next(state, peer)
 
 
-def read_next(state: EngineState, peer: Progress) -> None:
+def read_next(state: RaftState, peer: Progress) -> None:
     """Request the next chunk, now or when the rate limit allows."""
     if not snapshots.may_send(state, peer, state.settings.append_bytes_max):
         return
@@ -52,7 +52,7 @@ def read_next(state: EngineState, peer: Progress) -> None:
     state.out.read_log += (request,)
 
 
-def _epoch_of(state: EngineState, peer: Progress, index: int) -> int | None:
+def _epoch_of(state: RaftState, peer: Progress, index: int) -> int | None:
     """The epoch of an evicted entry; None if unknown."""
     for known, epoch in (peer.awaited, (0, 0)):  # before the first entry there is epoch 0
         if index == known:
@@ -61,7 +61,7 @@ def _epoch_of(state: EngineState, peer: Progress, index: int) -> int | None:
     return meta.epoch if meta is not None and meta.index == index else None
 
 
-def on_read(state: EngineState, event: LogRead) -> Append | None:
+def on_read(state: RaftState, event: LogRead) -> Append | None:
     """Build the Append for entries read from disk; None if there is nothing to send."""
     peer = state.progress.get(event.peer)
     previous = peer.next_index - 1 if peer is not None else 0
@@ -89,7 +89,7 @@ def on_read(state: EngineState, event: LogRead) -> Append | None:
     return Append(state.term, previous, epoch, state.commit_index, list(entries))
 
 
-def _continue_log(state: EngineState, previous: int, epoch: int, entries: Sequence[Entry]) -> bool:
+def _continue_log(state: RaftState, previous: int, epoch: int, entries: Sequence[Entry]) -> bool:
     """Whether these entries follow ``previous`` and are consistent with the in-memory log."""
     for index, entry in enumerate(entries, previous + 1):
         if entry.index != index or entry.epoch < epoch:
@@ -99,7 +99,7 @@ def _continue_log(state: EngineState, previous: int, epoch: int, entries: Sequen
     return epoch <= state.log.last_epoch if known is None else epoch == known
 
 
-def _fall_back_to_snapshot(state: EngineState, peer: Progress) -> None:
+def _fall_back_to_snapshot(state: RaftState, peer: Progress) -> None:
     """Fall back on a snapshot, if one covers the entries that could not be read."""
     peer.awaited = (0, 0)
     if state.snapshot is not None and state.snapshot.index >= peer.next_index:
@@ -108,7 +108,7 @@ def _fall_back_to_snapshot(state: EngineState, peer: Progress) -> None:
         state.ignore("entries cannot be read from the disk")  # tried again after a timeout
 
 
-def on_acknowledged(state: EngineState, peer: Progress) -> None:
+def on_acknowledged(state: RaftState, peer: Progress) -> None:
     """Continue after an acknowledgement, from disk or from memory."""
     if peer.match_index >= state.log.base_index:
         peer.become_replicate()
@@ -116,7 +116,7 @@ def on_acknowledged(state: EngineState, peer: Progress) -> None:
         read_next(state, peer)
 
 
-def resend_if_silent(state: EngineState, peer: Progress) -> None:
+def resend_if_silent(state: RaftState, peer: Progress) -> None:
     """Once per heartbeat: repeat a chunk that was not answered for an election timeout."""
     is_silent = state.now_ms - peer.snapshot_sent_ms >= state.settings.election_timeout_ms
     if is_silent and peer.node_id not in state.snapshots_waiting:
