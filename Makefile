@@ -127,7 +127,8 @@ kubernetes: | $(VENV)/.run
 	@deploy/helm/install_tools $(VENV)
 
 generated: acceptance
-	for tool in sync_twin known_bugs_page metrics_page simulation_page kubernetes_manifest; do \
+	for tool in sync_twin known_bugs_page metrics_page simulation_page imports_table \
+	  kubernetes_manifest; do \
 	  $(BIN)/python tools/$$tool.py || exit; done
 
 acceptance: $(VENV)/.test

@@ -1,0 +1,1 @@
+"""Checks histories of any system for linearizability."""

@@ -1,4 +1,4 @@
-"""The asyncio client for quorate.
+"""The client, for asyncio and blocking, with locks, elections, jobs and other recipes.
 
     import quorate
 

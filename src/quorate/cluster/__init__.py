@@ -1,0 +1,1 @@
+"""Who belongs to a cluster: founding, joining, backfill and membership requests. Pure."""

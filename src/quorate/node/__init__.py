@@ -1,4 +1,4 @@
-"""The node process: all code that touches sockets, threads, clocks and signals.
+"""The node process: sockets, threads, clocks and signals around the pure server.
 
 The pure packages decide; these modules carry out their effects. The path of a write:
 ``client_listener`` (bytes arrive) -> ``driver`` (one turn) -> ``peers.link`` and

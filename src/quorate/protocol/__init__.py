@@ -1,0 +1,1 @@
+"""Wire formats: ZooKeeper's client protocol, its extensions, and frames between peers."""

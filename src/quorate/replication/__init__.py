@@ -1,0 +1,1 @@
+"""A replicated state machine on any engine: batches, read barriers and snapshots. Pure."""

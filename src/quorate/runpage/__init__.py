@@ -1,0 +1,1 @@
+"""Draws a simulated or recorded run as one HTML file."""
