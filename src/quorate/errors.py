@@ -205,8 +205,8 @@ class Unreadable(CorruptData, DiskFailed):
 
     def __init__(self, path: str, offset: int, reason: str = "") -> None:
         more = f"; {reason}" if reason else ""
-        words = f"cannot read {path} at byte {offset}: Input/output error (EIO){more}"
-        StorageError.__init__(self, words)
+        message = f"cannot read {path} at byte {offset}: Input/output error (EIO){more}"
+        StorageError.__init__(self, message)
         self.path = path
         self.offset = offset
 

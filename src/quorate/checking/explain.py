@@ -138,8 +138,8 @@ def shorten(text: str, chars_max: int) -> str:
 
 def _heading(window: Window, drawn: list[Operation], width: int) -> str:
     name = window.object_name()
-    words = f"{'Object ' + name + ', b' if name else 'B'}efore these operations: "
-    text = words + shorten(plain(window.counterexample.before), max(10, width - len(words)))
+    lead = f"{'Object ' + name + ', b' if name else 'B'}efore these operations: "
+    text = lead + shorten(plain(window.counterexample.before), max(10, width - len(lead)))
     left_out = len(window.operations) - len(drawn)
     if left_out:
         text += f"\nShowing the last {len(drawn)}; {left_out} called earlier are left out."
@@ -289,8 +289,8 @@ def _stuck(window: Window, width: int) -> str:
     for it, why in stuck[:_LISTED_MAX]:
         where = f" (line {it.line})" if it.line else ""
         head = f"      {_number(window, it)} {_who(it)}  {shorten(window.label(it), 60)}{where}: "
-        words = shorten(plain(why), 4 * width)
-        lines.append(textwrap.fill(head + words, width, subsequent_indent=" " * 10))
+        reason = shorten(plain(why), 4 * width)
+        lines.append(textwrap.fill(head + reason, width, subsequent_indent=" " * 10))
     if len(stuck) > _LISTED_MAX:
         lines.append(f"      … and {len(stuck) - _LISTED_MAX} more")
     return "\n".join(lines)

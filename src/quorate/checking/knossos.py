@@ -90,8 +90,8 @@ class _Reader:
             self._refuse(line, f":process must be a number or a string; found {_shown(process)}")
         kind = _KINDS.get(str(fields.get("type")))
         if kind is None:
-            words = ", ".join(f":{name}" for name in _KINDS)
-            self._refuse(line, f":type must be one of {words}; found {_shown(fields.get('type'))}")
+            kinds = ", ".join(f":{name}" for name in _KINDS)
+            self._refuse(line, f":type must be one of {kinds}; found {_shown(fields.get('type'))}")
         function = fields.get("f")
         if not isinstance(function, str):
             self._refuse(line, f":f must be a name such as :read; found {_shown(function)}")

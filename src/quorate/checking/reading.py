@@ -85,9 +85,9 @@ def read_history(
 def _decoded(data: bytes, source: str) -> str:
     if len(data) > FILE_BYTES_MAX:
         raise BadInput(source, 0, TOO_LARGE)
-    for magic, words in _PACKED.items():
+    for magic, format_name in _PACKED.items():
         if data.startswith(magic):
-            raise BadInput(source, 0, f"this is {words}")
+            raise BadInput(source, 0, f"this is {format_name}")
     if data.startswith((b"\xff\xfe", b"\xfe\xff")):
         raise BadInput(source, 0, "UTF-16; save it as UTF-8")
     zero = data.find(b"\0")

@@ -181,22 +181,22 @@ class Engine:
 
     async def call_all(self, requests: Iterable[Request[T]]) -> list[T | QuorateError]:
         """Pipeline requests; return the result or error of each, in order."""
-        begun: deque[tuple[Request[T], asyncio.Future[T]]] = deque()
+        started: deque[tuple[Request[T], asyncio.Future[T]]] = deque()
         answers: list[T | QuorateError] = []
         waiting = iter(requests)
         try:
             while True:
-                for request in islice(waiting, self.settings.outstanding_max - len(begun)):
-                    begun.append((request, self._begin(request)))
-                if not begun:
+                for request in islice(waiting, self.settings.outstanding_max - len(started)):
+                    started.append((request, self._begin(request)))
+                if not started:
                     return answers
                 try:
-                    answers.append(await begun[0][1])
+                    answers.append(await started[0][1])
                 except QuorateError as error:
                     answers.append(error)
-                begun.popleft()
+                started.popleft()
         except asyncio.CancelledError:
-            for request, future in begun:
+            for request, future in started:
                 future.cancel()
                 self.give_up(request)
             raise

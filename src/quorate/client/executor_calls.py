@@ -99,7 +99,7 @@ def _run_in_executor(
     if executor is None:
         end: Future[Any] = Future()
         waiter = original(None, _call, end, func, *args)
-        waiter.add_done_callback(lambda _: end.cancel())  # succeeds only if it has not begun
+        waiter.add_done_callback(lambda _: end.cancel())  # succeeds only if it has not started
     else:  # a process pool could not pickle ``_call``
         end = executor.submit(func, *args)
         waiter = asyncio.wrap_future(end, loop=loop)

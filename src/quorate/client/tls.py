@@ -67,8 +67,8 @@ def _blaming(files: str) -> Iterator[None]:
     try:
         yield
     except (OSError, ValueError, UsageError) as error:  # ssl.SSLError is an OSError
-        words = getattr(error, "strerror", None) or error
-        raise UsageError(f"{files} cannot be used: {words}") from None
+        reason = getattr(error, "strerror", None) or error
+        raise UsageError(f"{files} cannot be used: {reason}") from None
 
 
 def _no_passphrase() -> str:

@@ -144,13 +144,13 @@ class MemberStart:
 
     def _start(self, thread: NodeThread) -> Generator[float, None, None]:
         """Start the node; yield times to sleep until it is ready."""
-        begun = time.monotonic()
+        started = time.monotonic()
         thread.start()
         while reason := thread.why_not_ready:
             if not thread.is_alive:
                 assert thread.failure is not None
                 raise thread.failure
-            if self._timeout_ms and (time.monotonic() - begun) * 1000 > self._timeout_ms:
+            if self._timeout_ms and (time.monotonic() - started) * 1000 > self._timeout_ms:
                 raise NoQuorum(
                     f"member {self._settings.node_id} is not ready after {self._timeout_ms} ms: "
                     f"{reason}. Start the other members, or raise start_timeout_ms"

@@ -66,7 +66,7 @@ class NodeThread:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._unaccepted: set[socket.socket] = set()
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._begun_seconds = 0.0
+        self._started_seconds = 0.0
         self._thread = threading.Thread(
             target=self._run, name=f"quorate-member-{settings.node_id}", daemon=True
         )
@@ -124,7 +124,7 @@ class NodeThread:
         try:
             code = exit_codes.RESTART
             while code == exit_codes.RESTART and not self._is_stop_wanted:
-                self._begun_seconds = time.monotonic()
+                self._started_seconds = time.monotonic()
                 code = run_once(self.settings, self)
             if code not in (exit_codes.EXIT_CLEAN, exit_codes.RESTART):
                 self.failure = exit_codes.error_for(code, self._why_stopped)
@@ -184,7 +184,7 @@ class NodeThread:
 
     def age_seconds(self) -> float:
         """Time since this start of the node."""
-        return time.monotonic() - self._begun_seconds
+        return time.monotonic() - self._started_seconds
 
     def _spawn(self, work: Callable[[], Any]) -> None:
         if self._loop is not None:
@@ -215,10 +215,10 @@ class NodeThread:
             self.why_not_ready = node.why_not_ready()
             is_starting = self.why_not_ready and self.age_seconds() < 1
             seconds = _READY_POLL_SECONDS if is_starting else SAMPLE_MS / 1000
-            begun_ms, loop_before_ms, others_before_ms = _clocks_ms()
+            started_ms, loop_before_ms, others_before_ms = _clocks_ms()
             await asyncio.sleep(seconds)
             now_ms, loop_ms, others_ms = _clocks_ms()
-            late_ms = now_ms - begun_ms - seconds * 1000
+            late_ms = now_ms - started_ms - seconds * 1000
             if not is_starting:
                 lateness.observe(late_ms, loop_ms - loop_before_ms, others_ms - others_before_ms)
             if lateness.is_transfer_due(now_ms) and (successor := node.transfer_to_next()):

@@ -1,9 +1,9 @@
 """Runs seeds against one mutant until a property is violated.
 
-This tests the fault plan, the workload and the judges together. The same seeds must pass on the
+This tests the fault plan, the workload and the checkers together. The same seeds must pass on the
 unmutated code.
 
-A mutant may also break the run in a way that no judge expects (an assertion of the code under
+A mutant may also break the run in a way that no checker expects (an assertion of the code under
 test, an exception): the run reports that as a property too.
 
 Invariant: equal arguments give an equal result, in any process.

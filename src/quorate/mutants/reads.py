@@ -17,7 +17,7 @@ _REPLACED = ("ambush:behind-its-back",)
 
 @GROUP.mutant("dissertation §6.4; ZooKeeper answers reads so")
 def reads_whatever_is_here(patches: Patches) -> None:
-    """A read point comes from the leader, not from the node that was asked."""
+    """A read barrier comes from the leader, not from the node that was asked."""
 
     def read_barrier(self: Replica, token: Hashable) -> None:
         self._out.released.append(token)
@@ -83,7 +83,7 @@ def reads_before_its_term_is_committed(patches: Patches) -> None:
 
 @GROUP.mutant("dissertation §6.4, step 4")
 def reads_before_the_read_point_is_applied(patches: Patches) -> None:
-    """A read waits until its read point is applied where it is answered."""
+    """A read waits until its read barrier is applied where it is answered."""
 
     def release(self: Replica, turn: Turn) -> None:
         waiting = self._barriers.waiting

@@ -133,7 +133,7 @@ def _forbidden_names(unit: Unit) -> _Findings:
     harmless = set(_harmless(unit))
     for node in ast.walk(unit.tree):
         for name, module, attribute in _imports(node):
-            is_unseen = unit.namespace[name] is UNKNOWN  # else its uses are judged
+            is_unseen = unit.namespace[name] is UNKNOWN  # else its uses are checked
             if is_unseen and (reason := _why_forbidden(f"{module}.{attribute}")):
                 yield node, reason
         if isinstance(node, ast.Global):

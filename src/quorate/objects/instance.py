@@ -108,8 +108,8 @@ class Instance:
             raise Unusable(_TOO_LARGE if error.size_bytes else str(error)) from None
         except BaseException as error:
             if not meter.is_spent:
-                said = repr(error)[:300] if kind.is_deliberate(error) else type(error).__name__
-                raise Unusable(said) from error
+                reason = repr(error)[:300] if kind.is_deliberate(error) else type(error).__name__
+                raise Unusable(reason) from error
         if meter.is_spent:
             raise Unusable(f"it needs more than {CONVERSION_STEPS:,} steps")
         # The first call loads the base: what ``make`` returned may share values with its module.

@@ -106,15 +106,15 @@ class Source:
 
     def fingerprint(self) -> int:
         """63 bits that ignore layout, comments, docstrings and version suffixes of names."""
-        words = [word for unit in self.units for word in self._words(unit.tree, unit)]
-        text = " ".join([*words, *filter(None, self._constants)])
+        tokens = [word for unit in self.units for word in self._tokens(unit.tree, unit)]
+        text = " ".join([*tokens, *filter(None, self._constants)])
         return int.from_bytes(blake2b(text.encode(), digest_size=8).digest()) >> 1
 
-    def _words(self, node: Any, unit: Unit) -> Iterator[str]:
+    def _tokens(self, node: Any, unit: Unit) -> Iterator[str]:
         """Unlike ``ast.dump`` and ``ast.unparse``, the same in every version of Python."""
         if isinstance(node, list):
             for each in node:
-                yield from self._words(each, unit)
+                yield from self._tokens(each, unit)
         elif not isinstance(node, ast.AST):
             yield ascii(node)
         elif isinstance(node, ast.Name) and unit.resolve(node) is not UNKNOWN:
@@ -126,7 +126,7 @@ class Source:
                     value = [each for each in value if getattr(each, "value", None) != ""]
                 if value not in (None, []) and not (node is unit.tree and name == "name"):
                     yield name
-                    yield from self._words(value, unit)
+                    yield from self._tokens(value, unit)
             yield ")"
 
 

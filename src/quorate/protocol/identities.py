@@ -6,7 +6,7 @@ import base64
 import re
 from typing import Final
 
-_SUBJECT_PIECE: Final = re.compile(r"(\\.)|\s*+([,+=])\s*+|(\s++)", re.DOTALL)
+_SUBJECT_PART: Final = re.compile(r"(\\.)|\s*+([,+=])\s*+|(\s++)", re.DOTALL)
 
 
 def bare_id(scheme: str, text: str) -> str:
@@ -18,13 +18,13 @@ def bare_id(scheme: str, text: str) -> str:
     if scheme != "x509":
         return text.strip()
     text = text.lstrip()
-    pieces: list[str] = []
+    parts: list[str] = []
     at = 0
-    for found in _SUBJECT_PIECE.finditer(text):
+    for found in _SUBJECT_PART.finditer(text):
         inner = found[3] if found.end() < len(text) else ""
-        pieces += (text[at : found.start()], found[1] or found[2] or inner)
+        parts += (text[at : found.start()], found[1] or found[2] or inner)
         at = found.end()
-    return "".join(pieces) + text[at:]
+    return "".join(parts) + text[at:]
 
 
 def hash_bytes(text: str) -> int:

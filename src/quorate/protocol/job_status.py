@@ -35,7 +35,7 @@ def describe(path: str, data: bytes | None, fences: Collection[int], now_ms: int
     """
     record = None if data is None else job_record.decode(data)
     if record is not None:
-        state, reason = _judge(record, fences, now_ms)
+        state, reason = _assess(record, fences, now_ms)
     elif data is None:
         state, reason = HIDDEN, "reading its record needs a login"
     else:
@@ -54,7 +54,7 @@ def describe(path: str, data: bytes | None, fences: Collection[int], now_ms: int
     }
 
 
-def _judge(record: JobRecord, fences: Collection[int], now_ms: int) -> tuple[str, str]:
+def _assess(record: JobRecord, fences: Collection[int], now_ms: int) -> tuple[str, str]:
     outcome = record.last.outcome if record.last else OK
     if record.last and outcome == RUNNING and record.last.fence not in fences:
         return DIED, "the process of its last run died, or lost its hold, before it recorded an end"

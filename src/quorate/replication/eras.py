@@ -15,16 +15,16 @@ from quorate.replication.batch import origins_of
 from quorate.replication.snapshots import split_header, split_withheld
 
 
-def newest_in_snapshot(pieces: Iterable[bytes]) -> int:
+def newest_in_snapshot(chunks: Iterable[bytes]) -> int:
     """The highest incarnation in a snapshot, or 0. Reads only the header.
 
     Raises:
         CorruptData: these bytes are not a quorate snapshot.
     """
-    is_withheld, pieces = split_withheld(pieces)
+    is_withheld, chunks = split_withheld(chunks)
     if is_withheld:
         return 0  # a witness's snapshot holds no data
-    _, applied, _ = split_header(pieces)
+    _, applied, _ = split_header(chunks)
     return applied.newest_incarnation()
 
 
@@ -54,9 +54,9 @@ def newest_used(own: int, snapshot: Iterable[bytes], entries: Iterable[Entry]) -
     Raises:
         CorruptData, RemoteProtocolError: something is malformed.
     """
-    pieces = iter(snapshot)
-    first = next(pieces, None)
+    chunks = iter(snapshot)
+    first = next(chunks, None)
     used = [own, *newest_in_log(entries).values()]
     if first is not None:
-        used.append(newest_in_snapshot(chain([first], pieces)))
+        used.append(newest_in_snapshot(chain([first], chunks)))
     return max(used)

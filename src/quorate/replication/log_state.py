@@ -103,9 +103,9 @@ class LogState:
         Raises:
             ReleaseTooOld: the cluster's level is higher.
         """
-        words = self.why_not(level_max, "this node")
-        if words:
-            raise ReleaseTooOld(words)
+        reason = self.why_not(level_max, "this node")
+        if reason:
+            raise ReleaseTooOld(reason)
 
     def why_not(self, level_max: int, who: str) -> str:
         """Why a node that can apply ``level_max`` at most cannot take part; empty: it can."""

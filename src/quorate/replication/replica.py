@@ -2,7 +2,7 @@
 
 The node process and the simulator drive this same class. It turns submitted batches into entries
 (on the leader: its own and those that other nodes forward), applies committed entries to the state
-machine in order, each batch exactly once, and answers read barriers when their read point has been
+machine in order, each batch exactly once, and answers read barriers when their index has been
 applied. Batches are opaque, the engine is pluggable, and the driver supplies the time.
 
 One write through a replica, on the leader and on the origin node:
@@ -186,7 +186,7 @@ class Replica(Replicated):
         return self._out.submitted
 
     def read_barrier(self, token: Hashable) -> None:
-        """Ask for a linearizable read point; ``Turn.released`` says when to read.
+        """Ask for a read barrier; ``Turn.released`` says when to read.
 
         Never fails: it is retried with every new leader until answered.
         """

@@ -102,7 +102,7 @@ class SnapshotPolicy:
         self._spread = _spread(self._node_id, self._round)
         self._is_asked = False
         self._bytes_before, self.bytes_since_last = self.bytes_since_last, 0
-        return self._pieces(ticket, header, body)
+        return self._chunks(ticket, header, body)
 
     def end(self) -> None:
         """Record that the running snapshot is durable."""
@@ -114,13 +114,13 @@ class SnapshotPolicy:
         self._running = None
         self.bytes_since_last += self._bytes_before
 
-    def loading(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
+    def loading(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
         """Yield the chunks of a snapshot being loaded, and record its size."""
         self.bytes_since_last = 0
         self._size_bytes = 0
-        for piece in pieces:
-            self._size_bytes += len(piece)
-            yield piece
+        for chunk in chunks:
+            self._size_bytes += len(chunk)
+            yield chunk
         self.last_size_bytes = self._size_bytes
 
     def abandon(self) -> bool:
@@ -129,13 +129,13 @@ class SnapshotPolicy:
         self._running = None
         return was_running
 
-    def _pieces(self, ticket: object, header: bytes, body: Iterator[bytes]) -> Iterator[bytes]:
+    def _chunks(self, ticket: object, header: bytes, body: Iterator[bytes]) -> Iterator[bytes]:
         self._size_bytes = 0
-        for piece in chain((header,), body):
+        for chunk in chain((header,), body):
             if self._running is not ticket:
                 raise InvariantBroken("an abandoned snapshot was pulled further")
-            self._size_bytes += len(piece)
-            yield piece
+            self._size_bytes += len(chunk)
+            yield chunk
         if self._running is not ticket:
             raise InvariantBroken("an abandoned snapshot was pulled to its end")
 
@@ -188,19 +188,19 @@ def split_withheld(chunks: Iterable[bytes]) -> tuple[bool, Iterator[bytes]]:
     iterator = iter(chunks)
     head = b""
     while len(head) < len(WITHHELD_BODY):
-        piece = next(iterator, None)
-        if piece is None:
+        chunk = next(iterator, None)
+        if chunk is None:
             break
-        head += piece
+        head += chunk
     return head == WITHHELD_BODY, _rest(head, iterator)
 
 
 def _read(iterator: Iterator[bytes], head: bytes, size: int) -> bytes:
     while len(head) < size:
-        piece = next(iterator, None)
-        if piece is None:
+        chunk = next(iterator, None)
+        if chunk is None:
             raise CorruptData("snapshot", len(head), "cut short in the header")
-        head += piece
+        head += chunk
     return head
 
 

@@ -27,9 +27,9 @@ class StateMachine(Protocol):
         """
 
     def snapshot(self) -> Iterator[bytes]:
-        """Begin a snapshot of the state as it is now; yield it in pieces while applies go on.
+        """Begin a snapshot of the state as it is now; yield it in chunks while applies go on.
 
-        The pieces together are exact: nothing applied after this call shows in them. At most one
+        The chunks together are exact: nothing applied after this call shows in them. At most one
         snapshot is in progress at a time; closing the iterator aborts it.
         """
 

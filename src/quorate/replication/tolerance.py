@@ -203,7 +203,7 @@ class _Cluster:
     def _gives_way(self, node: int, reach: set[int], quorums: list[set[int]]) -> bool:
         """Whether a voter that lacks only its own disk for a quorum does no harm.
 
-        With a full disk it hands over once elected; with a stalled one it is not elected.
+        With a full disk it transfers leadership once elected; with a stalled one it is not elected.
         """
         if node == self._leader or self._spare(reach & self._sound | {node}) < 0:
             return False

@@ -61,7 +61,7 @@ class Turn:
         propose_soon: if not 0, call ``end_commit_delay`` with it in about a millisecond: an entry
             waits for clients that are likely to ask again at once. Ticks end the wait, too.
         results: (batch number, result) of local batches applied this turn.
-        released: tokens of read barriers whose read point has been applied here.
+        released: tokens of read barriers whose index has been applied here.
         leadership: the new leadership; None when nothing changed.
         configuration: the new members, with addresses; None when nothing changed. Links to new
             members must be made before ``sends`` are handed over; links to removed members may
@@ -70,7 +70,7 @@ class Turn:
         install: load this snapshot from storage and call ``Replica.install``.
         abandon_snapshot: stop pulling the running SnapshotJob and drop its file.
         save_snapshot: start writing a snapshot.
-        read_snapshot: pieces of a snapshot to read for peers; answer with ``was_read``.
+        read_snapshot: chunks of a snapshot to read for peers; answer with ``was_read``.
         read_log: entries to read back from the log for peers; answer with ``was_read``.
         submitted: number of the newest local batch, when this turn is the first that knows of it;
             0 when there is none. With ``results`` a driver can time batches.

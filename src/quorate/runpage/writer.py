@@ -282,18 +282,18 @@ class RunWriter:
             self._cuts = cuts
             self._write("cut", cuts)
 
-    def fault(self, words: str) -> None:
+    def fault(self, text: str) -> None:
         """A fault is injected."""
-        self._write("f", words)
+        self._write("f", text)
 
     def faults_ended(self) -> None:
         """No more faults are injected."""
         self._write("calm")
 
-    def request(self, client: int, words: str) -> int:
+    def request(self, client: int, text: str) -> int:
         """A client sends a request; return its number, for ``reply``."""
         self._requests += 1
-        self._write("q", self._requests, client, _shorten(words, LABEL_CHARACTERS_MAX))
+        self._write("q", self._requests, client, _shorten(text, LABEL_CHARACTERS_MAX))
         return self._requests
 
     def reply(self, number: int, answer: str | None) -> None:
@@ -302,9 +302,9 @@ class RunWriter:
 
     # ---- narration and the end -----------------------------------------------------------------
 
-    def event(self, words: str, node: int = 0) -> None:
+    def event(self, text: str, node: int = 0) -> None:
         """Add a line to the list of steps."""
-        self._write("i", _shorten(words), node)
+        self._write("i", _shorten(text), node)
 
     def note(
         self,
@@ -331,9 +331,9 @@ class RunWriter:
         where = {"nodes": list(nodes), "entries": list(entries)}
         self._write("!", name, claim, _shorten(seen), where)
 
-    def end(self, words: str = "") -> None:
+    def end(self, text: str = "") -> None:
         """The run ends."""
-        self._write("end", words)
+        self._write("end", text)
 
 
 def _members(configuration: Configuration) -> dict[str, tuple[int, ...]]:

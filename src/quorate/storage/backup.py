@@ -1,11 +1,11 @@
 """Backup file format: one portable, checksummed snapshot.
 
     head      "QUORBACK", u32 version, u32 length of the text, text (JSON), u32 CRC of all that
-    piece     u32 length (not 0), u32 CRC of the piece that continues the CRC before it, bytes
+    chunk     u32 length (not 0), u32 CRC of the chunk that continues the CRC before it, bytes
     end       u32 0, u32 CRC before it continued over the u64 length of the payload, u64 length
 
 The text records origin and time; programs need only ``index``, ``epoch`` and ``configuration``.
-Truncation and reordered pieces are detected, and no data is returned before its CRC is verified.
+Truncation and reordered chunks are detected, and no data is returned before its CRC is verified.
 All numbers are big-endian.
 
 Invariant: lengths are checked before anything is allocated.
@@ -23,7 +23,7 @@ from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import BadInput
 from quorate.fast_zlib import crc32
 
-PIECE_BYTES_MAX = 64 << 20
+CHUNK_BYTES_MAX = 64 << 20
 TEXT_BYTES_MAX = 1 << 20
 
 FRESH: Final = "fresh"
@@ -33,7 +33,7 @@ UNKNOWN: Final = "unknown"
 _MAGIC = b"QUORBACK"
 _VERSION = 1
 _HEAD = struct.Struct(">8sII")
-_PIECE = struct.Struct(">II")
+_CHUNK = struct.Struct(">II")
 _LENGTH = struct.Struct(">Q")
 _CRC = struct.Struct(">I")
 
@@ -60,7 +60,7 @@ class BackupHead:
     freshness: str = UNKNOWN
 
 
-def write_backup(file: BinaryIO, head: BackupHead, pieces: Iterable[bytes]) -> int:
+def write_backup(file: BinaryIO, head: BackupHead, chunks: Iterable[bytes]) -> int:
     """Write a backup; returns the bytes of payload."""
     text = json.dumps(
         {
@@ -77,21 +77,21 @@ def write_backup(file: BinaryIO, head: BackupHead, pieces: Iterable[bytes]) -> i
     chain = crc32(begin)
     file.write(begin + _CRC.pack(chain))
     total = 0
-    for piece in pieces:
-        if not piece:
+    for chunk in chunks:
+        if not chunk:
             continue
-        assert len(piece) <= PIECE_BYTES_MAX
-        chain = crc32(piece, chain)
-        file.write(_PIECE.pack(len(piece), chain))
-        file.write(piece)
-        total += len(piece)
+        assert len(chunk) <= CHUNK_BYTES_MAX
+        chain = crc32(chunk, chain)
+        file.write(_CHUNK.pack(len(chunk), chain))
+        file.write(chunk)
+        total += len(chunk)
     length = _LENGTH.pack(total)
-    file.write(_PIECE.pack(0, crc32(length, chain)) + length)
+    file.write(_CHUNK.pack(0, crc32(length, chain)) + length)
     return total
 
 
 def read_backup(file: BinaryIO, name: str) -> tuple[BackupHead, Iterator[bytes]]:
-    """Read a backup's header; the returned iterator verifies each piece.
+    """Read a backup's header; the returned iterator verifies each chunk.
 
     Raises:
         BadInput: the file is not a backup, or is damaged or truncated; also while iterating.
@@ -118,26 +118,26 @@ def read_backup(file: BinaryIO, name: str) -> tuple[BackupHead, Iterator[bytes]]
     meta = SnapshotMeta(known["index"], known["epoch"], bytes.fromhex(known["configuration"]))
     origin = known["cluster_id"], known["node_id"], known["taken_at"]
     head = BackupHead(meta, *origin, version, known.get("freshness", UNKNOWN))
-    return head, _pieces(file, chain, name)
+    return head, _chunks(file, chain, name)
 
 
-def _pieces(file: BinaryIO, chain: int, name: str) -> Iterator[bytes]:
+def _chunks(file: BinaryIO, chain: int, name: str) -> Iterator[bytes]:
     total = 0
     while True:
-        size, crc = _PIECE.unpack(_take(file, _PIECE.size, name))
-        if size > PIECE_BYTES_MAX:
+        size, crc = _CHUNK.unpack(_take(file, _CHUNK.size, name))
+        if size > CHUNK_BYTES_MAX:
             raise _damaged(name, total)
         if size == 0:
             length = _take(file, _LENGTH.size, name)
             if crc != crc32(length, chain) or length != _LENGTH.pack(total) or file.read(1):
                 raise _damaged(name, total)
             return
-        piece = _take(file, size, name)
-        chain = crc32(piece, chain)
+        chunk = _take(file, size, name)
+        chain = crc32(chunk, chain)
         if crc != chain:
             raise _damaged(name, total)
         total += size
-        yield piece
+        yield chunk
 
 
 def _damaged(name: str, at: int) -> BadInput:

@@ -49,7 +49,7 @@ class File(Protocol):
         """Close the file without syncing it."""
 
 
-UNREADABLE_PIECE_BYTES = 4_096
+UNREADABLE_CHUNK_BYTES = 4_096
 
 
 class Holes(NamedTuple):
@@ -68,17 +68,17 @@ def read_around_holes(file: File) -> Holes:
     size = file.size()
     with suppress(Unreadable):
         return Holes(file.read(0, size), [])
-    pieces: list[bytes] = []
+    chunks: list[bytes] = []
     holes: list[tuple[int, int]] = []
-    for begin in range(0, size, UNREADABLE_PIECE_BYTES):
-        end = min(size, begin + UNREADABLE_PIECE_BYTES)
+    for begin in range(0, size, UNREADABLE_CHUNK_BYTES):
+        end = min(size, begin + UNREADABLE_CHUNK_BYTES)
         try:
-            piece = file.read(begin, end - begin)
+            chunk = file.read(begin, end - begin)
         except Unreadable:
-            piece = b""
+            chunk = b""
             holes.append((begin, end))
-        pieces.append(piece.ljust(end - begin, b"\0"))
-    return Holes(b"".join(pieces), holes)
+        chunks.append(chunk.ljust(end - begin, b"\0"))
+    return Holes(b"".join(chunks), holes)
 
 
 class Disk(Protocol):

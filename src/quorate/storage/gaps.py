@@ -142,7 +142,7 @@ class Gap:
         return b"".join(parts), after
 
 
-class _Piece(NamedTuple):
+class _Part(NamedTuple):
     """A segment's header or a whole group: where it is, and what it continues."""
 
     segment: int
@@ -155,7 +155,7 @@ class _Piece(NamedTuple):
     header: SegmentHeader | None
     records: Sequence[Record]
 
-    def continues(self, other: _Piece) -> bool:
+    def continues(self, other: _Part) -> bool:
         return (self.sequence, self.before) == (other.following, other.chain)
 
 
@@ -173,22 +173,22 @@ def find_gaps(
         The gaps, and the log with entries of epoch 0 where some are missing. None: it cannot be
         backfilled.
     """
-    pieces = list(_pieces(found))
-    if not newest_hard_state(found)[1] or not pieces or pieces[0].header is None:
+    parts = list(_parts(found))
+    if not newest_hard_state(found)[1] or not parts or parts[0].header is None:
         return None
-    if any(later.sequence < one.following for one, later in pairwise(pieces)):
+    if any(later.sequence < one.following for one, later in pairwise(parts)):
         return None  # a misdirected write
-    breaks = [n for n in range(1, len(pieces)) if not pieces[n].continues(pieces[n - 1])]
+    breaks = [n for n in range(1, len(parts)) if not parts[n].continues(parts[n - 1])]
     if not breaks:
         return None  # it is not the log that is damaged
-    first = pieces[0].header
+    first = parts[0].header
     image = LogImage(LogState(first.next_index, first.floor), first.next_index)
     gaps: list[Gap] = []
     try:
-        _add(image, pieces[: breaks[0]])
+        _add(image, parts[: breaks[0]])
         for number, end in zip(breaks, [*breaks[1:], None], strict=True):
-            stretch = pieces[number:end]
-            gap = _gap(pieces[number - 1], stretch, stamp, image, snapshot)
+            stretch = parts[number:end]
+            gap = _gap(parts[number - 1], stretch, stamp, image, snapshot)
             if gap is None:
                 return None
             gaps.append(gap)
@@ -199,7 +199,7 @@ def find_gaps(
     return None if is_witness else (gaps, image)
 
 
-def _pieces(found: Sequence[SegmentFound]) -> Iterator[_Piece]:
+def _parts(found: Sequence[SegmentFound]) -> Iterator[_Part]:
     """Headers and whole groups of the segments in use, in disk order."""
     used = [segment for segment in found if segment.header is not None or segment.groups]
     begin = len(used) - 1
@@ -210,31 +210,31 @@ def _pieces(found: Sequence[SegmentFound]) -> Iterator[_Piece]:
         if segment.header is not None:
             _, _, header, chain = segment.header
             first = header.first_sequence
-            yield _Piece(
+            yield _Part(
                 *(number, 0, SEGMENT_HEADER_BYTES, first, header.chain, first, chain, header, ())
             )
         for group in segment.groups:
             if group.records is not None:
                 end, about = group.offset + group.length, (group.following, group.chain, None)
                 place = (number, group.offset, end, group.sequence, group.before)
-                yield _Piece(*place, *about, group.records)
+                yield _Part(*place, *about, group.records)
 
 
-def _add(image: LogImage, pieces: Sequence[_Piece]) -> None:
-    """Apply the pieces to the image.
+def _add(image: LogImage, parts: Sequence[_Part]) -> None:
+    """Apply the parts to the image.
 
     Raises:
-        InvariantBroken: a piece is inconsistent with the preceding log.
+        InvariantBroken: a part is inconsistent with the preceding log.
     """
-    for piece in pieces:
-        if piece.header is not None and piece.header.next_index != image.state.next_index:
+    for part in parts:
+        if part.header is not None and part.header.next_index != image.state.next_index:
             raise InvariantBroken("a segment begins with another entry")
-        image.add(list(piece.records))
+        image.add(list(part.records))
 
 
 def _gap(
-    last: _Piece,
-    stretch: Sequence[_Piece],
+    last: _Part,
+    stretch: Sequence[_Part],
     stamp: Stamp,
     image: LogImage,
     snapshot: SnapshotMeta | None,
@@ -253,7 +253,7 @@ def _gap(
         )
     else:
         return None
-    records = [record for piece in stretch for record in piece.records]
+    records = [record for part in stretch for record in part.records]
     next_record = next((r for r in records if r[0] in (RecordKind.ENTRY, RecordKind.RESET)), None)
     if next_record is None:
         return None

@@ -8,12 +8,12 @@ it has forgotten votes and acknowledged entries. Its wiped directory looks like 
 only the others can tell: each remembers the *directory id* of every peer it ever met.
 
 Invariants:
-    * cluster id, node id, directory id and founding text never change once the cluster has begun
+    * cluster id, node id, directory id and founding text never change once the cluster is founded
     * ``incarnation`` is higher at every start, durably, before anything else happens
     * an identity is used only once it is in both files, so losing either loses nothing
     * ``is_initialised`` becomes true, durably, only after the first log segment is durable;
       before that nothing was ever promised and initialisation may start again
-    * a directory gets a cluster id once: until then it has not begun, and no log is written to it
+    * a directory gets a cluster id once: until then it is not founded, and no log is written to it
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _MAGIC = b"QUORIDEN"
 _VERSION = 2
 _VERSION_WITH_FILES_ID = 3  # written only where files and cluster have different ids
 _VERSION_AWAITING_FLOOR = 4  # the same layout; earlier releases refuse it
-NOT_BEGUN = bytes(16)
+NOT_FOUNDED = bytes(16)
 """Cluster id of a directory whose cluster does not exist yet."""
 FOUNDING_BYTES_MAX = 1 << 16
 PEERS_MAX = 10_000
@@ -55,7 +55,7 @@ class Identity:
     """The owner of a data directory.
 
     Attributes:
-        cluster_id: 16 bytes, the same on all nodes; ``NOT_BEGUN`` until the cluster exists.
+        cluster_id: 16 bytes, the same on all nodes; ``NOT_FOUNDED`` until the cluster exists.
         node_id: this node's id, from 1.
         directory_id: 16 bytes, drawn when the directory was made.
         incarnation: how often the directory was opened, from 1.
@@ -89,7 +89,7 @@ class Identity:
     @property
     def is_founded(self) -> bool:
         """Whether this directory's cluster has been founded."""
-        return self.cluster_id != NOT_BEGUN
+        return self.cluster_id != NOT_FOUNDED
 
     @property
     def is_restored(self) -> bool:
@@ -104,7 +104,7 @@ class Identity:
             peers: node and directory ids of the other founders, as far as they are known.
         """
         assert not self.is_founded
-        assert cluster_id != NOT_BEGUN
+        assert cluster_id != NOT_FOUNDED
         files_id = self.files_id if self.is_restored else cluster_id
         return replace(self, cluster_id=cluster_id, files_id=files_id, peers=tuple(sorted(peers)))
 
@@ -319,7 +319,7 @@ def prepare_founder(
     """Give a directory without a cluster its durable identity for this ``--cluster`` list.
 
     Votes for another list are dropped. The directory id stays if only addresses have changed,
-    because the other founders may have begun with it.
+    because the other founders may have founded with it.
 
     Raises:
         DiskFailed: calling again is safe.
@@ -332,7 +332,7 @@ def prepare_founder(
             disk.remove(VOTES_NAME)
             disk.sync_directory()
     if identity is None:
-        identity = Identity(NOT_BEGUN, node_id, draw(16), founding=founders)
+        identity = Identity(NOT_FOUNDED, node_id, draw(16), founding=founders)
         save_identity(disk, identity)
     elif identity.founding != founders:
         identity = replace(identity, founding=founders)

@@ -126,7 +126,7 @@ class IncomingSnapshot:
         have = writer.size_bytes if writer is not None and is_same else 0
         if writer is None or not is_same or chunk.offset > have:
             raise InvariantBroken(
-                f"a piece at {chunk.offset} of the snapshot at index {chunk.meta.index}, of which "
+                f"a chunk at {chunk.offset} of the snapshot at index {chunk.meta.index}, of which "
                 f"only {have} bytes arrived: the engine must begin at 0"
             )
         # Overlap with what already arrived is a retransmission of the same bytes.

@@ -124,8 +124,8 @@ def inspect_directory(disk: Disk) -> Inspection:
     try:
         found = find_identity(disk)
     except WrongDirectory as error:
-        words, advice = "no node starts with it", "put back the file that belongs here"
-        result.problems.append(Problem("", 0, str(error), words, advice, Verdict.UNUSABLE))
+        meaning, advice = "no node starts with it", "put back the file that belongs here"
+        result.problems.append(Problem("", 0, str(error), meaning, advice, Verdict.UNUSABLE))
         return result
     except CorruptData as error:
         result.problems.append(
@@ -145,9 +145,9 @@ def inspect_directory(disk: Disk) -> Inspection:
     identity, problem = found
     result.identity = identity
     if problem is not None:
-        words = "it has a second copy, which is intact; the next start rewrites both"
+        meaning = "it has a second copy, which is intact; the next start rewrites both"
         place = (problem.path, problem.offset, str(problem).partition("; ")[0])
-        result.problems.append(Problem(*place, words, "", Verdict.GOOD))
+        result.problems.append(Problem(*place, meaning, "", Verdict.GOOD))
     stamp = Stamp(identity.files_id, identity.directory_id, identity.node_id)
     result.marker = load_marker(disk)
     result.segments = survey_log(disk, stamp)
@@ -221,12 +221,12 @@ def _inspect_log(disk: Disk, stamp: Stamp, result: Inspection) -> None:
     if not result.segments and (result.marker is None or not result.marker.is_pending):
         initialised = result.identity is not None and result.identity.is_initialised
         verdict = Verdict.UNUSABLE if initialised else Verdict.GOOD
-        words = "it was lost, with votes and entries: no node starts with this directory"
+        meaning = "it was lost, with votes and entries: no node starts with this directory"
         if not initialised:
-            words = "the first start of this node was interrupted; it begins again"
+            meaning = "the first start of this node was interrupted; it begins again"
         advice = "restore the whole directory, or " + REPLACE if initialised else ""
         result.problems.append(
-            Problem("", 0, "there is no write-ahead log", words, advice, verdict)
+            Problem("", 0, "there is no write-ahead log", meaning, advice, verdict)
         )
         return
     problems = list(_damaged_groups(result.segments))
@@ -289,10 +289,10 @@ def _damage(path: str, offset: int, found: str) -> Problem:
 
 def _damaged_groups(segments: Sequence[SegmentFound]) -> Iterator[Problem]:
     """Report missing, corrupt and torn groups."""
-    begun = [found.header.header.first_sequence for found in segments if found.header is not None]
+    starts = [found.header.header.first_sequence for found in segments if found.header is not None]
     groups = sorted((g for found in segments for g in found.groups), key=lambda g: g.sequence)
-    newest = max((*begun, *(group.sequence for group in groups)), default=0)
-    expected = min((*begun, *(group.sequence for group in groups)), default=1)
+    newest = max((*starts, *(group.sequence for group in groups)), default=0)
+    expected = min((*starts, *(group.sequence for group in groups)), default=1)
     following, where, end = 1, segment_name(segments[0].number) if segments else "", 0
     for group in groups:
         if group.sequence < expected:

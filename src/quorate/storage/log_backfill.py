@@ -105,14 +105,14 @@ class LogBackfill:
             if data is None:
                 return False
             closed.setdefault(gap.segment, []).append((gap, data))
-        for number, pieces in sorted(closed.items()):
+        for number, chunks in sorted(closed.items()):
             name = segment_name(number)
             file = self._disk.open(name)
             content = bytearray(read_around_holes(file).data)
             file.close()
             if crc32(content) != self._checksums[number]:
                 return False
-            for gap, data in pieces:
+            for gap, data in chunks:
                 end = max(len(content), gap.begin + len(data)) if gap.end is None else gap.end
                 content[gap.begin : end] = data.ljust(end - gap.begin, b"\0")
             replace_whole(self._disk, name, _TEMPORARY, bytes(content))

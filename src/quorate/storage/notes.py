@@ -38,18 +38,18 @@ def load_members(disk: Disk) -> bytes:
     return configuration if tail == crc32(configuration).to_bytes(_CRC_BYTES, "big") else b""
 
 
-def retire(disk: Disk, name: str, words: str) -> None:
+def retire(disk: Disk, name: str, reason: str) -> None:
     """Durably mark the directory so that no node starts with it again.
 
     Args:
         disk: the directory.
         name: ``REMOVED_NAME`` or ``OLD_COPY_NAME``.
-        words: the reason, shown at later starts.
+        reason: the reason, shown at later starts.
 
     Raises:
         DiskFailed: the marker may not have been written.
     """
-    replace_whole(disk, name, "retired.tmp", words.encode())
+    replace_whole(disk, name, "retired.tmp", reason.encode())
 
 
 def check_not_retired(disk: Disk) -> None:
@@ -59,6 +59,6 @@ def check_not_retired(disk: Disk) -> None:
         WasRemoved, WrongDirectory: it is permanently retired; the message says why.
     """
     for name, kind in ((REMOVED_NAME, WasRemoved), (OLD_COPY_NAME, WrongDirectory)):
-        words = read_whole(disk, name)
-        if words is not None:
-            raise kind(words.decode("utf-8", "replace"))
+        reason = read_whole(disk, name)
+        if reason is not None:
+            raise kind(reason.decode("utf-8", "replace"))

@@ -106,14 +106,14 @@ class RealFile(File):
             data = os.pread(self._descriptor, size, offset)
             if len(data) == size or not data:
                 return data
-            pieces = [data]
+            chunks = [data]
             missing = size - len(data)
             while missing and (
                 data := os.pread(self._descriptor, missing, offset + size - missing)
             ):
-                pieces.append(data)
+                chunks.append(data)
                 missing -= len(data)
-            return b"".join(pieces)
+            return b"".join(chunks)
         except OSError as error:
             if error.errno == errno.EIO:
                 raise Unreadable(self._name, offset) from error

@@ -147,7 +147,7 @@ def group_size(records: list[Record]) -> int:
 def encode_group(
     records: list[Record], *, key: int, sequence: int, chain: int
 ) -> tuple[list[bytes], int]:
-    """Return the pieces of a group, to be joined once, and the CRC that the next one continues."""
+    """Return the chunks of a group, to be joined once, and the CRC that the next one continues."""
     length = group_size(records) - GROUP_HEADER_BYTES
     assert length <= GROUP_BYTES_MAX
     header = _pack_group(GROUP_MAGIC, key, sequence, length, len(records), chain)

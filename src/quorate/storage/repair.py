@@ -34,7 +34,7 @@ MARKER_NAME = "repair.q"
 MARKER_TEMPORARY = "repair.tmp"
 DAMAGED_PREFIX = "damaged-"
 _CUT_TEMPORARY = "cut.tmp"
-_WORDS_BYTES_MAX = 4_000
+_REASON_BYTES_MAX = 4_000
 
 _MAGIC = b"QUORREPR"
 _VERSION = 1
@@ -58,16 +58,16 @@ class Marker(NamedTuple):
     def encode(self) -> bytes:
         """Encode in a stable format, with a trailing CRC."""
         hard_state = self.hard_state or b""
-        words = self.damage.words.encode()[:_WORDS_BYTES_MAX]
+        reason = self.damage.words.encode()[:_REASON_BYTES_MAX]
         head = _HEAD.pack(
             _MAGIC,
             _VERSION,
             self.damage.is_hard_state_known,
             self.is_pending,
             len(hard_state),
-            len(words),
+            len(reason),
         )
-        body = head + hard_state + words
+        body = head + hard_state + reason
         return body + _CRC.pack(crc32(body))
 
     @classmethod
@@ -75,13 +75,15 @@ class Marker(NamedTuple):
         """Inverse of ``encode``. If the marker is damaged, assume that the hard state is lost."""
         body, tail = data[: -_CRC.size], data[-_CRC.size :]
         if len(body) >= _HEAD.size and tail == _CRC.pack(crc32(body)):
-            magic, version, is_known, is_pending, state_bytes, words_bytes = _HEAD.unpack_from(body)
-            is_whole = len(body) == _HEAD.size + state_bytes + words_bytes
+            magic, version, is_known, is_pending, state_bytes, reason_bytes = _HEAD.unpack_from(
+                body
+            )
+            is_whole = len(body) == _HEAD.size + state_bytes + reason_bytes
             if magic == _MAGIC and version == _VERSION and is_whole:
-                words_at = _HEAD.size + state_bytes
-                words = body[words_at:].decode(errors="replace")
-                hard_state = body[_HEAD.size : words_at] or None
-                return cls(Damage(is_known, words), is_pending, hard_state)
+                reason_at = _HEAD.size + state_bytes
+                reason = body[reason_at:].decode(errors="replace")
+                hard_state = body[_HEAD.size : reason_at] or None
+                return cls(Damage(is_known, reason), is_pending, hard_state)
         return cls(Damage(is_hard_state_known=False, words=f"{MARKER_NAME} itself is damaged"))
 
 
@@ -170,6 +172,6 @@ def _keep_beginning(disk: Disk, name: str, size: int) -> None:
     data = old.read(0, size)
     old.close()
     write_temporary(disk, _CUT_TEMPORARY, data)
-    if DAMAGED_PREFIX + name not in disk.names():  # else: the cut was begun before
+    if DAMAGED_PREFIX + name not in disk.names():  # else: the cut was started before
         disk.rename(name, DAMAGED_PREFIX + name)
     disk.rename(_CUT_TEMPORARY, name)

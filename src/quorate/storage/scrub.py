@@ -30,7 +30,7 @@ from quorate.storage.record import (
 )
 from quorate.storage.recovery import segment_name
 
-PIECE_BYTES = 256 << 10
+CHUNK_BYTES = 256 << 10
 
 
 def scrub_segment(
@@ -68,7 +68,7 @@ def scrub_segment(
                 return
             offset, chain, sequence = offset + size, group.chain, group.following
             since_pause += size
-            if since_pause >= PIECE_BYTES:
+            if since_pause >= CHUNK_BYTES:
                 since_pause = 0
                 yield None
     finally:

@@ -45,10 +45,10 @@ TEMPORARY_SUFFIX = ".tmp"
 OWN_NAME = f"own{TEMPORARY_SUFFIX}"
 
 
-class SnapshotPiece(NamedTuple):
+class SnapshotRange(NamedTuple):
     """A range of a payload as it is stored. ``data is None``: that snapshot is gone.
 
-    ``identity`` fingerprints the payload; only pieces with the same identity may be combined.
+    ``identity`` fingerprints the payload; only chunks with the same identity may be combined.
     """
 
     data: bytes | None
@@ -56,7 +56,7 @@ class SnapshotPiece(NamedTuple):
     identity: bytes
 
 
-_GONE = SnapshotPiece(None, False, b"")
+_GONE = SnapshotRange(None, False, b"")
 
 
 class PayloadWriter:
@@ -191,7 +191,7 @@ class SnapshotWriter:
         return self._payload.size_bytes
 
     def write(self, chunk: bytes) -> None:
-        """Append a piece of the state.
+        """Append a chunk of the state.
 
         Raises:
             DiskFull: it would leave too little space for the log. Abandon it; the node can
@@ -288,7 +288,7 @@ class SnapshotStore:
             except CorruptData:
                 continue
 
-    def read(self, meta: SnapshotMeta, offset: int, size_bytes: int) -> SnapshotPiece:
+    def read(self, meta: SnapshotMeta, offset: int, size_bytes: int) -> SnapshotRange:
         """Read a range of payload for a peer.
 
         Raises:
@@ -306,26 +306,26 @@ class SnapshotStore:
         identity = found.identity.encode()
         try:
             if end == offset:
-                return SnapshotPiece(b"", is_last, identity)
+                return SnapshotRange(b"", is_last, identity)
             first = offset // found.block_bytes
             data = found.read_blocks(file, first, (end - 1) // found.block_bytes)
         finally:
             file.close()
         skipped = first * found.block_bytes
-        return SnapshotPiece(data[offset - skipped : end - skipped], is_last, identity)
+        return SnapshotRange(data[offset - skipped : end - skipped], is_last, identity)
 
     def open(self, meta: SnapshotMeta) -> Iterator[bytes]:
         """Iterate over the verified, decompressed payload.
 
         Raises:
             StorageError: there is no such snapshot.
-            CorruptData: while iterating; earlier pieces were valid.
+            CorruptData: while iterating; earlier chunks were valid.
         """
         with self._lock:
             found = self._files.get((meta.index, meta.epoch))
             if found is None:
                 raise StorageError(f"there is no snapshot at index {meta.index}")
-            return found.pieces(self._disk.open(snapshot_name(meta)))
+            return found.chunks(self._disk.open(snapshot_name(meta)))
 
     def scrub_newest(self) -> Iterator[CorruptData | None]:
         """Verify the newest snapshot; yield None for each good block, or the damage found.

@@ -6,7 +6,7 @@ their own, in a table after it. This module opens no file by name and decides no
 
 Invariants:
     * no byte of payload is returned before its block's CRC was checked
-    * decompressing takes no more memory than a block and a piece, whatever the bytes claim
+    * decompressing takes no more memory than a block and a chunk, whatever the bytes claim
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ from quorate.storage.disk import File
 
 BLOCK_BYTES_MIN = 64
 BLOCK_BYTES_MAX = 16 << 20
-PIECE_BYTES_MAX = 1 << 20
-"""Maximum size of one decompressed piece."""
+CHUNK_BYTES_MAX = 1 << 20
+"""Maximum size of one decompressed chunk."""
 
 CONFIGURATION_BYTES_MAX = 1 << 20
 PLAIN, COMPRESSED = VERSIONS = (1, 2)
@@ -157,23 +157,23 @@ class SnapshotFile:
         finally:
             file.close()
 
-    def pieces(self, file: File) -> Iterator[bytes]:
+    def chunks(self, file: File) -> Iterator[bytes]:
         """Iterate over the decompressed payload; closes the file at the end.
 
         Raises:
-            CorruptData: while iterating; earlier pieces were valid.
+            CorruptData: while iterating; earlier chunks were valid.
         """
         blocks = self.blocks(file)
         return blocks if self.version == PLAIN else decompress(blocks, self._damaged)
 
-    def _damaged(self, offset: int, words: str) -> CorruptData:
-        return CorruptData(snapshot_name(self.meta), self.start + offset, f"{words}; {ADVICE}")
+    def _damaged(self, offset: int, reason: str) -> CorruptData:
+        return CorruptData(snapshot_name(self.meta), self.start + offset, f"{reason}; {ADVICE}")
 
 
 def decompress(
     stored: Iterable[bytes], damaged: Callable[[int, str], QuorateError]
 ) -> Iterator[bytes]:
-    """Decompress a version 2 payload, given in pieces of any size.
+    """Decompress a version 2 payload, given in chunks of any size.
 
     Args:
         stored: the payload as it is stored.
@@ -181,15 +181,15 @@ def decompress(
     """
     stream = zlib.decompressobj()
     offset = 0
-    for piece in stored:
-        data = piece
+    for chunk in stored:
+        data = chunk
         while data and not stream.eof:
             try:
-                yield stream.decompress(data, PIECE_BYTES_MAX)
+                yield stream.decompress(data, CHUNK_BYTES_MAX)
             except zlib.error as error:
                 raise damaged(offset, f"not what was compressed: {error}") from error
             data = stream.unconsumed_tail
-        offset += len(piece)
+        offset += len(chunk)
     if not stream.eof or stream.unused_data:
         raise damaged(offset, "the compressed bytes end in the wrong place")
 

@@ -68,7 +68,7 @@ from quorate.storage.scrub import scrub_log
 from quorate.storage.settings import StorageSettings
 from quorate.storage.snapshot import (
     TEMPORARY_SUFFIX,
-    SnapshotPiece,
+    SnapshotRange,
     SnapshotStore,
     SnapshotWriter,
 )
@@ -205,7 +205,7 @@ class Store:
         return not need.beside_log_bytes and self._wal.has_space_for(need.log_bytes)
 
     def prepare_log(self) -> Iterator[None]:
-        """Prepare the log's next file if it is due and space is plentiful; yield after each piece.
+        """Prepare the log's next file if it is due and space is plentiful; yield after each chunk.
 
         One thread, which need not be that of ``persist``.
 
@@ -279,7 +279,7 @@ class Store:
         if self._own is not None:
             self._own.abandon()
 
-    def read_snapshot(self, meta: SnapshotMeta, offset: int, size_bytes: int) -> SnapshotPiece:
+    def read_snapshot(self, meta: SnapshotMeta, offset: int, size_bytes: int) -> SnapshotRange:
         """Read a range of a snapshot's payload, as it is stored, for a peer.
 
         No data: that snapshot is gone, start over with the newest.
@@ -290,7 +290,7 @@ class Store:
         return self._snapshot_store.read(meta, offset, size_bytes)
 
     def open_snapshot(self, meta: SnapshotMeta) -> Iterator[bytes]:
-        """A snapshot's payload in checked pieces, to restore the state machine from.
+        """A snapshot's payload in checked chunks, to restore the state machine from.
 
         Raises:
             StorageError: there is no such snapshot.
@@ -329,11 +329,11 @@ class Store:
         held: list[Entry] = []
         size = 0
         while first + len(held) <= last:
-            piece = self.read_log(first + len(held), last, _READ_BYTES)
-            size += sum(len(entry.payload) for entry in piece)
-            if not piece or size > GAP_BYTES_MAX:
+            chunk = self.read_log(first + len(held), last, _READ_BYTES)
+            size += sum(len(entry.payload) for entry in chunk)
+            if not chunk or size > GAP_BYTES_MAX:
                 return []
-            held += piece
+            held += chunk
         return held
 
     def newest_snapshot(self) -> tuple[SnapshotMeta, int, bool] | None:
@@ -391,13 +391,13 @@ class Store:
         with suppress(DiskFull):  # it is a hint
             save_members(self._disk, configuration)
 
-    def retire(self, name: str, words: str) -> None:
+    def retire(self, name: str, reason: str) -> None:
         """Prevent later starts with this directory; see ``notes.retire``.
 
         Raises:
             DiskFailed: the marker may not have been written.
         """
-        retire(self._disk, name, words)
+        retire(self._disk, name, reason)
 
     def statistics(self) -> StoreStatistics:
         """Statistics for monitoring; never used for a decision."""

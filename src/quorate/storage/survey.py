@@ -110,8 +110,8 @@ def newest_hard_state(segments: Sequence[SegmentFound]) -> tuple[bytes | None, b
         (group for segment in segments for group in segment.groups),
         key=lambda group: group.sequence,
     )
-    begun = (found.header.header.first_sequence for found in segments if found.header is not None)
-    newest = max((*begun, *(group.sequence for group in groups)), default=0)
+    starts = (found.header.header.first_sequence for found in segments if found.header is not None)
+    newest = max((*starts, *(group.sequence for group in groups)), default=0)
     hard_state, readable = None, 0
     for group in groups:
         if group.records is None:

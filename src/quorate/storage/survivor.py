@@ -40,7 +40,7 @@ class Survivor:
     hard_state: bytes | None
     _snapshot_store: SnapshotStore
 
-    def pieces(self) -> Iterator[bytes]:
+    def chunks(self) -> Iterator[bytes]:
         """The payload of the snapshot, from its beginning."""
         return iter(()) if self.snapshot is None else self._snapshot_store.open(self.snapshot)
 
@@ -55,7 +55,7 @@ class Survivor:
         """Whether this is a witness's directory, which holds no payloads."""
         if any(entry.kind == EntryKind.WITHHELD for entry in self.entries):
             return True
-        return next(self.pieces(), b"").startswith(WITHHELD_BODY)
+        return next(self.chunks(), b"").startswith(WITHHELD_BODY)
 
     def source(self, incarnation: int) -> Source:
         """Return these contents as the source of a new directory.
@@ -66,7 +66,7 @@ class Survivor:
         identity = self.identity
         cluster_id = identity.cluster_id if identity.is_founded else identity.files_id
         return Source(
-            cluster_id, self.snapshot, self.pieces(), self.entries, self.hard_state, incarnation
+            cluster_id, self.snapshot, self.chunks(), self.entries, self.hard_state, incarnation
         )
 
 
@@ -83,8 +83,8 @@ def read_survivor(disk: Disk, found: Inspection, name: str) -> Survivor:
     """
     identity = found.identity
     if found.verdict is Verdict.UNUSABLE or identity is None:
-        words = "; ".join(problem.found for problem in found.problems)
-        raise UsageError(f"{name} cannot be used: {words}. Try another node's directory")
+        reason = "; ".join(problem.found for problem in found.problems)
+        raise UsageError(f"{name} cannot be used: {reason}. Try another node's directory")
     scan = scan_prefix(disk, Stamp(identity.files_id, identity.directory_id, identity.node_id))
     snapshot_store = SnapshotStore(disk, identity.files_id, StorageSettings())
     metas = [snapshot_store.load(snapshot.name) for snapshot in found.snapshots if snapshot.meta]

@@ -25,11 +25,11 @@ from hashlib import sha256
 from quorate.consensus.entry import Entry, EntryKind, Persist, SnapshotChunk, SnapshotMeta
 from quorate.errors import UsageError
 from quorate.storage.disk import Disk
-from quorate.storage.identity import NOT_BEGUN, load_identity, save_identity
+from quorate.storage.identity import NOT_FOUNDED, load_identity, save_identity
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 
-PIECE_BYTES = 1 << 20
+CHUNK_BYTES = 1 << 20
 ENTRIES_AT_ONCE = 256
 
 
@@ -57,7 +57,7 @@ class Source:
     Attributes:
         cluster_id: of the cluster that wrote it, 16 bytes.
         snapshot: its metadata; the configuration is replaced. None: the log starts at index 1.
-        pieces: its payload.
+        chunks: its payload.
         entries: what follows, without a gap.
         hard_state: the engine's; None when there are no entries.
         incarnation: higher than any in the source; the first start has the next one.
@@ -65,7 +65,7 @@ class Source:
 
     cluster_id: bytes
     snapshot: SnapshotMeta | None
-    pieces: Iterable[bytes]
+    chunks: Iterable[bytes]
     entries: Sequence[Entry] = field(default_factory=list)
     hard_state: bytes | None = None
     incarnation: int = 0
@@ -118,7 +118,7 @@ def transplant(disk: Disk, new: NewDirectory, source: Source) -> int:
     last = 0
     if source.snapshot is not None:
         meta = replace(source.snapshot, configuration=new.configuration)
-        _write_snapshot(store, meta, source.pieces)
+        _write_snapshot(store, meta, source.chunks)
         last = meta.index
     entries = [entry for entry in source.entries if entry.index > last]
     if entries:
@@ -137,16 +137,16 @@ def transplant(disk: Disk, new: NewDirectory, source: Source) -> int:
     store.close()
     identity = load_identity(disk)
     assert identity is not None, "the store made one"
-    identity = replace(identity, cluster_id=NOT_BEGUN, incarnation=source.incarnation)
+    identity = replace(identity, cluster_id=NOT_FOUNDED, incarnation=source.incarnation)
     save_identity(disk, replace(identity, awaits_floor=True))
     return last
 
 
-def _write_snapshot(store: Store, meta: SnapshotMeta, pieces: Iterable[bytes]) -> None:
+def _write_snapshot(store: Store, meta: SnapshotMeta, chunks: Iterable[bytes]) -> None:
     offset = 0
-    for piece in pieces:
-        for begin in range(0, len(piece), PIECE_BYTES):
-            data = bytes(piece[begin : begin + PIECE_BYTES])
+    for part in chunks:
+        for begin in range(0, len(part), CHUNK_BYTES):
+            data = bytes(part[begin : begin + CHUNK_BYTES])
             chunk = SnapshotChunk(meta, offset, data, last=False, discard_log=True)
             store.persist([Persist(1, chunk=chunk)])
             offset += len(data)

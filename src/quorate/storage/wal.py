@@ -43,18 +43,18 @@ from quorate.storage.settings import StorageSettings
 NEXT_NAME: Final = "next-wal.tmp"
 """A file of zeros that will become a segment. A start removes it, like all temporary files."""
 
-ZEROS_PIECE_BYTES: Final = 64 << 10
+ZEROS_CHUNK_BYTES: Final = 64 << 10
 """Linux caches a file in units (folios) as large as the writes that made it, and ext4 visits every
-block of a unit for each later write to it. Zeros are therefore written in pieces.
+block of a unit for each later write to it. Zeros are therefore written in chunks.
 """
 
 SMALL_GROUP_BYTES: Final = 4 << 10
-"""After a larger group, zeros go in one write: on a busy node, each piece waits for the GIL."""
+"""After a larger group, zeros go in one write: on a busy node, each chunk waits for the GIL."""
 
 
-def _write_in_pieces(file: File, offset: int, data: bytes) -> None:
-    for at in range(0, len(data), ZEROS_PIECE_BYTES):
-        file.write(offset + at, data[at : at + ZEROS_PIECE_BYTES])
+def _write_in_chunks(file: File, offset: int, data: bytes) -> None:
+    for at in range(0, len(data), ZEROS_CHUNK_BYTES):
+        file.write(offset + at, data[at : at + ZEROS_CHUNK_BYTES])
     file.sync()
 
 
@@ -135,17 +135,17 @@ class Wal:
         return 2 * self._offset > self._settings.segment_bytes
 
     def prepare_next(self) -> Iterator[None]:
-        """Fill a file with zeros, yielding after each piece. One other thread, if ``wants_next``.
+        """Fill a file with zeros, yielding after each chunk. One other thread, if ``wants_next``.
 
         Raises:
             DiskFailed: the log is untouched, and will create its next file itself.
         """
         assert not self._has_next
-        size, piece = self._settings.segment_bytes, len(self._zeros)
+        size, chunk = self._settings.segment_bytes, len(self._zeros)
         file = self._disk.open(NEXT_NAME, create=True)
         try:
-            for offset in range(0, size, piece):
-                _write_in_pieces(file, offset, bytes(min(piece, size - offset)))
+            for offset in range(0, size, chunk):
+                _write_in_chunks(file, offset, bytes(min(chunk, size - offset)))
                 yield
         except DiskFailed:
             self._disk.remove(NEXT_NAME)
@@ -285,8 +285,8 @@ class Wal:
             data = b"".join((*parts, self._zeros[:ahead]))
         else:
             data = b"".join(parts)
-        if ahead > ZEROS_PIECE_BYTES and end - self._offset <= SMALL_GROUP_BYTES:
-            _write_in_pieces(file, self._offset, data)
+        if ahead > ZEROS_CHUNK_BYTES and end - self._offset <= SMALL_GROUP_BYTES:
+            _write_in_chunks(file, self._offset, data)
         else:
             file.write_through(self._offset, data)
         self.fsyncs += 1

@@ -76,7 +76,7 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
     """
     state.reset()
     with_results = 0
-    is_begun = False
+    has_head = False
     expected: tuple[int, int] | None = None
     total = 0  # sum of hashes, for the digest
     records: list[bytes] = []  # to be hashed later
@@ -84,11 +84,11 @@ def restore_state(state: State, chunks: Iterable[bytes]) -> None:
     for offset, payload in _read_blocks(chunks):
         kind = payload[0]
         try:
-            if is_begun != (kind != KIND_HEAD) or expected is not None:
+            if has_head != (kind != KIND_HEAD) or expected is not None:
                 raise _Damaged(f"a block of kind {kind} is out of place")
             if kind == KIND_HEAD:
                 _read_head(state, payload)
-                is_begun = True
+                has_head = True
             elif kind == KIND_SESSIONS:
                 total += _read_sessions(state, payload)
             elif kind == KIND_RESULTS:

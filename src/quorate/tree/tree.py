@@ -379,7 +379,7 @@ class Tree:
     # ---- copies and comparison -----------------------------------------------------------------
 
     def snapshot(self) -> Iterator[bytes]:
-        """Begin a snapshot of the tree as it is now; yield it in pieces while applies go on.
+        """Begin a snapshot of the tree as it is now; yield it in chunks while applies go on.
 
         At most one runs at a time. Starting another, or closing the iterator, aborts it.
         """

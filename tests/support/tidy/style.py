@@ -30,7 +30,7 @@ AVOIDED_WORDS = {
 }
 RAFT_WORDS = frozenset(["term", "terms", "voted", "appendentries", "requestvote"])
 ENGINE_NEUTRAL = re.compile(
-    r"src/quorate/(consensus/(engine|entry|registry)\.py|(replication|storage|simulation(?!/mutants/))/)"
+    r"src/quorate/(consensus/(engine|entry|registry)\.py|(replication|storage|simulation|fuzzing|testing)/)"
 )
 
 SLEEP_ALLOWED = (

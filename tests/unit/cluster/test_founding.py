@@ -9,7 +9,7 @@ import pytest
 
 from quorate.cluster.founding import Founded, Founding, Votes, answer_founded
 from quorate.errors import CorruptData, RemoteProtocolError
-from quorate.storage.identity import NOT_BEGUN, Identity
+from quorate.storage.identity import NOT_FOUNDED, Identity
 
 ADDRESSES = {1: "a:1", 2: "b:1", 3: "c:1", 4: "d:1", 5: "e:1"}
 SOURCE = b"s" * 16
@@ -25,7 +25,10 @@ class Founder:
     def wipe(self) -> None:
         """The disk is lost: another directory, made from the same source if there is one."""
         self.identity = Identity(
-            NOT_BEGUN, self.node_id, self.world.new_id(), files_id=self.world.source or NOT_BEGUN
+            NOT_FOUNDED,
+            self.node_id,
+            self.world.new_id(),
+            files_id=self.world.source or NOT_FOUNDED,
         )
         self.votes = Votes()
         self.start()

@@ -16,7 +16,7 @@ from quorate.node.bootstrap import (
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.settings.sources import load_settings
 from quorate.node.settings.units import Address, parse_cluster
-from quorate.storage.identity import NOT_BEGUN, Identity
+from quorate.storage.identity import NOT_FOUNDED, Identity
 
 THREE = "1=a:1,2=b:2,3=c:3"
 CLUSTER = b"c" * 16
@@ -47,7 +47,7 @@ def test_an_empty_directory_founds_nothing_unless_the_settings_say_so() -> None:
 
 def test_a_directory_that_was_made_for_members_founds_with_these() -> None:
     """Their addresses may have changed since, their ids not."""
-    made = Identity(NOT_BEGUN, 1, b"d" * 16, founding=THREE, files_id=b"f" * 16)
+    made = Identity(NOT_FOUNDED, 1, b"d" * 16, founding=THREE, files_id=b"f" * 16)
     assert founders_of(settings(peer_listen="a:1"), made) == parse_cluster(THREE)
     moved = "1=x:1,2=y:2,3=z:3"
     assert founders_of(settings(cluster=moved), made) == parse_cluster(moved)
@@ -57,7 +57,7 @@ def test_a_directory_that_was_made_for_members_founds_with_these() -> None:
 
 def test_with_automatic_ids_a_recovered_directory_knows_its_founders() -> None:
     """The settings still name those of the old cluster, and another address for its id."""
-    made = Identity(NOT_BEGUN, 1, b"d" * 16, founding="1=b:2", files_id=b"f" * 16)
+    made = Identity(NOT_FOUNDED, 1, b"d" * 16, founding="1=b:2", files_id=b"f" * 16)
     auto = settings(id="auto", cluster="1=a:1,2=b:2,3=c:3", peer_listen="b:2")
     assert founders_of(auto, made) == {1: Address("b", 2)}
     begun = begin_again(replace(auto, node_id=1), made)

@@ -8,7 +8,7 @@ from quorate.node.peers import link
 from quorate.node.security.security import PeerSecurity
 from quorate.node.settings.units import Address
 from quorate.simulation.model.disk import VirtualDisk
-from quorate.storage.identity import NOT_BEGUN, Identity
+from quorate.storage.identity import NOT_FOUNDED, Identity
 
 FOUNDERS = {node: Address(f"node-{node}", 2281) for node in (1, 2, 3)}
 
@@ -17,7 +17,7 @@ def test_only_a_founder_that_was_missing_ends_the_pause() -> None:
     """Each looks as soon as it is woken: two that wake each other would never rest."""
 
     async def story() -> None:
-        identity = Identity(NOT_BEGUN, 2, bytes(15) + b"2")
+        identity = Identity(NOT_FOUNDED, 2, bytes(15) + b"2")
         founder = _Founder(VirtualDisk(), identity, FOUNDERS, PeerSecurity())
         other = Founding(
             node_id=3,

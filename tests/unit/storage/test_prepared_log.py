@@ -11,7 +11,7 @@ from quorate.consensus.entry import Entry, Persist
 from quorate.errors import DiskFailed, DiskFull
 from quorate.simulation.model.disk import VirtualDisk
 from quorate.storage.settings import StorageSettings
-from quorate.storage.wal import NEXT_NAME, ZEROS_PIECE_BYTES
+from quorate.storage.wal import NEXT_NAME, ZEROS_CHUNK_BYTES
 from support.small_log import open_store
 from support.store_story import SMALL, Node
 
@@ -72,7 +72,7 @@ def test_scarce_space_is_left_to_the_log() -> None:
 def test_a_group_whose_zeros_are_written_in_pieces_is_durable(seed):
     """One sync follows the last piece."""
     disk, calls, entries = VirtualDisk(), [], []
-    settings = StorageSettings(preallocate_bytes=2 * ZEROS_PIECE_BYTES)
+    settings = StorageSettings(preallocate_bytes=2 * ZEROS_CHUNK_BYTES)
     store, _ = open_store(disk, settings)
     disk.hook = lambda operation, _name: calls.append(operation)
     for index in range(1, 100):

@@ -59,12 +59,12 @@ class BaseModel:
     def describe_operation(self, operation: Operation) -> str:
         """Function, argument and result."""
         function, argument = operation.function, operation.argument
-        words = [function]
+        parts = [function]
         if function in self.pairs:
-            words.append(f"{show(argument[0])} -> {show(argument[1])}")
+            parts.append(f"{show(argument[0])} -> {show(argument[1])}")
         elif argument is not None and function not in self.reading:
-            words.append(show(argument))
-        text = " ".join(words)
+            parts.append(show(argument))
+        text = " ".join(parts)
         return text + self.describe_result(operation)
 
     def describe_result(self, operation: Operation) -> str:

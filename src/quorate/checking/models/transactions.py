@@ -74,15 +74,15 @@ class MultiRegister(BaseModel):
 
     def describe_operation(self, operation: Operation) -> str:
         has_result = not operation.is_unknown and operation.result is not None
-        words = []
+        parts = []
         for function, key, value in operation.result if has_result else operation.argument:
             if function in WRITE:
-                words.append(f"write {show(key)} = {show(value)}")
+                parts.append(f"write {show(key)} = {show(value)}")
             elif has_result:
-                words.append(f"read {show(key)} -> {show(value)}")
+                parts.append(f"read {show(key)} -> {show(value)}")
             else:
-                words.append(f"read {show(key)}")
-        return ", ".join(words) + (": outcome unknown" if operation.is_unknown else "")
+                parts.append(f"read {show(key)}")
+        return ", ".join(parts) + (": outcome unknown" if operation.is_unknown else "")
 
     def describe_state(self, state: tuple[tuple[Any, Any], ...]) -> str:
         """The registers that were written."""

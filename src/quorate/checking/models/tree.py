@@ -103,22 +103,22 @@ class Znode(BaseModel):
     def describe_operation(self, operation: Operation) -> str:
         """Function, path, argument and result."""
         _, function, path, argument, result, _, returned, *_ = operation
-        words = f"{function} {path}"
+        text = f"{function} {path}"
         if function == "set":
-            words += f" = {show(argument[0])}" + _expecting(argument[1])
+            text += f" = {show(argument[0])}" + _expecting(argument[1])
         elif function == "create":
-            words += f" = {show(argument)}"
+            text += f" = {show(argument)}"
         elif function == "delete":
-            words += _expecting(argument)
+            text += _expecting(argument)
         if returned == UNKNOWN_RETURN:
-            return f"{words}: outcome unknown"
+            return f"{text}: outcome unknown"
         if function == "get" and _is_pair(result) and result != NO_NODE:
-            return f"{words} -> {show(result[0])} in version {result[1]}"
+            return f"{text} -> {show(result[0])} in version {result[1]}"
         if _is_refusal(result):
-            return f"{words}: {result}"
+            return f"{text}: {result}"
         if function == "set" and result is not None:
-            return f"{words} -> version {result}"
-        return f"{words} -> {show(result)}" if function in READS else words
+            return f"{text} -> version {result}"
+        return f"{text} -> {show(result)}" if function in READS else text
 
     def describe_state(self, state: Any) -> str:
         """Data and version."""

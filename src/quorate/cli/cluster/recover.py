@@ -69,7 +69,7 @@ def recover(
     found = inspect_directory(disk)
     survivor = read_survivor(disk, found, str(directory))
     own = survivor.identity.incarnation
-    newest = newest_used(own, survivor.pieces(), survivor.entries)
+    newest = newest_used(own, survivor.chunks(), survivor.entries)
     source, last = survivor.source(before_era_after(newest)), survivor.last
     click.echo(_warning(found, directory, last), err=True)
     if not yes:

@@ -166,8 +166,8 @@ class SessionCore:
     @property
     def is_closing(self) -> bool:
         """Whether the client is closed or about to be."""
-        is_begun = self._work_due_ms is not None or self._closing_due_ms is not None
-        return is_begun or self._phase is Phase.OVER
+        is_closing = self._work_due_ms is not None or self._closing_due_ms is not None
+        return is_closing or self._phase is Phase.OVER
 
     def state_at(self, now_ms: int) -> State:
         """The state, even if the process was paused and ``tick`` is overdue."""

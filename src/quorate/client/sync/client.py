@@ -412,7 +412,7 @@ class Client:
         """
         due_ms = due(timeout_ms)
         wire_path = encode_path(path, self._root)
-        has_begun = False
+        has_started = False
         try:
             while True:
                 try:
@@ -421,18 +421,18 @@ class Client:
                     if not recursive:
                         raise
                 answers = self._delete_below(path, due_ms)
-                has_begun |= not all(isinstance(each, DidNotHappen) for each in answers)
+                has_started |= not all(isinstance(each, DidNotHappen) for each in answers)
                 for answer in answers:
                     if answer is not None and not isinstance(answer, (NoNode, NotEmpty)):
                         raise answer
         except NoNode:
-            if not (missing_ok or has_begun):
+            if not (missing_ok or has_started):
                 raise
         except DidNotHappen as error:
             reason = f"a part of {shown_path(path)} may have been deleted"
-            if has_begun and isinstance(error, (TimedOut, SessionExpired)):
+            if has_started and isinstance(error, (TimedOut, SessionExpired)):
                 raise as_unknown(error, reason) from error
-            if has_begun:  # the type stays, since programs catch it
+            if has_started:  # the type stays, since programs catch it
                 error.add_note(reason)
             raise
 

@@ -1,4 +1,4 @@
-"""The engine of ``connect_sync(lazy=True)``: one session per process, begun at its first use.
+"""The engine of ``connect_sync(lazy=True)``: one session per process, started at its first use.
 
 No call waits for the opening. It queues its request as during any outage, so the first call has
 the timeouts and errors of every later one, and no opening can fail for good.
@@ -31,7 +31,7 @@ from quorate.client.values import State
 _FORKS: Final[list[None]] = []
 """One item for each fork between the first process and this one."""
 
-_BEGUN: Final[set[_ProcessEngine]] = set()
+_STARTED: Final[set[_ProcessEngine]] = set()
 
 
 def this_process() -> tuple[int, int]:
@@ -125,7 +125,7 @@ class _ProcessEngine(Engine):
             self._choose(None)
             super().stop()
             if self._is_over:
-                _BEGUN.discard(self)
+                _STARTED.discard(self)
 
     def _choose(self, offered: LoopThread | None) -> LoopThread | None:
         """Every caller completes the choice, because the one that made it may be interrupted."""
@@ -134,7 +134,7 @@ class _ProcessEngine(Engine):
             self.core.close(now_ms())
             self._is_over = True
         elif self._thread is None:
-            _BEGUN.add(self)
+            _STARTED.add(self)
             with suppress(RuntimeError):  # another thread has closed the client meanwhile
                 thread.loop.call_soon_threadsafe(self._engine.begin)
             self._thread = thread
@@ -143,7 +143,7 @@ class _ProcessEngine(Engine):
 
 @atexit.register  # at import, so that it runs after the handlers that can use a client
 def _close_all() -> None:
-    for engine in _BEGUN.copy():
+    for engine in _STARTED.copy():
         engine.stop()
 
 

@@ -1,4 +1,4 @@
-"""An event loop in a daemon thread, and the hand-over of results from it.
+"""An event loop in a daemon thread, and the passing of results from it.
 
 A signal handler runs between any two instructions of the main thread, and may use the client. So
 callers never hold a lock that the handler or the loop needs, as ``concurrent.futures`` would.

@@ -23,7 +23,7 @@ from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import CorruptData, DiskFull
 from quorate.node.admin.request import AdminRequest, Answer
 from quorate.service.server import CoordinationServer
-from quorate.storage.snapshot import SnapshotPiece
+from quorate.storage.snapshot import SnapshotRange
 
 PIECE_BYTES = 1 << 20
 BARRIER_SECONDS = 5.0
@@ -36,7 +36,7 @@ class SnapshotStore(Protocol):
     def newest_snapshot(self) -> tuple[SnapshotMeta, int, bool] | None:
         """Metadata and stored size of the newest snapshot, and whether it is compressed."""
 
-    def read_snapshot(self, meta: SnapshotMeta, offset: int, size_bytes: int) -> SnapshotPiece:
+    def read_snapshot(self, meta: SnapshotMeta, offset: int, size_bytes: int) -> SnapshotRange:
         """A range of a snapshot's payload."""
 
 

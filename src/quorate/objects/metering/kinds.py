@@ -1,4 +1,4 @@
-"""What is known about classes and functions, judged by what they are and not by their names."""
+"""What is known about classes and functions, classified by what they are and not by their names."""
 
 from __future__ import annotations
 
@@ -141,7 +141,7 @@ def is_scalar(value: Any) -> bool:
 def is_transparent(cls: type) -> bool:
     """Whether attribute access and operators on its instances run only what the journal sees.
 
-    Methods with ordinary names do not matter: each call of one is judged when it happens.
+    Methods with ordinary names do not matter: each call of one is checked when it happens.
     """
     return all(
         _is_harmless(name, value, base)

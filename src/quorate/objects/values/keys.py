@@ -31,7 +31,7 @@ class Signature(NamedTuple):
 
 
 class Keys:
-    """Judges the keys in one value.
+    """Checks the keys in one value.
 
     Attributes:
         has_records: a key contains an instance that is not an enum member or a tuple.
@@ -102,10 +102,10 @@ class Keys:
         if found is None:
             inner = record.state(value).values() if record else value
             parts = list(map(self._signature, inner, repeat(depth + 1)))
-            words = [part.data for part in (sorted(parts) if kind is frozenset else parts)]
+            encoded = [part.data for part in (sorted(parts) if kind is frozenset else parts)]
             is_whole = record is None or record.is_value or kind.__hash__ is tuple.__hash__
             found = self._signatures[id(value)] = Signature(
-                blake2b(encode([name, words]), digest_size=16).digest(),
+                blake2b(encode([name, encoded]), digest_size=16).digest(),
                 is_whole and all(map(itemgetter(1), parts)),
                 1 + max(map(itemgetter(2), parts), default=0),
             )

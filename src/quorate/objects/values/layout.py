@@ -135,7 +135,7 @@ class Layout:
         reader = Reader(self.catalog)
         it = reader.base(tree, self.record, self.name)
         if reader.has_keyed_records or len(reader.forms) > f.NARROW_FORMS:
-            return it, self.save(it, _BYTES_MAX)[1]  # only the writer can judge these
+            return it, self.save(it, _BYTES_MAX)[1]  # only the writer can check these
         tracker = Tracker(self.catalog, it)
         tracker.start(self.spec, self.name, reader.forms)
         return it, tracker

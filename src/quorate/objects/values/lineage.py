@@ -225,7 +225,7 @@ def facts_of(catalog: Catalog) -> Facts:
         facts[name] = {}
         for field in sorted(record.attributes):
             model = models.get(field, ABSENT)
-            kind = [record.specs.get(field, ANY).words(catalog), *_container(model, catalog)]
+            kind = [record.specs.get(field, ANY).tokens(catalog), *_container(model, catalog)]
             default = b"" if model is ABSENT else _value_hash(model, catalog)
             facts[name][field] = default, _hash(encode(kind))
     return facts
@@ -246,4 +246,4 @@ def upgrade_hash(cls: type) -> bytes:
     if not isinstance(method, (classmethod, staticmethod)):
         return b""
     trees = syntax.functions_at(inspect.unwrap(method.__func__))
-    return _hash(" ".join(syntax.words(trees)).encode())
+    return _hash(" ".join(syntax.tokens(trees)).encode())

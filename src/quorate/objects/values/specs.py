@@ -125,13 +125,13 @@ class Spec:
             return self.records[record.cls]
         return record.specs if self.is_any or issubclass(record.cls, tuple(self.records)) else None
 
-    def words(self, catalog: Catalog, above: tuple[Spec, ...] = ()) -> Any:
+    def tokens(self, catalog: Catalog, above: tuple[Spec, ...] = ()) -> Any:
         """A description that no version of Python changes."""
         if self.is_any or self in above:
             return "Any" if self.is_any else "..."
 
         def inner(spec: Spec | None) -> Any:
-            return spec and spec.words(catalog, (*above, self))
+            return spec and spec.tokens(catalog, (*above, self))
 
         records = []
         for cls, fields in self.records.items():

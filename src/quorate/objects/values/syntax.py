@@ -117,11 +117,11 @@ def assignments(method: Any) -> Iterator[tuple[str, ast.expr]]:
                     yield place.attr, value
 
 
-def words(node: Any) -> Iterator[str]:
+def tokens(node: Any) -> Iterator[str]:
     """A syntax tree without docstrings, annotations and version suffixes, in any Python."""
     if isinstance(node, list):
         for each in node:
-            yield from words(each)
+            yield from tokens(each)
     elif not isinstance(node, ast.AST):
         yield ascii(node)
     elif isinstance(node, ast.Name):
@@ -133,5 +133,5 @@ def words(node: Any) -> Iterator[str]:
                 value = [each for each in value if getattr(each, "value", None) != ""]
             if value not in (None, []) and name not in ("annotation", "returns"):
                 yield name
-                yield from words(value)
+                yield from tokens(value)
         yield ")"

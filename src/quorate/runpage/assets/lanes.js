@@ -87,13 +87,13 @@ class Pen {
   }
 
   /** Text from `left` on, shortened to end before `right`, or left out. */
-  text(colour, words, left, right, y, ground) {
+  text(colour, text, left, right, y, ground) {
     if (right - left < 36) return;
-    const width = this.context.measureText(words).width, space = Math.min(width, right - left);
-    if (width > space) words = `${words.slice(0, words.length * space / width - 2)}…`;
+    const width = this.context.measureText(text).width, space = Math.min(width, right - left);
+    if (width > space) text = `${text.slice(0, text.length * space / width - 2)}…`;
     if (ground) this.bar(ground, left - 3, left + space + 3, y, 14);
     this.context.fillStyle = colour;
-    this.context.fillText(words, left, y + 0.5, space + 1);
+    this.context.fillText(text, left, y + 0.5, space + 1);
   }
 
   hatched(colour) {
@@ -187,16 +187,16 @@ class Lanes {
   }
 
   drawRequest(request) {
-    const { view, pen, theme } = this, { client, words, answer, next } = request;
+    const { view, pen, theme } = this, { client, text, answer, next } = request;
     const [left, right] = this.edges(request), y = AXIS_HEIGHT + (request.row + 0.5) * REQUEST_HEIGHT;
     const outline = [left, y - 7, left, y + 7, right, y + 7, right, y + 4];
     pen.bar(right - left < 3 ? theme.faint : theme.stripe, left, right, y, 14);
     if (right - left >= 3) pen.line(theme.faint, 1, outline, answer === null ? [3, 3] : []);
     const result = answer === null ? " → no reply" : answer && ` → ${answer}`;
-    const label = `${client}: ${words}${view.now >= request.end ? result : ""}`;
+    const label = `${client}: ${text}${view.now >= request.end ? result : ""}`;
     pen.text(theme.ink, label, left + 5, Math.min(next ? view.x(next.at) : Infinity, view.width) - 4, y);
     const describe = () =>
-      `Client ${client}: ${words}${result}\n${seconds(request.at)} to ${seconds(request.end)}`;
+      `Client ${client}: ${text}${result}\n${seconds(request.at)} to ${seconds(request.end)}`;
     this.targets.push({ item: request, path: [left, y, right, y], describe });
   }
 
@@ -209,14 +209,14 @@ class Lanes {
       pen.bar(fill, left, right, y, 18);
       for (const lane of cut.walls) pen.bar(fill, left, right, this.top + lane * this.laneHeight, 6);
       pen.opacity = 1;
-      const words = `cut: ${cut.words}`;
-      pen.text(theme.ink, words, left + 10, Math.min(right, places[0]) - 8, y, theme.panel);
-      this.targets.push({ item: cut, path: [left, y + 5, right, y + 5], describe: () => words });
+      const text = `cut: ${cut.text}`;
+      pen.text(theme.ink, text, left + 10, Math.min(right, places[0]) - 8, y, theme.panel);
+      this.targets.push({ item: cut, path: [left, y + 5, right, y + 5], describe: () => text });
     }
     faults.forEach((fault, i) => {
       const x = places[i];
-      const describe = () => faults.filter(each => each.at === fault.at).map(each => each.words).join("\n");
-      pen.text(theme.ink, fault.words, x + 10, places[i + 1] - 8, y, theme.panel);
+      const describe = () => faults.filter(each => each.at === fault.at).map(each => each.text).join("\n");
+      pen.text(theme.ink, fault.text, x + 10, places[i + 1] - 8, y, theme.panel);
       if (faults.length > view.width / 8) pen.bar(theme.soft, x, x, y, 12);
       else pen.polygon(theme.ink, [x, y - 6, x + 5, y, x, y + 6, x - 5, y]);
       this.targets.push({ item: fault, path: [x, y - 5, x, y + 5], describe });
@@ -235,8 +235,8 @@ class Lanes {
         pen.text(theme.soft, period.isUp ? "paused" : "down", left + 14, right, y, theme.panel);
       } else if (period.role === "L") {
         pen.bar(fill, left, Math.max(right, left + 4), y, 18);
-        const words = right - left > 130 ? `leader of ${name}` : name;
-        if (right - left > 64) pen.text(theme.inkOn(fill), words, left + 8, right, y);
+        const text = right - left > 130 ? `leader of ${name}` : name;
+        if (right - left > 64) pen.text(theme.inkOn(fill), text, left + 8, right, y);
       } else {
         if (period.role === "F") pen.bar(fill, left, right, y, 3);
         else if (period.role === "P") pen.bar(pen.hatched(theme.faint), left, right, y, 6);

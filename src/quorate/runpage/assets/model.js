@@ -99,17 +99,17 @@ class Run {
         return narrator.paused(fields[0], this.update(fields[0], { isPaused: kind === "halt" }));
       case "cut": return this.readCut(...fields);
       case "f":
-        this.faults.push({ at: this.at, end: this.at, words: fields[0] });
-        return narrator.say(MINOR, `Injected: ${fields[0]}.`);
+        this.faults.push({ at: this.at, end: this.at, text: fields[0] });
+        return narrator.narrate(MINOR, `Injected: ${fields[0]}.`);
       case "calm":
-        this.faults.push({ at: this.at, end: this.at, words: "faults end" });
-        return narrator.say(MAJOR, "All faults end.", "calm");
+        this.faults.push({ at: this.at, end: this.at, text: "faults end" });
+        return narrator.narrate(MAJOR, "All faults end.", "calm");
       case "q": return this.readRequest(...fields);
       case "w": return this.readReply(...fields);
-      case "i": return narrator.say(MINOR, fields[0], "", { nodes: [fields[1]] });
+      case "i": return narrator.narrate(MINOR, fields[0], "", { nodes: [fields[1]] });
       case "say": return narrator.note(...fields);
       case "!": return narrator.violated(...fields);
-      case "end": return narrator.say(MAJOR, "The run ends.", "", { reason: fields[0] });
+      case "end": return narrator.narrate(MAJOR, "The run ends.", "", { reason: fields[0] });
     }
   }
 
@@ -183,9 +183,9 @@ class Run {
     this.cuts.push({ at: this.at, line: this.line, end: Infinity, ...describeCut(links, this.ids) });
   }
 
-  readRequest(number, client, words) {
-    this.requestsByNumber.set(number, { at: this.at, end: Infinity, client, words, answer: null });
-    this.narrator.say(MINOR, `Client ${client} requests “${words}”.`);
+  readRequest(number, client, text) {
+    this.requestsByNumber.set(number, { at: this.at, end: Infinity, client, text, answer: null });
+    this.narrator.narrate(MINOR, `Client ${client} requests “${text}”.`);
   }
 
   readReply(number, answer) {
@@ -210,7 +210,7 @@ class Run {
       periods: this.ids.map(id => new Intervals(this.periodsOf(id))),
       requests: new Intervals(this.requests),
       faults: new Intervals(this.faults),
-      cuts: new Intervals(this.cuts.filter(cut => cut.words)),
+      cuts: new Intervals(this.cuts.filter(cut => cut.text)),
     };
     Object.assign(this, this.narrator.finish());
   }
@@ -229,7 +229,7 @@ class Run {
   }
 }
 
-/** Cut links in words, and the lanes above which no link crosses. */
+/** Cut links as text, and the lanes above which no link crosses. */
 function describeCut(links, ids) {
   links = links.filter(link => link.every(id => ids.includes(id)));
   const keys = new Set(links.map(String)), isCut = (a, b) => keys.has(`${a},${b}`);
@@ -239,8 +239,8 @@ function describeCut(links, ids) {
   const groups = [...new Set(ids.map(a => ids.filter(b => !isApart(a, b)).join(" ")))];
   const isPartition = groups.length > 1 && groups.join(" ").split(" ").length === ids.length
     && links.every(link => isApart(...link));
-  if (isPartition) return { words: groups.join(" | "), walls };
-  const words = links.filter(([a, b]) => a < b || !isCut(b, a))
+  if (isPartition) return { text: groups.join(" | "), walls };
+  const text = links.filter(([a, b]) => a < b || !isCut(b, a))
     .map(([a, b]) => `${a}${isCut(b, a) ? "↔" : "→"}${b}`);
-  return { words: words.join(", "), walls };
+  return { text: text.join(", "), walls };
 }

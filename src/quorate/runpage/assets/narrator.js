@@ -43,7 +43,7 @@ class Narrator {
     this.run = run;
   }
 
-  say(level, headline, topic = "", more = {}) {
+  narrate(level, headline, topic = "", more = {}) {
     const { at, line, vocabulary } = this.run;
     const step = { at, line, level, headline, topic, reason: vocabulary[topic] ?? "", ...more };
     this.steps.push(step);
@@ -51,11 +51,11 @@ class Narrator {
   }
 
   sayBroken(headline, topic, nodes, entries = []) {
-    this.say(MAJOR, headline, topic, { isBad: true, nodes, entries });
+    this.narrate(MAJOR, headline, topic, { isBad: true, nodes, entries });
   }
 
   note(headline, reason, where) {
-    this.notes.push(this.say(MAJOR, headline, "", { reason, ...where }));
+    this.notes.push(this.narrate(MAJOR, headline, "", { reason, ...where }));
   }
 
   named(epoch) {
@@ -80,12 +80,12 @@ class Narrator {
     if (this.hasStarted.has(id) || state.last) {
       const verb = this.hasStarted.has(id) ? "restarts" : "starts";
       const log = state.last ? `a log up to entry ${state.last}` : "an empty log";
-      this.say(MAJOR, `Node ${id} ${verb} in ${this.named(state.epoch)} with ${log}.`);
+      this.narrate(MAJOR, `Node ${id} ${verb} in ${this.named(state.epoch)} with ${log}.`);
     } else if (previous?.topic === "start" && previous.at === state.at) {
       this.steps.pop();
-      this.say(MAJOR, `Nodes ${listed([...this.hasStarted, id])} start.`, "start");
+      this.narrate(MAJOR, `Nodes ${listed([...this.hasStarted, id])} start.`, "start");
     } else {
-      this.say(MAJOR, `Node ${id} starts.`, this.hasStarted.size ? "" : "start");
+      this.narrate(MAJOR, `Node ${id} starts.`, this.hasStarted.size ? "" : "start");
     }
     this.hasStarted.add(id);
   }
@@ -93,16 +93,16 @@ class Narrator {
   down(id, why) {
     const leads = this.run.state(id).role === "L";
     const headline = `${leads ? "Leader" : "Node"} ${id} is down${why ? `: ${why}` : ""}.`;
-    this.say(MAJOR, headline, leads ? "leader down" : "down");
+    this.narrate(MAJOR, headline, leads ? "leader down" : "down");
   }
 
   paused(id, { isPaused }) {
-    this.say(MAJOR, `Node ${id} ${isPaused ? "is paused" : "resumes"}.`, isPaused ? "paused" : "");
+    this.narrate(MAJOR, `Node ${id} ${isPaused ? "is paused" : "resumes"}.`, isPaused ? "paused" : "");
   }
 
-  replied({ client, words, answer }) {
-    if (answer === null) this.say(MINOR, `Client ${client} gets no reply to “${words}”.`, "unknown");
-    else this.say(MINOR, `Client ${client} completes “${words}”${answer && `: ${answer}`}.`);
+  replied({ client, text, answer }) {
+    if (answer === null) this.narrate(MINOR, `Client ${client} gets no reply to “${text}”.`, "unknown");
+    else this.narrate(MINOR, `Client ${client} completes “${text}”${answer && `: ${answer}`}.`);
   }
 
   changed(id, old, state, keep) {
@@ -114,7 +114,7 @@ class Narrator {
     if (isNewEpoch || state.role !== old.role) this.roleChanged(id, old, state);
     if (keep !== undefined) this.logChanged(id, old, state, keep);
     if (state.role === "L" && state.commit > old.commit) {
-      this.say(MINOR, `Leader ${id} commits ${entryRange(old.commit + 1, state.commit)}.`, "commit");
+      this.narrate(MINOR, `Leader ${id} commits ${entryRange(old.commit + 1, state.commit)}.`, "commit");
     }
   }
 
@@ -127,31 +127,31 @@ class Narrator {
   roleChanged(id, old, { role, epoch }) {
     const election = this.election(epoch), name = this.named(epoch);
     if (old.role === "L") {
-      this.say(MAJOR, `Leader ${id} steps down${epoch > old.epoch ? `: it sees ${name}` : ""}.`);
+      this.narrate(MAJOR, `Leader ${id} steps down${epoch > old.epoch ? `: it sees ${name}` : ""}.`);
     }
     if (role === "P") {
-      this.say(MINOR, `Node ${id} hears no leader and asks whether it could win.`, "pre-vote");
+      this.narrate(MINOR, `Node ${id} hears no leader and asks whether it could win.`, "pre-vote");
     } else if (role === "C") {
       election.candidates.add(id);
       election.voters = votersOf(old.members).length;
-      this.say(MAJOR, `Node ${id} campaigns for ${name}.`, "candidate");
+      this.narrate(MAJOR, `Node ${id} campaigns for ${name}.`, "candidate");
     } else if (role === "L") {
       const other = election.leader;
       const too = other && other !== id ? `, which node ${other} has already won` : "";
       election.leader = id;
-      this.say(MAJOR, `Node ${id} becomes leader of ${name}${too}.`, "leader");
+      this.narrate(MAJOR, `Node ${id} becomes leader of ${name}${too}.`, "leader");
     }
   }
 
   logChanged(id, old, state, keep) {
     if (keep < state.base) {
-      this.say(MAJOR, `Node ${id} installs a snapshot up to entry ${state.base}.`);
+      this.narrate(MAJOR, `Node ${id} installs a snapshot up to entry ${state.base}.`);
     } else if (keep < old.last) {
       this.truncated(id, old, state, keep + 1);
     } else if (state.role === "L") {
       const label = this.run.labels.get(`${state.last}/${epochAt(state.log, state.last)}`);
       const headline = `Leader ${id} appends ${entryRange(keep + 1, state.last)}: ${label || "no-op"}.`;
-      this.say(state.members === old.members ? MINOR : MAJOR, headline, "append");
+      this.narrate(state.members === old.members ? MINOR : MAJOR, headline, "append");
     }
   }
 
@@ -162,7 +162,7 @@ class Narrator {
       && commit.epoch === epochAt(old.log, first) && commit.epoch !== epochAt(state.log, first);
     const where = { nodes: [id], entries: [first] };
     if (isLoss) this.sayBroken(`Node ${id} deletes committed entry ${first}.`, "", [id], [first]);
-    else this.say(MAJOR, `Node ${id} discards its ${entryRange(first, old.last)}.`, "truncate", where);
+    else this.narrate(MAJOR, `Node ${id} discards its ${entryRange(first, old.last)}.`, "truncate", where);
   }
 
   sent(message) {
@@ -173,7 +173,7 @@ class Narrator {
       if (isGranted(message)) this.granted(message);
       else this.refused(message);
     } else if (purpose === "election") {
-      this.say(MINOR, `Node ${from} to node ${to}: ${describeMessage(message)}.`);
+      this.narrate(MINOR, `Node ${from} to node ${to}: ${describeMessage(message)}.`);
     }
   }
 
@@ -187,7 +187,7 @@ class Narrator {
     } else if (election.outdated.has(`${from}/${to}`)) {
       this.sayBroken(`${headline}, although its own log is newer.`, "up to date", [from]);
     } else {
-      this.say(MINOR, `${headline}.`, "vote");
+      this.narrate(MINOR, `${headline}.`, "vote");
     }
     message.breaksRule = !!this.steps.at(-1).isBad;
   }
@@ -197,12 +197,12 @@ class Narrator {
     const headline = `Node ${from} refuses to vote for node ${to} in ${this.named(epoch)}`;
     if (voter.epoch === epoch && voter.vote && voter.vote !== to) {
       const chosen = voter.vote === from ? "itself" : `node ${voter.vote}`;
-      const step = this.say(MINOR, `${headline}: it has voted for ${chosen}.`, "one vote");
+      const step = this.narrate(MINOR, `${headline}: it has voted for ${chosen}.`, "one vote");
       this.election(epoch).lastRefusal = step;
     } else if (this.isAhead(voter, to, epoch)) {
-      this.say(MINOR, `${headline}: its own log is newer.`, "up to date");
+      this.narrate(MINOR, `${headline}: its own log is newer.`, "up to date");
     } else {
-      this.say(MINOR, `${headline}.`);
+      this.narrate(MINOR, `${headline}.`);
     }
   }
 
@@ -214,15 +214,15 @@ class Narrator {
     const reason = `Must hold: ${inOwnWords(claim)}\nSeen: ${inOwnWords(summary)}${more}`;
     const cause = this.steps.findLast(step => step.isBad);
     const fields = { reason, name, seen, cause, isBad: true, ...where };
-    this.violation = this.say(MAJOR, `Violated: ${name}`, "", fields);
+    this.violation = this.narrate(MAJOR, `Violated: ${name}`, "", fields);
   }
 
   /** Add the steps that are known only afterwards, and choose where the page opens. */
   finish() {
     const { run, steps, notes, violation } = this;
-    for (const { at, line, words } of run.cuts) {
-      const headline = words ? `The network is cut: ${words}.` : "All links work.";
-      this.say(MAJOR, headline, words && "cut", { at, line });
+    for (const { at, line, text } of run.cuts) {
+      const headline = text ? `The network is cut: ${text}.` : "All links work.";
+      this.narrate(MAJOR, headline, text && "cut", { at, line });
     }
     for (const [epoch, { candidates, votes, voters, leader, lastRefusal }] of this.elections) {
       const hasMajority = id => 1 + [...votes.values()].filter(to => to === id).length > voters / 2;
@@ -231,7 +231,7 @@ class Narrator {
       if ([...candidates].some(hasMajority)) continue;  // the votes came too late
       const headline = `Split vote: nodes ${listed([...candidates].sort((a, b) => a - b))} `
         + `compete for ${this.named(epoch)}, and none gets a majority.`;
-      this.say(MAJOR, headline, "split", { at: lastRefusal.at, line: lastRefusal.line });
+      this.narrate(MAJOR, headline, "split", { at: lastRefusal.at, line: lastRefusal.line });
     }
     steps.sort((a, b) => a.line - b.line);
     if (notes.length) {

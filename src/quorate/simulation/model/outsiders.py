@@ -293,7 +293,7 @@ def _address_of(host: Host) -> str:
 
 def _fill(host: Host, survivor: Survivor, addresses: Mapping[int, str]) -> None:
     """What ``quorate cluster recover`` does for one member."""
-    newest = newest_used(survivor.identity.incarnation, survivor.pieces(), survivor.entries)
+    newest = newest_used(survivor.identity.incarnation, survivor.chunks(), survivor.entries)
     new = NewDirectory(
         node_id=host.node_id,
         directory_id=host.rng.bytes(16),
