@@ -14,8 +14,8 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "src"))
 
+from quorate.events import EVENTS
 from quorate.node.admin.metric_catalogue import SECTIONS
-from quorate.node.events import EVENTS
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
 METRICS_PAGE = DOCS / "metrics.md"

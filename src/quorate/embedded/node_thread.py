@@ -22,10 +22,11 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
+from quorate import events
 from quorate.client.errors import ClientClosed
 from quorate.embedded.lateness import SAMPLE_MS, Lateness
 from quorate.errors import QuorateError, SettingsError, UsageError
-from quorate.node import events, exit_codes
+from quorate.node import exit_codes
 from quorate.node.event_log import RateLimit
 from quorate.node.node import Node
 from quorate.node.process import run_once

@@ -15,12 +15,12 @@ from quorate.consensus.entry import Recovered
 from quorate.consensus.registry import DEFAULT_ENGINE
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import CorruptData, UnknownFormat
+from quorate.events import ENGINE_FOR_STUDY, LEVEL_PRETENDED
 from quorate.node.admin.measures import Measures
 from quorate.node.admin.server_info import make_server_info
 from quorate.node.bootstrap import Bootstrap
 from quorate.node.clock import Clock
 from quorate.node.disk.read_ahead import read_ahead
-from quorate.node.events import ENGINE_FOR_STUDY, LEVEL_PRETENDED
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.versions import LEVEL_VARIABLE, highest_level, spoken_versions
 from quorate.protocol.peer import Hello

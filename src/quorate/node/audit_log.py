@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate.errors import SettingsError
-from quorate.node.events import AUDIT_LOG_FAILED
+from quorate.events import AUDIT_LOG_FAILED
 from quorate.platforms import sync
 from quorate.protocol.zookeeper import Permission
 from quorate.service.audit_trail import GAP, AuditRecord, describe_identities

@@ -14,7 +14,7 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
-from quorate.node.events import CLOCK_PRETENDED
+from quorate.events import CLOCK_PRETENDED
 
 CLOCK_VARIABLE = "QUORATE_TEST_CLOCK"
 

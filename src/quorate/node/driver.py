@@ -30,12 +30,12 @@ from typing import Final, Protocol
 from quorate.consensus.engine import ConfigurationInForce, MembershipAnswer
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import InvariantBroken
+from quorate.events import SNAPSHOT_INSTALLED
 from quorate.node.admin.measures import BatchTimer, Measures
 from quorate.node.clock import Clock
 from quorate.node.disk.log_thread import DiskThread
 from quorate.node.disk.read_ahead import read_ahead
 from quorate.node.disk.snapshot_thread import SnapshotThread
-from quorate.node.events import SNAPSHOT_INSTALLED
 from quorate.node.listeners.clients import ClientListener
 from quorate.node.memory import loading
 from quorate.service.reconfigurations import ReconfigRequest

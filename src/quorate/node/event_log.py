@@ -25,7 +25,7 @@ from queue import Full, Queue
 from time import monotonic
 from typing import Any
 
-from quorate.node.events import LINES_LEFT_OUT, Event
+from quorate.events import LINES_LEFT_OUT, Event
 from quorate.node.settings.node_settings import NodeSettings
 
 LINES_MAX = 10

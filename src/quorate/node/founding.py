@@ -19,8 +19,8 @@ from collections.abc import Iterable, Mapping
 
 from quorate.cluster.founding import Founding, Message, Votes
 from quorate.errors import QuorateError, WrongDirectory
+from quorate.events import ALONE_UNCHECKED, FOUNDED, FOUNDING_WAITS
 from quorate.node.bootstrap import Bootstrap
-from quorate.node.events import ALONE_UNCHECKED, FOUNDED, FOUNDING_WAITS
 from quorate.node.listeners.early import answering
 from quorate.node.peers.requests import Request, Secured, ask
 from quorate.node.security.security import PeerSecurity

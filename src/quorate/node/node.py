@@ -17,14 +17,14 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from quorate import __version__
+from quorate import __version__, events
 from quorate.cluster.founding import answer_founded
 from quorate.cluster.incarnations import start_of
 from quorate.cluster.peer_checks import OLD_COPY, PeerChecks
 from quorate.compiling import build_info
 from quorate.consensus.entry import Recovered
 from quorate.errors import ClassMissing, CorruptData, DiskFull, QuorateError
-from quorate.node import events, exit_codes
+from quorate.node import exit_codes
 from quorate.node.admin.cluster import ClusterPages
 from quorate.node.admin.explanations import warnings
 from quorate.node.admin.gate import gate_of

@@ -16,7 +16,8 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Protocol
 
-from quorate.node import events, exit_codes, memory
+from quorate import events
+from quorate.node import exit_codes, memory
 from quorate.node.admin.process_usage import process_age_seconds
 from quorate.node.event_log import RateLimit
 from quorate.node.service_manager import ServiceManager

@@ -21,6 +21,7 @@ from quorate.errors import (
     CorruptData,
     QuorateError,
 )
+from quorate.events import DIRECTORY_FOREIGN, NODE_FAILED, PROFILED, SEAT_WAITS, SET_ASIDE
 from quorate.node.admin.tokens import read_tokens
 from quorate.node.bootstrap import (
     begin_again,
@@ -31,7 +32,6 @@ from quorate.node.bootstrap import (
 )
 from quorate.node.data_directory import check_access
 from quorate.node.event_log import configure_logging, set_format
-from quorate.node.events import DIRECTORY_FOREIGN, NODE_FAILED, PROFILED, SEAT_WAITS, SET_ASIDE
 from quorate.node.exit_codes import EXIT_CLEAN, EXIT_REMOVED, EXIT_SETTINGS, RESTART, exit_code
 from quorate.node.owner import Owner, ProcessOwner
 from quorate.node.removed_directory import REMOVED_WAITS, is_half_moved, is_wanted_again, set_aside

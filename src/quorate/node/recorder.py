@@ -24,7 +24,7 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import Any, NoReturn
 
-from quorate.node import events
+from quorate import events
 from quorate.recording.checkpoint import Source
 from quorate.recording.image import encode
 from quorate.recording.ring import (

@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
+from quorate import events
 from quorate.errors import SettingsError
-from quorate.node import events
 from quorate.node.event_log import set_log_level
 from quorate.node.security.security import Security
 from quorate.node.security.settings import FILE_KEYS, TlsSettings

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 from quorate.cluster.node_ids import settled_members
 from quorate.cluster.seats import ANY_ID, NO_ID, Choice, Step, choose_step, shows_removal
 from quorate.errors import DiskFailed, WrongDirectory
+from quorate.events import SEAT_WAITS
 from quorate.node.bootstrap import begin_again, check_may_begin
-from quorate.node.events import SEAT_WAITS
 from quorate.node.founding import CALL_SECONDS, asked, found
 from quorate.node.listeners.early import answering
 from quorate.node.membership.joining import (

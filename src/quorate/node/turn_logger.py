@@ -7,8 +7,8 @@ import time
 from collections import deque
 from typing import Any
 
+from quorate import events
 from quorate.consensus.engine import NO_LEADER, Leadership
-from quorate.node import events
 from quorate.node.audit_log import AuditLog
 from quorate.service.server import ServerTurn
 

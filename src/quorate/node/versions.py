@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from quorate.errors import SettingsError
-from quorate.node.events import VERSIONS_PRETENDED
+from quorate.events import VERSIONS_PRETENDED
 from quorate.protocol.peer import PEER_PROTOCOL_VERSION, PEER_PROTOCOL_VERSION_MIN
 from quorate.replication.log_state import LEVEL_MAX
 

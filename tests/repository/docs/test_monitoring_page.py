@@ -6,8 +6,8 @@ import re
 
 from metrics_page import METRICS_PAGE, MONITORING_PAGE, metrics_page, monitoring_page
 
+from quorate.events import EVENTS
 from quorate.node.admin.metric_catalogue import METRICS
-from quorate.node.events import EVENTS
 from quorate.replication import tolerance
 
 WRITE = "run: python tools/metrics_page.py"

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.node import events
+from quorate import events
 from quorate.node.event_log import (
     KEYS_MAX,
     LINES_MAX,

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
+from quorate import events
 from quorate.consensus.engine import NO_LEADER, Leadership, RoleChange
 from quorate.consensus.entry import Persist
 from quorate.errors import DiskFailed
-from quorate.node import events
 from quorate.node.admin.measures import BatchTimer, Histogram, Measures
 from quorate.node.admin.readiness import BEHIND_ENTRIES_MAX, why_not_ready
 from quorate.node.checks.health import Watch, describe

@@ -8,8 +8,8 @@ import socket
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from quorate import events
 from quorate.errors import RemoteProtocolError
-from quorate.node import events
 from quorate.node.admin.access import Caller, Policy
 from quorate.node.admin.tokens import TokenFile
 from quorate.node.listeners.binding import BACKLOG

@@ -23,13 +23,13 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
 from quorate.errors import InvariantBroken
+from quorate.events import ADMIN_REQUEST_FAILED
 from quorate.node.admin.access import Kind, check, kind_of
 from quorate.node.admin.cluster import OPERATIONS, ClusterPages
 from quorate.node.admin.gate import Gate, host_of
 from quorate.node.admin.metrics import CONTENT_TYPE
 from quorate.node.admin.places import Places
 from quorate.node.admin.request import AdminRequest, Answer, Page, json_answer
-from quorate.node.events import ADMIN_REQUEST_FAILED
 from quorate.node.listeners.refusal_log import RefusalLog
 from quorate.node.security.failures import NO_TLS_HERE, TLS_RECORD
 

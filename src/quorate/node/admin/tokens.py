@@ -15,8 +15,8 @@ import hmac
 import re
 from pathlib import Path
 
+from quorate import events
 from quorate.errors import SettingsError
-from quorate.node import events
 from quorate.node.security.secret_files import Signature, check_file, signature_of
 from quorate.node.settings.text_file import read_text
 

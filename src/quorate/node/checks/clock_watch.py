@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from quorate.node.events import CLOCK_RIGHT, CLOCK_WRONG, DATE_CORRECTED, LEVEL_RAISED, Event
+from quorate.events import CLOCK_RIGHT, CLOCK_WRONG, DATE_CORRECTED, LEVEL_RAISED, Event
 
 WRONG_MS = 1_000
 RIGHT_MS = 500

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from quorate.node.events import DATA_FULL, DATA_HAS_SPACE, Event
+from quorate.events import DATA_FULL, DATA_HAS_SPACE, Event
 
 SPACE_PERCENT = 90
 """Data below this part of the cap has space again; the gap prevents flapping."""

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from time import monotonic
 from typing import Any
 
+from quorate.events import LOOP_BLOCKED
 from quorate.node.admin.explanations import missing_links, warnings
 from quorate.node.admin.measures import Measures
 from quorate.node.checks.clock_watch import ClockWatch
@@ -23,7 +24,6 @@ from quorate.node.clock import Clock
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.node.disk.space_watch import SpaceWatch
 from quorate.node.event_log import RateLimit
-from quorate.node.events import LOOP_BLOCKED
 from quorate.node.listeners.clients import ClientListener
 from quorate.node.membership.member_watch import MemberWatch
 from quorate.node.preemption import Preemption

@@ -8,7 +8,7 @@ from time import monotonic
 from types import FrameType
 from typing import Final
 
-from quorate.node import events
+from quorate import events
 from quorate.objects.host import Host, Running, call_id
 from quorate.objects.wire import method_of
 

@@ -12,8 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from quorate import events
 from quorate.errors import ClassMissing, DiskFailed
-from quorate.node import events
 from quorate.node.classes.environment import Environment
 from quorate.node.classes.versions import Version, Versions
 from quorate.objects.own_files import OwnFile

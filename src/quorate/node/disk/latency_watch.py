@@ -11,8 +11,8 @@ from __future__ import annotations
 
 from time import monotonic
 
+from quorate.events import DISK_RECOVERED, DISK_SLOW, DISK_STALLED
 from quorate.node.admin.measures import Measures
-from quorate.node.events import DISK_RECOVERED, DISK_SLOW, DISK_STALLED
 
 
 class DiskWatch:

@@ -12,8 +12,8 @@ import threading
 from collections.abc import Callable, Iterator
 
 from quorate.errors import CorruptData, OutOfResources
+from quorate.events import DISK_UNREAD
 from quorate.node.disk.log_thread import Post
-from quorate.node.events import DISK_UNREAD
 
 PAUSE_SECONDS = 0.05
 """Between two pieces of 256 KiB."""

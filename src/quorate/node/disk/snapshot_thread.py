@@ -32,10 +32,10 @@ from typing import Any, Protocol
 
 from quorate.consensus.engine import LogRead, ReadLog, ReadSnapshot, SnapshotRead
 from quorate.errors import CorruptData, DiskFull
+from quorate.events import SNAPSHOT_BEGUN, SNAPSHOT_GIVEN_UP, SNAPSHOT_TAKEN
 from quorate.node.admin.measures import Measures
 from quorate.node.disk.floor_guard import lift_floor_guard
 from quorate.node.disk.log_thread import Post
-from quorate.node.events import SNAPSHOT_BEGUN, SNAPSHOT_GIVEN_UP, SNAPSHOT_TAKEN
 from quorate.replication.turn import SnapshotJob
 from quorate.service.server import CoordinationServer
 from quorate.storage.snapshot import SnapshotWriter

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from quorate.errors import DiskFailed
-from quorate.node.events import DISK_FULL, DISK_HAS_SPACE
+from quorate.events import DISK_FULL, DISK_HAS_SPACE
 from quorate.storage.space import SpaceGauge
 
 

@@ -12,7 +12,7 @@ import errno
 import socket
 from collections.abc import Callable, Sequence
 
-from quorate.node.events import LISTEN_WAITS
+from quorate.events import LISTEN_WAITS
 
 BACKLOG = 1024
 _PAUSE_SECONDS = 0.5

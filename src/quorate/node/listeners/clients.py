@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from typing import Final, cast
 
 from quorate.errors import RemoteProtocolError
-from quorate.node.events import CLIENT_REFUSED, CLIENT_UNREAD
+from quorate.events import CLIENT_REFUSED, CLIENT_UNREAD
 from quorate.node.listeners.refusal_log import RefusalLog
 from quorate.node.peers.write_now import descriptor_of, write_one
 from quorate.node.security.failures import NO_TLS_HERE, TLS_RECORD

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.node.events import CONNECTION_REFUSED
+from quorate.events import CONNECTION_REFUSED
 
 _KEYS_MAX = 256
 

@@ -18,7 +18,7 @@ from quorate.cluster.addresses import WORKED_MS_MIN, Found, outdated
 from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import has_fixed_membership
 from quorate.errors import QuorateError
-from quorate.node.events import MEMBER_MOVED
+from quorate.events import MEMBER_MOVED
 from quorate.node.peers.link import PeerLink
 from quorate.node.peers.requests import Answer, Secured, ask, in_the_clear
 from quorate.node.settings.units import Address

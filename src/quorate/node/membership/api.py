@@ -42,8 +42,8 @@ from quorate.consensus.engine import ChangeOutcome, MembershipAnswer
 from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import has_fixed_membership
 from quorate.errors import OutcomeUnknown, QuorateError, SettingsError
+from quorate.events import CHANGE_ANSWERED, REPLACING
 from quorate.node.bootstrap import addresses_of
-from quorate.node.events import CHANGE_ANSWERED, REPLACING
 from quorate.node.membership.audited import audit_line
 from quorate.node.membership.change_json import parse_change
 from quorate.node.membership.reconfig_outcome import read_request

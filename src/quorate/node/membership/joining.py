@@ -24,8 +24,8 @@ from typing import Any, NamedTuple
 
 from quorate.cluster.incarnations import INCARNATION_MAX
 from quorate.errors import NoQuorum, QuorateError, SettingsError, WrongDirectory
+from quorate.events import CATCHING_UP, JOIN_WAITS, JOINED, JOINING
 from quorate.node import bootstrap
-from quorate.node.events import CATCHING_UP, JOIN_WAITS, JOINED, JOINING
 from quorate.node.peers.requests import Request, Secured, ask, in_the_clear
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.settings.units import Address

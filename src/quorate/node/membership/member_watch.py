@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from quorate.node.events import (
+from quorate.events import (
     MEMBER_CAUGHT_UP,
     MEMBER_LAGGING,
     TOLERANCE_HIGHER,

@@ -12,8 +12,8 @@ from typing import Any, Protocol
 from quorate.cluster.node_ids import settled_members
 from quorate.consensus.engine import ConfigurationInForce, MembershipAnswer
 from quorate.consensus.membership import Configuration
+from quorate.events import MEMBERS_CHANGED, NEVER_ADDED
 from quorate.node.bootstrap import JOINED, Bootstrap
-from quorate.node.events import MEMBERS_CHANGED, NEVER_ADDED
 from quorate.node.membership.api import MembershipApi
 from quorate.node.membership.joining import Joiner
 from quorate.node.membership.reconfig_relay import ReconfigRelay

@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable
 
 from quorate.errors import QuorateError
-from quorate.node.events import LINK_OUTLIVES_CERTIFICATE
+from quorate.events import LINK_OUTLIVES_CERTIFICATE
 from quorate.node.membership.member_search import ASKED
 from quorate.node.peers.link import PeerLink
 from quorate.node.peers.requests import ask

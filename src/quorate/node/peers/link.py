@@ -32,7 +32,7 @@ from quorate.cluster.peer_checks import (
     decode_verdict,
 )
 from quorate.errors import RemoteProtocolError
-from quorate.node.events import LINK_STANDS, LINK_TROUBLE
+from quorate.events import LINK_STANDS, LINK_TROUBLE
 from quorate.node.peers.write_now import descriptor_of, write_now
 from quorate.node.security.failures import is_about_certificate, with_names
 from quorate.node.security.security import PeerSecurity

@@ -18,8 +18,8 @@ from quorate.cluster.addresses import AddressBook, Source
 from quorate.consensus.entry import Entry
 from quorate.consensus.membership import Configuration
 from quorate.errors import CorruptData, QuorateError
+from quorate.events import LOG_MENDED, LOG_NOT_MENDED, MENDING_LOG
 from quorate.node.bootstrap import Bootstrap, addresses_of
-from quorate.node.events import LOG_MENDED, LOG_NOT_MENDED, MENDING_LOG
 from quorate.node.listeners.early import answering
 from quorate.node.peers.link import as_address
 from quorate.node.peers.log_gaps import LogGapServer, fetch_entries

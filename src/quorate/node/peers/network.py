@@ -32,7 +32,7 @@ from quorate.cluster.peer_checks import (
     encode_verdict,
 )
 from quorate.errors import RemoteProtocolError, SettingsError
-from quorate.node.events import LINK_DROPPED, PEER_REFUSED
+from quorate.events import LINK_DROPPED, PEER_REFUSED
 from quorate.node.peers.link import (
     HANDSHAKE_SECONDS,
     LinkContext,

@@ -21,8 +21,8 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+from quorate import events
 from quorate.errors import SettingsError
-from quorate.node import events
 from quorate.node.security.secret_files import check_file, signature_of
 from quorate.node.settings.text_file import read_text
 from quorate.protocol.sasl import Secrets, secrets_of

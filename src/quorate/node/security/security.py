@@ -17,8 +17,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from quorate import events
 from quorate.errors import SettingsError
-from quorate.node import events
 from quorate.node.listeners.refusal_log import RefusalLog
 from quorate.node.security.certificates import (
     Material,

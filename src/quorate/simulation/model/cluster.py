@@ -30,6 +30,7 @@ from quorate.simulation.model.host import SMALL_STORAGE, Build, Host, HostSettin
 from quorate.simulation.model.network import LinkQuality, VirtualNetwork
 from quorate.simulation.model.operator import Operator
 from quorate.simulation.model.outsiders import Outsiders, is_led
+from quorate.simulation.model.peer_ports import PeerPorts
 from quorate.simulation.world import World
 from quorate.storage.gaps import EntryRange
 
@@ -97,10 +98,13 @@ class VirtualCluster:
             may_repair=nodes + spares > 1,
             message_us=costs.message_us,
         )
+        machines: dict[int, Host] = {}  # with outsiders
+        self.ports = PeerPorts(world, self.network, machines)
         self.hosts = {
-            node: Host(node, world, checkers, settings, build, wrap_engine)
+            node: Host(node, world, checkers, settings, build, self.ports, wrap_engine)
             for node in range(1, nodes + spares + 1)
         }
+        machines.update(self.hosts)
         self._nodes = nodes
         self._moves = 0
         self.outsiders: Outsiders | None = None
@@ -108,7 +112,7 @@ class VirtualCluster:
         self.links = DirectLinks(world, self.network, self.hosts, hints=hints)
         if is_founded:
             self.links = DialledLinks(
-                world, self.network, self.hosts, checkers.identity, hints=hints
+                world, self.network, self.ports, machines, checkers.identity, hints=hints
             )
             self._write_settings(self.links)
             self.outsiders = Outsiders(world, self.hosts, self.links, settings, checkers)

@@ -14,14 +14,15 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from functools import partial
-from typing import Protocol
+from typing import Any, Protocol
 
 from quorate.cluster.addresses import AddressBook, Source, fingerprint
 from quorate.cluster.founding import Message, answer_founded
 from quorate.cluster.link_table import LinkTable
 from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal
+from quorate.cluster.steps import at_once
 from quorate.consensus.change import Change
 from quorate.consensus.membership import Configuration
 from quorate.protocol.peer import Hello
@@ -32,6 +33,7 @@ from quorate.simulation.model.founder import through_json
 from quorate.simulation.model.host import Host
 from quorate.simulation.model.membership_api import VirtualMembershipApi
 from quorate.simulation.model.network import VirtualNetwork
+from quorate.simulation.model.peer_ports import PeerPorts
 from quorate.simulation.world import World
 
 CONNECT_US = 2_000_000
@@ -66,14 +68,13 @@ class DialledLinks:
     Args:
         world: virtual time and randomness.
         network: carries messages between machines.
-        hosts: the machines of the cluster, by number.
+        ports: where processes listen.
+        machines: the host on each machine, including outsiders.
         judge: checks which nodes get linked.
         hints: whether a closed connection is noticed at once.
 
     Attributes:
         rng: this module's random stream.
-        machines: the host on each machine, including outsiders.
-        listeners: the listener on each machine.
         noticed_us: time by which every dead connection has been detected.
         may_change: whether the operator agrees to a change that a leader is about to make.
     """
@@ -82,7 +83,8 @@ class DialledLinks:
         self,
         world: World,
         network: VirtualNetwork,
-        hosts: Mapping[int, Host],
+        ports: PeerPorts,
+        machines: dict[int, Host],
         judge: IdentityChecker,
         *,
         hints: bool,
@@ -90,11 +92,12 @@ class DialledLinks:
         self.world = world
         self.judge = judge
         self.rng = world.rng("links")
-        self.listeners: dict[int, Listener] = {}
+        self.ports = ports
+        self.listeners: dict[int, Any] = ports.listeners
         self.noticed_us = 0
         self.may_change: Callable[[Host, Change], bool] = lambda _leader, _change: True
         self._network = network
-        self.machines = dict(hosts)
+        self.machines = machines
         self._hints = hints
         self._processes: dict[int, Process] = {}
         self._lost: dict[int, list[Process]] = {}  # processes that lost power, by machine
@@ -332,6 +335,10 @@ class Process:
         elif refusal is None:
             self._admit(caller)
         return self.hello, refusal
+
+    def serve(self, request: Message, then: Callable[[Message | None], None]) -> None:
+        """Handle a request on the peer port."""
+        self.host.runner.start(at_once(self.answer(request)), then)
 
     def answer(self, request: Message) -> Message:
         """Tell a founder that the cluster has begun."""

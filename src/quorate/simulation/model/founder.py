@@ -220,6 +220,15 @@ class Founder:
 
     # ---- incoming requests -----------------------------------------------------------------------
 
+    @property
+    def hello(self) -> Hello:
+        """Of a node without a cluster."""
+        return Hello("", self._host.node_id, self._identity.directory_id.hex(), 0, self._attempt)
+
+    def serve(self, request: Message, then: Callable[[Message | None], None]) -> None:
+        """Handle a request on the peer port."""
+        then(self.answer(request))
+
     def greet(self, caller: Process, hello: Hello) -> tuple[Hello, Refusal | None]:  # noqa: ARG002
         """Refuse the link: the cluster is not founded yet."""
         host = self._host

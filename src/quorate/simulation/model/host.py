@@ -44,6 +44,8 @@ from quorate.simulation.faults.ambush import FORWARDS
 from quorate.simulation.model.clocks import DiskTiming, VirtualClock
 from quorate.simulation.model.disk import VirtualDisk
 from quorate.simulation.model.log_backfill import VirtualBackfill
+from quorate.simulation.model.peer_ports import PeerPorts
+from quorate.simulation.model.runner import VirtualRunner
 from quorate.simulation.world import World
 from quorate.storage.gaps import EntryRange
 from quorate.storage.identity import Identity, load_identity
@@ -153,6 +155,7 @@ class Host:
         on_class_missing: called with the error when it has stopped for lack of other code.
         on_read: called with the core and each peer message, before the core reads it.
         on_up: called when a delayed start completes.
+        runner: runs the tasks of its process.
         backfill: fetches the entries missing from a damaged log during start-up.
         is_harmed: its disk was damaged on purpose: it may stop, and may refuse to start.
         damage: the damage reported at the last start.
@@ -182,6 +185,7 @@ class Host:
         checkers: Checkers,
         settings: HostSettings,
         build: Build,
+        ports: PeerPorts,
         wrap_engine: WrapEngine | None = None,
     ) -> None:
         self.node_id = self.number = node_id
@@ -212,6 +216,7 @@ class Host:
         self.on_class_missing: Callable[[Host, Exception], None] | None = None
         self.on_read: Callable[[Any, int, int, bytes], None] | None = None
         self.on_up: Callable[[Host], None] = lambda _: None
+        self.runner = VirtualRunner(world, ports, self, self._disk_failed)
         self.backfill = VirtualBackfill(node_id, world)
         self.is_harmed = False
         self.damage: Damage | None = None
@@ -319,6 +324,7 @@ class Host:
         return self.backfill.is_busy or (self.founder is not None and self.founder.is_busy)
 
     def _cancel_start(self) -> None:
+        self.runner.stop()
         self.backfill.cancel()
         if self.founder is not None:
             self.founder.cancel()
@@ -556,6 +562,7 @@ class Host:
         self.paused = False
         for observer in self._world.observers:
             observer.on_pause(self)
+        self.runner.resume()
         self._catch_up()
         self._tick_once()
 
@@ -729,13 +736,16 @@ class Host:
         except WrongDirectory:
             raise
         except StorageError as error:
-            if self.disk.is_dead:  # crash_after: the power went in the middle of this
-                self.disk.crash(self.rng.draw)
-                self._down()
-            else:
-                self._stop(str(error))
+            self._disk_failed(error)
             return False
         return True
+
+    def _disk_failed(self, error: StorageError) -> None:
+        if self.disk.is_dead:  # crash_after: the power went in the middle of an operation
+            self.disk.crash(self.rng.draw)
+            self._down()
+        else:
+            self._stop(str(error))
 
     def _guard(self, action: Callable[[], None]) -> None:
         self._guarded(action)

@@ -319,13 +319,13 @@ class VirtualNetwork:
 
     def clog(self, sender: int, receiver: int) -> None:
         """Hold what goes over the one-way link until ``unclog``, at most HELD_MESSAGES_MAX."""
-        link = self._link(sender, receiver)
+        link = self.link(sender, receiver)
         link.block(clogged=True)
         link.is_opening = False
 
     def unclog(self, sender: int, receiver: int) -> None:
         """Deliver all that was held, in its order, in one burst."""
-        link = self._link(sender, receiver)
+        link = self.link(sender, receiver)
         if link.is_clogged:
             link.is_opening = True
             self._world.after(link.low_us, bound(self._burst, link))
@@ -368,7 +368,8 @@ class VirtualNetwork:
             for observer in self._observers:
                 observer.on_fate(payload.number, link.receiver, fate)
 
-    def _link(self, sender: int, receiver: int) -> Link:
+    def link(self, sender: int, receiver: int) -> Link:
+        """The one-way link between two machines."""
         return self._links.get((sender, receiver)) or self._make_link(sender, receiver)
 
     def _make_link(self, sender: int, receiver: int) -> Link:

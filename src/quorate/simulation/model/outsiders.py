@@ -256,7 +256,9 @@ class Outsiders:
         return _Party(f"{what} ({self._parties})", checkers, self.build_for(checkers))
 
     def _make(self, node: int, number: int, party: _Party) -> Host:
-        host = Host(node, self._world, party.checkers, self._settings, party.build)
+        host = Host(
+            node, self._world, party.checkers, self._settings, party.build, self._links.ports
+        )
         host.number, host.outsider = number, party.name
         host.rng = self._world.rng(f"{party.name} node {node}")
         host.founder = Founder(host, self._links)

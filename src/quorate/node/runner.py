@@ -1,0 +1,91 @@
+"""Runs the tasks of ``cluster/`` with asyncio; ``cluster/steps.py`` describes their steps."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from contextlib import closing
+from typing import Any, TypeVar
+
+from quorate.cluster import steps
+from quorate.cluster.steps import Handler, Step, Task
+from quorate.errors import QuorateError
+from quorate.node.listeners.early import answering
+from quorate.node.peers.link import as_address
+from quorate.node.peers.requests import Answer, ask
+from quorate.node.security.security import PeerSecurity
+from quorate.node.settings.units import Address
+
+_T = TypeVar("_T")
+
+
+class Runner:
+    """Performs steps on the running loop.
+
+    Args:
+        security: TLS between nodes.
+        listen: the peer address for ``Listen``; None: nothing is answered.
+    """
+
+    def __init__(self, security: PeerSecurity, listen: Address | None = None) -> None:
+        self._security = security
+        self._listen = listen
+
+    def start(self, task: Task[_T]) -> asyncio.Task[_T]:
+        """Run a task in the background; the caller keeps the result, and may cancel it."""
+        return asyncio.get_running_loop().create_task(self.run(task))
+
+    def answer_with(self, handler: Handler) -> Answer:
+        """Adapt a handler to the peer port or the admin port."""
+        return lambda request: self.run(handler(request))
+
+    async def run(self, task: Task[_T]) -> _T:
+        """Run a task to its end; return its result, or raise its error."""
+        with closing(task):
+            try:
+                step = next(task)
+                while True:
+                    try:
+                        result = await self._perform(step)
+                    except QuorateError as error:
+                        step = task.throw(error)
+                    else:
+                        step = task.send(result)
+            except StopIteration as end:
+                value: _T = end.value
+                return value
+
+    async def _perform(self, step: Step) -> Any:
+        match step:
+            case steps.Ask(address, own, request, timeout_seconds):
+                secured = self._security.asking
+                found = await ask(as_address(address), own, request, timeout_seconds, secured)
+                return steps.Reply(*found)
+            case steps.Wait(signal, timeout_seconds):
+                return await _wait(signal, timeout_seconds)
+            case steps.Gather(tasks):
+                return await asyncio.gather(*map(self.run, tasks))
+            case steps.Listen(own, handler, refusal, dialled, task):
+                answer = self.answer_with(handler)
+                async with answering(own, self._listen, self._security, answer, refusal, dialled):
+                    return await self.run(task)
+            case steps.InThread(work):
+                return await asyncio.to_thread(work)
+            case steps.Now():
+                return asyncio.get_running_loop().time()
+            case steps.Random(count):
+                return secrets.token_bytes(count)
+            case steps.Log(event, fields):
+                return event.log(**fields)
+
+
+async def _wait(signal: steps.Signal, timeout_seconds: float | None) -> bool:
+    woken = asyncio.Event()
+    signal.waiters.append(woken.set)
+    try:
+        async with asyncio.timeout(timeout_seconds):
+            return await woken.wait()
+    except TimeoutError:
+        return woken.is_set()
+    finally:
+        signal.waiters.remove(woken.set)
