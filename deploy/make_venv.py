@@ -70,10 +70,10 @@ def ask(python):
     """Return (version, has venv, seconds, prefix) of an interpreter; None if it does not run."""
     try:
         command = [python, str(Path(__file__).resolve()), "--probe"]
-        words = subprocess.check_output(command, stderr=subprocess.DEVNULL).decode()
+        output = subprocess.check_output(command, stderr=subprocess.DEVNULL).decode()
     except (OSError, subprocess.CalledProcessError):
         return None
-    major, minor, has_venv, seconds, place = words.split(None, 4)
+    major, minor, has_venv, seconds, place = output.split(None, 4)
     return (int(major), int(minor)), has_venv == "1", float(seconds), place.strip()
 
 

@@ -119,8 +119,8 @@ def _of_nodes(cluster: Cluster) -> dict[str, Facts]:
     metrics = "".join(_ask(node, "/metrics/zookeeper")[1] for node in nodes)
     kinds = dict(re.findall("^# TYPE (.*) (.*)$", metrics, re.MULTILINE))
     found["GET /metrics/zookeeper"]["keys"] = kinds
-    words = "".join(node.word("mntr") for node in nodes).splitlines()
-    found["mntr"] = {"keys": shape([{line.split("\t")[0]: ""} for line in words])}
+    lines = "".join(node.word("mntr") for node in nodes).splitlines()
+    found["mntr"] = {"keys": shape([{line.split("\t")[0]: ""} for line in lines])}
     found["log line"] = {"keys": shape([_started(node) for node in nodes])}
     for word in _WORDS:
         if nodes[0].word(word) not in ("", nodes[0].word("none")):
@@ -146,14 +146,14 @@ def _of_commands(cluster: Cluster, directory: Path) -> dict[str, Facts]:
     first.options = list(cluster.options)
     cluster.start()
     listen, peer = (f"{HOST}:{port}" for port in free_ports(2))
-    words = places | {
+    fields = places | {
         "servers": cluster.servers,
         "objects": _OBJECTS,
         "addresses": f"--data {directory / 'new'} --listen {listen} --cluster 1={peer}",
     }
     found: dict[str, Facts] = {}
     for command in _COMMANDS:
-        group, _, rest = command.format(**words).partition(" ")
+        group, _, rest = command.format(**fields).partition(" ")
         line = f"shell --json {rest}" if group == "shell" else f"{group} {rest} --json"
         output = _succeeded(line, environ, int(command in _FAILING))
         is_one = output.startswith(("{\n", "[\n"))
@@ -162,7 +162,7 @@ def _of_commands(cluster: Cluster, directory: Path) -> dict[str, Facts]:
             objects[0]["outcome"].pop("figures", None)  # its keys say what happened in this run
         found[f"quorate {command} --json"] = {"keys": shape(objects)}
     for command in _FAILING:
-        found[f"quorate {command}"] = {"code": _run(command.format(**words), environ).exit_code}
+        found[f"quorate {command}"] = {"code": _run(command.format(**fields), environ).exit_code}
     return found
 
 

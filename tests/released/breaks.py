@@ -47,8 +47,8 @@ def breaks(
             if name not in present[kind]:
                 yield f"{name} is gone: {_REMEDIES[kind]}"
                 continue
-            for words in _changes(facts, present[kind][name]):
-                yield f"{name}: {words}: {_REMEDIES[kind]}"
+            for message in _changes(facts, present[kind][name]):
+                yield f"{name}: {message}: {_REMEDIES[kind]}"
 
 
 def _changes(then: Facts, now: Facts) -> Iterator[str]:

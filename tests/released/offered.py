@@ -275,17 +275,17 @@ def _settings() -> Iterator[tuple[str, Facts]]:
             for name in option.opts:
                 key = name.removeprefix("--").replace("-", "_")
                 file.write_text(f'{key} = "?"')
-                said = _refusal({}, file), _refusal({f"QUORATE_{key.upper()}": "?"}, None)
-                if not any("not a setting" in words for words in said) and key != "config":
-                    yield key, _setting(key, option.help or "", said[0])
+                refusals = _refusal({}, file), _refusal({f"QUORATE_{key.upper()}": "?"}, None)
+                if not any("not a setting" in refusal for refusal in refusals) and key != "config":
+                    yield key, _setting(key, option.help or "", refusals[0])
 
 
-def _setting(key: str, words: str, refusal: str) -> Facts:
+def _setting(key: str, help_text: str, refusal: str) -> Facts:
     """Its default, as ``--help`` has it, and the words that are named when it is given nonsense."""
     facts: Facts = {}
     if known := re.search("choose one of (.*)", refusal):
         facts["words"] = known[1].split(", ")
-    if default := re.search(r"\[default: (.*)\]$", words):
+    if default := re.search(r"\[default: (.*)\]$", help_text):
         facts |= _default(key, default[1])
     return facts
 

@@ -46,7 +46,7 @@ def test_what_a_release_offered_is_offered_now(release: str, present: Any) -> No
 def test_nodes_and_commands_answer_as_they_did(tmp_path: Path) -> None:
     """Three nodes give every page, every key of what is JSON, and every code of a failure."""
     now = {"answers": answers(tmp_path)}
-    assert [words for release in RELEASES for words in breaks(promised(release), now)] == []
+    assert [message for release in RELEASES for message in breaks(promised(release), now)] == []
 
 
 KINDS = sorted(promised(NEWEST))
@@ -59,8 +59,8 @@ def test_a_name_that_is_gone_is_found(kind: str) -> None:
     now = deepcopy(then)
     lost = sorted(then[kind])[len(then[kind]) // 2]
     del now[kind][lost]
-    (words,) = breaks(then, now)
-    assert words.startswith(f"{lost} is gone: ")
+    (message,) = breaks(then, now)
+    assert message.startswith(f"{lost} is gone: ")
     assert len(list(breaks(then, now, f"- `{lost}` is gone"))) == (kind != "events")
 
 
@@ -98,8 +98,8 @@ BROKEN = {
 def test_a_change_that_breaks_programs_is_found(change: str) -> None:
     """Once, and under the name of what has changed."""
     fact, then, now = BROKEN[change]
-    (words,) = breaks({"names": {"it": {fact: then}}}, {"names": {"it": {fact: now}}})
-    assert words.startswith("it: ")
+    (message,) = breaks({"names": {"it": {fact: then}}}, {"names": {"it": {fact: now}}})
+    assert message.startswith("it: ")
 
 
 GROWN = {

@@ -311,7 +311,7 @@ def test_models_are_found_by_name_and_some_take_a_parameter() -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "call", "words"),
+    ("name", "call", "message"),
     [
         ("register", ("write", None, 3, None), "write 3"),
         ("register", ("cas", None, (1, 2), False), "cas 1 -> 2: refused"),
@@ -332,12 +332,14 @@ def test_models_are_found_by_name_and_some_take_a_parameter() -> None:
         ("tree", ("get", "/a", None, ("x", 3)), "get /a -> x in version 3"),
     ],
 )
-def test_operations_are_told_in_few_words(name: str, call: Any, words: str) -> None:
+def test_operations_are_described_briefly(name: str, call: Any, message: str) -> None:
     """As they stand in pictures."""
-    assert model_named(name).describe_operation(one_after_the_other([call]).operations[0]) == words
+    assert (
+        model_named(name).describe_operation(one_after_the_other([call]).operations[0]) == message
+    )
 
 
-def test_states_are_told_in_few_words() -> None:
+def test_states_are_described_briefly() -> None:
     """As they stand beside operations."""
     lock = model_named("lock")
     assert lock.describe_state(lock.initial(None)) == "free, last fence 0"

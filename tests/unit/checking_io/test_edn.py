@@ -42,7 +42,7 @@ def test_a_single_collection_is_opened_and_lines_are_known() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "words"),
+    ("text", "message"),
     [
         ("[{:a 1}\n", "h.edn:1: the file ends inside the vector that begins on line 1"),
         ("\n[{:a\n", "inside the map that begins on line 2"),
@@ -60,9 +60,9 @@ def test_a_single_collection_is_opened_and_lines_are_known() -> None:
         ('#"regex', "not EDN"),
     ],
 )
-def test_what_is_not_edn_is_refused_by_line(text: str, words: str) -> None:
+def test_what_is_not_edn_is_refused_by_line(text: str, message: str) -> None:
     """Each refusal names the line and what is wrong there."""
-    assert words in refusal(text)
+    assert message in refusal(text)
 
 
 def test_deep_nesting_is_refused_not_a_crash() -> None:

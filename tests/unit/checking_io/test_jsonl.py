@@ -1,4 +1,4 @@
-"""JSONL histories: what is read, what is written, and what is refused with which words."""
+"""JSONL histories: what is read, what is written, and what is refused with which message."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def test_failed_operations_are_counted_and_left_out() -> None:
 
 
 @pytest.mark.parametrize(
-    ("lines", "words"),
+    ("lines", "fragments"),
     [
         ([INVOKE, INVOKE], ["h.jsonl:2", "of line 1 has not returned"]),
         ([INVOKE, OK, OK], ["h.jsonl:3", "'ok' for process 1", "no call open"]),
@@ -128,18 +128,20 @@ def test_failed_operations_are_counted_and_left_out() -> None:
         ),
     ],
 )
-def test_what_cannot_be_a_history_is_refused_by_line(lines: list[str], words: list[str]) -> None:
+def test_what_cannot_be_a_history_is_refused_by_line(
+    lines: list[str], fragments: list[str]
+) -> None:
     """Each refusal names file and line, what was expected and what was found."""
-    said = refusal(*lines)
-    for word in words:
-        assert word in said
+    message = refusal(*lines)
+    for fragment in fragments:
+        assert fragment in message
 
 
 def test_a_file_cut_off_in_the_middle_says_so() -> None:
     """The last line of a killed writer is recognised, with what to do about it."""
-    said = refusal(INVOKE, OK[:30], end="")
-    assert said.startswith("h.jsonl:2: the file ends in the middle of an event")
-    assert "delete this last line" in said
+    message = refusal(INVOKE, OK[:30], end="")
+    assert message.startswith("h.jsonl:2: the file ends in the middle of an event")
+    assert "delete this last line" in message
 
 
 def test_an_absurdly_long_line_is_refused_before_it_is_parsed() -> None:

@@ -102,7 +102,7 @@ def test_jepsens_vocabulary_tells_the_model(events: list[tuple[str, str]], model
 
 
 @pytest.mark.parametrize(
-    ("text", "words"),
+    ("text", "message"),
     [
         ("[]", "h.edn: no event in it"),
         ("[1]", "h.edn:1: expected a map"),
@@ -115,11 +115,11 @@ def test_jepsens_vocabulary_tells_the_model(events: list[tuple[str, str]], model
         ("{:process 1, :type :ok, :f :read, :value 1}", "h.edn:1: 'ok' for process 1"),
     ],
 )
-def test_edn_that_is_no_history_is_refused(text: str, words: str) -> None:
+def test_edn_that_is_no_history_is_refused(text: str, message: str) -> None:
     """Each refusal names the line and what is wrong there."""
     with pytest.raises(BadInput) as refused:
         read_knossos(text, "h.edn")
-    assert words in str(refused.value)
+    assert message in str(refused.value)
 
 
 def test_an_etcd_log() -> None:
@@ -155,7 +155,7 @@ def test_an_etcd_log() -> None:
 
 
 @pytest.mark.parametrize(
-    ("event", "words"),
+    ("event", "message"),
     [
         ("x\t:invoke\t:read\tnil", "etcd.log:1: expected a process number; found 'x'"),
         ("0\t:begin\t:read\tnil", "found :begin"),
@@ -164,11 +164,11 @@ def test_an_etcd_log() -> None:
         ("0\t:ok\t:read\t1", "'ok' for process 0"),
     ],
 )
-def test_a_strange_operation_in_a_log_is_refused(event: str, words: str) -> None:
+def test_a_strange_operation_in_a_log_is_refused(event: str, message: str) -> None:
     """What looks like an operation and cannot be one is not passed over."""
     with pytest.raises(BadInput) as refused:
         read_etcd_log(log(event), "etcd.log")
-    assert words in str(refused.value)
+    assert message in str(refused.value)
 
 
 def test_a_log_without_operations_is_refused() -> None:

@@ -50,7 +50,7 @@ def test_the_format_is_seen_from_the_content(data: bytes) -> None:
 
 
 @pytest.mark.parametrize(
-    ("data", "words"),
+    ("data", "message"),
     [
         (b"", "h: the file is empty"),
         (b" \n; nothing\n", "h: the file is empty"),
@@ -65,9 +65,9 @@ def test_the_format_is_seen_from_the_content(data: bytes) -> None:
         (b'"text"', "not a history"),
     ],
 )
-def test_what_is_no_history_is_refused(data: bytes, words: str) -> None:
+def test_what_is_no_history_is_refused(data: bytes, message: str) -> None:
     """The message says what was expected, what was found and what to do."""
-    assert words in refusal(data)
+    assert message in refusal(data)
 
 
 def test_a_file_has_a_bound() -> None:

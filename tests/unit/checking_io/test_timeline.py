@@ -24,7 +24,7 @@ class Page(HTMLParser):
     def __init__(self, text: str) -> None:
         super().__init__()
         self.elements: list[tuple[str, dict[str, str | None]]] = []
-        self.words: list[str] = []
+        self.texts: list[str] = []
         self._open: list[str] = []
         self.feed(text)
         self.close()
@@ -42,7 +42,7 @@ class Page(HTMLParser):
         assert self._open.pop() == tag
 
     def handle_data(self, data: str) -> None:
-        self.words.append(data)
+        self.texts.append(data)
 
 
 def of_class(page: Page, name: str) -> int:
@@ -55,9 +55,9 @@ def test_the_page_shows_every_operation_and_the_order() -> None:
     page = Page(text)
     assert (of_class(page, "bar"), of_class(page, "point"), of_class(page, "cross")) == (3, 2, 1)
     assert of_class(page, "state") == 3
-    words = " ".join(page.words)
+    texts = " ".join(page.texts)
     for said in ("runs/seed.jsonl", "not linearizable", "read -> 3", "nothing fits next", "1,234"):
-        assert said in words
+        assert said in texts
 
 
 @pytest.mark.parametrize(
@@ -104,5 +104,5 @@ def test_nothing_is_loaded_and_nothing_of_the_history_is_markup() -> None:
 def test_a_verdict_without_counterexample_is_a_page_too(answer: Answer) -> None:
     """The verdict and the figures, and no picture."""
     page = Page(render_timeline(verdict(None, answer), MODEL, "h"))
-    assert answer.value in " ".join(page.words)
+    assert answer.value in " ".join(page.texts)
     assert not any(tag == "svg" for tag, _ in page.elements)

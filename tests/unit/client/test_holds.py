@@ -206,7 +206,7 @@ def test_a_timeout_passes_through_a_process_pool():
 
 
 @pytest.mark.parametrize(
-    ("call", "words"),
+    ("call", "message"),
     [
         (lambda client: client.lock("l"), "begin with a slash"),
         (lambda client: client.lock("/l", note=17), "bytes"),
@@ -226,7 +226,7 @@ def test_a_timeout_passes_through_a_process_pool():
         (lambda _: quorate.AclEntry.digest("a", "b", algorithm="rot13"), "digest algorithm"),
     ],
 )
-def test_a_wrong_argument_is_named_at_once(call, words):
+def test_a_wrong_argument_is_named_at_once(call, message):
     """Without any connection."""
-    with pytest.raises(quorate.UsageError, match=words):
+    with pytest.raises(quorate.UsageError, match=message):
         call(quorate.connect_sync("127.0.0.1:1"))

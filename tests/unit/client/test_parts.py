@@ -210,7 +210,7 @@ def test_every_error_says_whether_it_happened():
         {"ttl_ms": 1e4},
     ],
 )
-def test_znodes_that_cannot_be_are_refused_in_words(options):
+def test_znodes_that_cannot_be_are_refused_with_a_reason(options):
     """The caller's mistake is said before anything is sent, not as a TypeError from within."""
     with pytest.raises(UsageError):
         create_part(b"/a", **({"data": b"", "acl": OPEN_ACL} | options))

@@ -69,7 +69,7 @@ def test_options_of_a_url_yield_to_arguments():
 
 
 @pytest.mark.parametrize(
-    ("hosts", "words"),
+    ("hosts", "message"),
     [
         ("redis://ann:{}@a", "must begin with quorate://"),
         ("ann:{}@a:1", "need a URL"),
@@ -96,9 +96,9 @@ def test_options_of_a_url_yield_to_arguments():
         ("quorate://ann:{}@a?tls_ca=gone.pem", "tls_ca gone.pem cannot be used"),
     ],
 )
-def test_a_wrong_url_is_refused_without_its_password(hosts, words):
+def test_a_wrong_url_is_refused_without_its_password(hosts, message):
     """The error says what to change, and can be logged."""
-    with pytest.raises(UsageError, match=words) as caught:
+    with pytest.raises(UsageError, match=message) as caught:
         quorate.connect(hosts.format(PASSWORD))
     assert PASSWORD not in "".join(traceback.format_exception(caught.value))
 

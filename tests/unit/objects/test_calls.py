@@ -70,7 +70,7 @@ def test_a_refusal_is_undone_without_a_rebuild(level: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("call", "error", "words"),
+    ("call", "error", "message"),
     [
         (("divide", 0), ZeroDivisionError, "in Awkward.divide; nothing changed"),
         (("divide", 2), quorate.CallFailed, "Awkward.number"),
@@ -82,12 +82,12 @@ def test_a_refusal_is_undone_without_a_rebuild(level: int) -> None:
         (("spin",), quorate.CallFailed, "more steps or memory"),
     ],
 )
-def test_a_bug_is_an_answer_and_changes_nothing(call: tuple, error: type, words: str) -> None:
+def test_a_bug_is_an_answer_and_changes_nothing(call: tuple, error: type, message: str) -> None:
     """No error of a class leaves apply, where it would stop every node (TH-11)."""
     replicas = Replicas(Awkward)
     replicas.call("share")
     before = replicas.get()
-    with pytest.raises(error, match=words):
+    with pytest.raises(error, match=message):
         replicas.call(*call)
     assert replicas.get() == before
     assert replicas.instance().living() == Awkward(jobs=[Job(), Job()])
@@ -297,15 +297,15 @@ def test_parked_calls_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     replicas, long = Replicas(Stock), "x" * 70_000
     replicas.call("put", "a", 0)
     replicas.call("put", long, 0)
-    for call, words in [
+    for call, message in [
         ((long, 1), "64 KiB"),
         *[(("a", n), "") for n in (1, 2)],
         (("a", 3), "2 different"),
         (("a", 1), ""),
         (("a", 1), "3 calls"),
     ]:
-        if words:
-            with pytest.raises(quorate.CallFailed, match=words):
+        if message:
+            with pytest.raises(quorate.CallFailed, match=message):
                 replicas.call("take", *call)
         else:
             assert isinstance(replicas.call("take", *call), Parked)

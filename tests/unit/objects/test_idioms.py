@@ -22,7 +22,7 @@ REFUSED = {
     "IterationOverSet": "self.subscribers is a set, whose order differs",
     "Itertools": "Itertools._numbers has a value that cannot be encoded",
 }
-"""With words of the error."""
+"""With a part of the error message."""
 
 Call = tuple[str, tuple[Any, ...], dict[str, Any]]
 

@@ -166,7 +166,7 @@ def test_what_the_journal_cannot_see_is_opaque(name: str) -> None:
 
 
 @pytest.mark.parametrize("change", [pretending, hidden_factory])
-def test_a_callable_is_judged_by_what_it_is(change: Any) -> None:
+def test_a_callable_is_classified_by_what_it_is(change: Any) -> None:
     """A change under a harmless name, or by a factory, is undone."""
     _, meter = metered(change, it := changes.State(3))
     assert (meter.is_opaque, it.items == [0, 1, 2]) == (False, False)

@@ -104,10 +104,12 @@ REFUSED = {
 }
 
 
-@pytest.mark.parametrize(("words", "body"), [(w, b) for w, all_ in REFUSED.items() for b in all_])
-def test_or_4_what_would_differ_between_nodes_is_refused(load: Load, words: str, body: str) -> None:
+@pytest.mark.parametrize(("message", "body"), [(w, b) for w, all_ in REFUSED.items() for b in all_])
+def test_or_4_what_would_differ_between_nodes_is_refused(
+    load: Load, message: str, body: str
+) -> None:
     """With file, line and remedy (TH-10)."""
-    with pytest.raises(quorate.InvalidClass, match=rf"boxes_0.py:(9|20|21): .*{words}"):
+    with pytest.raises(quorate.InvalidClass, match=rf"boxes_0.py:(9|20|21): .*{message}"):
         load(box(body))
 
 
@@ -221,7 +223,7 @@ def test_drops_names_the_fields_that_a_class_has_lost(load: Load) -> None:
 
 
 @pytest.mark.parametrize(
-    ("member", "words"),
+    ("member", "message"),
     [
         ("many: list[Part] = field(default_factory=list)", r"Box.many\[\].conn: socket cannot"),
         ("late: 'Missing' = None", "'Missing' is not defined"),
@@ -235,10 +237,10 @@ def test_drops_names_the_fields_that_a_class_has_lost(load: Load) -> None:
         ("def put(self, part: Part): pass", "Box.put: part.conn"),
     ],
 )
-def test_what_cannot_be_saved_or_sent_is_named(load: Load, member: str, words: str) -> None:
+def test_what_cannot_be_saved_or_sent_is_named(load: Load, member: str, message: str) -> None:
     """With the way from the class to it."""
     text = "@dataclass\nclass Part:\n    conn: socket.socket\n@dataclass\nclass Box:\n"
-    with pytest.raises(quorate.InvalidClass, match=words):
+    with pytest.raises(quorate.InvalidClass, match=message):
         load(text + indent(member + "\ndef run(self): pass\n", "    "))
 
 
@@ -344,7 +346,7 @@ def test_without_a_conversion_fields_are_kept_and_never_dropped(load: Load) -> N
 
 
 @pytest.mark.parametrize(
-    ("text", "words"),
+    ("text", "message"),
     [
         ("shop.py", "is not like shop.py:Stock"),
         ("nowhere.py:Stock", "there is no file"),
@@ -353,14 +355,14 @@ def test_without_a_conversion_fields_are_kept_and_never_dropped(load: Load) -> N
         ("support.shop:Stock,StockV2", "two classes are named Stock"),
     ],
 )
-def test_a_wrong_list_of_classes_is_explained(load: Load, text: str, words: str) -> None:
+def test_a_wrong_list_of_classes_is_explained(load: Load, text: str, message: str) -> None:
     """As an error in a setting."""
-    with pytest.raises(SettingsError, match=words):
+    with pytest.raises(SettingsError, match=message):
         load_classes(text)
 
 
 @pytest.mark.parametrize(
-    ("args", "kwargs", "words"),
+    ("args", "kwargs", "message"),
     [
         ((), {}, "missing required argument `item`"),
         (("a", 1, 2), {}, "too many"),
@@ -369,9 +371,9 @@ def test_a_wrong_list_of_classes_is_explained(load: Load, text: str, words: str)
         (("a", "1"), {}, "Expected `int`, got `str` - at `count`"),
     ],
 )
-def test_wrong_arguments_are_refused_by_the_caller(args: tuple, kwargs: dict, words: str) -> None:
+def test_wrong_arguments_are_refused_by_the_caller(args: tuple, kwargs: dict, message: str) -> None:
     """Before anything is sent."""
-    with pytest.raises(quorate.UsageError, match=rf"Stock.take\(item, count\): .*{words}"):
+    with pytest.raises(quorate.UsageError, match=rf"Stock.take\(item, count\): .*{message}"):
         interface_of(SharedStock).methods["take"].encode(args, kwargs)
 
 

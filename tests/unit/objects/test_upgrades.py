@@ -154,18 +154,18 @@ def test_objects_leave_level_1_with_their_values_and_their_stat() -> None:
 
 
 @pytest.mark.parametrize(
-    ("level", "classes", "words"),
+    ("level", "classes", "message"),
     [(1, (), "Add the class"), (2, (), "Add the class"), (1, (StockV9,), "has other code")],
 )
-def test_a_node_without_the_code_stops(level: int, classes: tuple[type, ...], words: str) -> None:
+def test_a_node_without_the_code_stops(level: int, classes: tuple[type, ...], message: str) -> None:
     """Whether it meets the version in the log or in a snapshot."""
     active, lacking = tree_with(StockV2), tree_with(*classes)
     run = level_1_switch(StockV2) if level == 1 else switch_to(active.state, register(StockV2), 1)
     active.switch(run, 1, DATE_MS)
-    with pytest.raises(ClassMissing, match=words):
+    with pytest.raises(ClassMissing, match=message):
         lacking.switch(run, 1, DATE_MS)
     lacking.restore(active.snapshot())
-    with pytest.raises(ClassMissing, match=words):
+    with pytest.raises(ClassMissing, match=message):
         lacking.bind_classes()
 
 

@@ -226,7 +226,7 @@ def test_aliases_of_the_type_statement_are_followed(load: Load) -> None:
 
 
 @pytest.mark.parametrize(
-    ("hint", "value", "words"),
+    ("hint", "value", "message"),
     [
         ("dict[str, int]", "{'a': 'b'}", r"^Box.it\[\] has a value that does not fit its annot"),
         ("list[Dog]", "[Dog(1)] * 9", r"^Box.it\[\].name has a value that does not fit"),
@@ -260,16 +260,16 @@ def test_aliases_of_the_type_statement_are_followed(load: Load) -> None:
         ),
     ],
 )
-def test_what_cannot_come_back_is_refused(load: Load, hint: str, value: str, words: str) -> None:
+def test_what_cannot_come_back_is_refused(load: Load, hint: str, value: str, message: str) -> None:
     """With its place."""
     layout, it = holding(load, hint, value)
-    with pytest.raises(Unfit, match=words) as caught:
+    with pytest.raises(Unfit, match=message) as caught:
         layout.save(it, MIB)
     assert caught.value.size_bytes == 0
 
 
 @pytest.mark.parametrize(
-    ("hint", "words"),
+    ("hint", "message"),
     [
         ("list[Part]", r"^Box.it\[\].connection: socket cannot be encoded"),
         ("dict[str, Callable[[], int]]", r"^Box.it\[\]: Callable cannot"),
@@ -277,10 +277,10 @@ def test_what_cannot_come_back_is_refused(load: Load, hint: str, value: str, wor
         ("'Missing'", "'Missing' is not defined"),
     ],
 )
-def test_an_annotation_that_cannot_be_held_is_refused(load: Load, hint: str, words: str) -> None:
+def test_an_annotation_that_cannot_be_held_is_refused(load: Load, hint: str, message: str) -> None:
     """At the start."""
     parts = "@dataclass\nclass Part:\n    connection: socket.socket\nclass Mine(dict): ...\n"
-    with pytest.raises(InvalidClass, match=words):
+    with pytest.raises(InvalidClass, match=message):
         load(parts + box(f"it: {hint} = None"))
 
 
@@ -390,7 +390,7 @@ def test_set_takes_kinds_from_the_defaults(load: Load, is_plain: bool) -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "words"),
+    ("given", "message"),
     [
         ({"ti": []}, "^Box.ti is not a field"),
         ({"it": [{"nmae": "a"}]}, r"^Box.it\[\].nmae is not a field"),
@@ -400,10 +400,10 @@ def test_set_takes_kinds_from_the_defaults(load: Load, is_plain: bool) -> None:
         ([], "must be given as a map"),
     ],
 )
-def test_set_refuses_what_does_not_fit(load: Load, given: Any, words: str) -> None:
+def test_set_refuses_what_does_not_fit(load: Load, given: Any, message: str) -> None:
     """An unknown field at any depth too."""
     layout, _ = holding(load, "list[Dog]", "[]")
-    with pytest.raises(Unfit, match=words):
+    with pytest.raises(Unfit, match=message):
         layout.from_shown(msgpack.encode(given))
 
 

@@ -131,7 +131,7 @@ def _way(current: Configuration, target: Configuration) -> list[Configuration]:
 
 @given(st.lists(CHANGES, max_size=6))
 def test_rf_4_every_way_is_valid_and_voters_change_through_both(changes: list[Change]) -> None:
-    """Whatever is asked for, in whatever order: refused with words, or carried out exactly."""
+    """Whatever is asked for, in whatever order: refused with a reason, or carried out exactly."""
     current = Configuration.of([1, 2, 3], [4])
     for change in changes:
         try:

@@ -133,14 +133,14 @@ class Replicas:
         if turn.install is not None:
             replica.install(turn.install, [disk.snapshots[turn.install]])
         if turn.save_snapshot is not None:
-            meta, pieces = turn.save_snapshot
+            meta, parts = turn.save_snapshot
             assert meta.index == replica.applied_index
-            disk.snapshots[meta] = b"".join(pieces)
+            disk.snapshots[meta] = b"".join(parts)
             replica.snapshot_saved(meta, len(disk.snapshots[meta]))
             self.snapshots += 1
         for peer, meta, offset, _ in turn.read_snapshot:
-            piece = disk.snapshots[meta][offset:]
-            replica.was_read(SnapshotRead(peer, meta, offset, piece, last=True))
+            part = disk.snapshots[meta][offset:]
+            replica.was_read(SnapshotRead(peer, meta, offset, part, last=True))
         for peer, first, last, _ in turn.read_log:
             held = [disk.entries[index] for index in range(first, last + 1)]
             replica.was_read(LogRead(peer, first, held))

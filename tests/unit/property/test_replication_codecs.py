@@ -69,15 +69,15 @@ def test_applied_batches_against_a_naive_set(attempts):
 
 
 @given(st.integers(0, 2**63), st.lists(st.binary(max_size=9), max_size=9), st.integers(1, 9))
-def test_snapshot_header_survives_any_piece_boundaries(time_ms, pieces, size):
-    """A snapshot may arrive in other pieces than it was written in."""
+def test_snapshot_header_survives_any_chunk_boundaries(time_ms, chunks, size):
+    """A snapshot may arrive in other chunks than it was written in."""
     applied = AppliedBatches()
     applied.record(2, 1, 1)
-    data = encode_header(LogState(time_ms), applied) + b"".join(pieces)
+    data = encode_header(LogState(time_ms), applied) + b"".join(chunks)
     cut = [data[at : at + size] for at in range(0, len(data), size)]
     got_state, got_applied, rest = split_header(cut)
     assert (got_state.time_ms, got_applied.encode()) == (time_ms, applied.encode())
-    assert b"".join(rest) == b"".join(pieces)
+    assert b"".join(rest) == b"".join(chunks)
 
 
 @given(st.binary(max_size=40))

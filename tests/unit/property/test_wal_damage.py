@@ -303,7 +303,7 @@ def test_a_damaged_only_snapshot_behind_a_compacted_log_is_refused():
         open_store(disk)
 
 
-def test_a_flip_anywhere_in_one_identity_is_mended_and_in_both_refused():
+def test_a_flip_anywhere_in_one_identity_is_repaired_and_in_both_refused():
     """A node starts as itself, under a higher incarnation, or not at all."""
     pristine, _ = small_log(groups=1)
     before = open_store(pristine.clone())[0].identity

@@ -132,14 +132,14 @@ def test_snapshots_before_the_first_level_are_those_of_earlier_releases():
 
 @pytest.mark.parametrize("size", [1, 5, 1000])
 def test_snapshots_carry_level_and_date(size):
-    """Whatever the pieces they come in."""
+    """Whatever the chunks they come in."""
     state = dated(offset_ms=30_000)
     state.take(date_note(-5))
     applied = AppliedBatches()
     applied.record(3, 1, 1)
     data = encode_header(state, applied) + b"tree"
-    pieces = [data[at : at + size] for at in range(0, len(data), size)]
-    found, table, rest = split_header(pieces)
+    chunks = [data[at : at + size] for at in range(0, len(data), size)]
+    found, table, rest = split_header(chunks)
     assert {name: getattr(found, name) for name in LogState.__slots__} == {
         "time_ms": 1_000_000,
         "level": 1,

@@ -165,7 +165,7 @@ def test_deposed_leader_forgets_its_intake_and_forwards_instead():
     assert [peer for peer, _ in forwards(turn)] == [2]
 
 
-def test_hand_over_that_is_given_up_loses_and_repeats_nothing():
+def test_transfer_that_is_given_up_loses_and_repeats_nothing():
     """Established goes away and comes back in one epoch: what was proposed is not taken again."""
     bench = Bench(node_id=1)
     bench.lead(1, established=True)
@@ -232,7 +232,7 @@ def test_messages_after_persist_go_at_once_when_everything_is_durable():
     assert bench.replica.take().sends == [(3, Channel.ENGINE, b"'reply'")]
 
 
-def test_ra_8_read_is_released_only_when_its_read_point_is_applied():
+def test_ra_8_read_is_released_only_when_its_index_is_applied():
     """RA-8: a read barrier waits until applied reaches the index that the leader gave."""
     bench = Bench()
     bench.replica.read_barrier(7)
@@ -500,11 +500,11 @@ def test_what_a_witness_stores_is_recognised_and_never_becomes_data():
     bench.replica.take()
     bench.replica._snapshots.bytes_since_last = 1 << 40
     job = bench.replica.take().save_snapshot
-    pieces = [bytes([byte]) for byte in b"".join(job.chunks)]
+    parts = [bytes([byte]) for byte in b"".join(job.chunks)]
     for role, is_fatal in ((Configuration.of([1, 2, 3], witnesses=[3]), False), (FOUR, True)):
         again = Bench(node_id=3)
         again.engine._configuration = role
-        again.replica.restore(SnapshotMeta(1, 1, role.encode()), pieces)
+        again.replica.restore(SnapshotMeta(1, 1, role.encode()), parts)
         assert again.replica.applied_index == 1
         again.engine.effects.committed.append(Entry(2, 1, EntryKind.NOOP, b""))
         assert (again.replica.take().fatal is not None) is is_fatal

@@ -44,10 +44,10 @@ def test_ra_6_log_written_meanwhile_counts_for_the_next_snapshot_and_none_begins
     """One at a time; what it does not hold is log behind it."""
     policy = SnapshotPolicy(bytes_min=10, factor=0.0)
     policy.bytes_since_last = 10
-    pieces = policy.begin(b"head", iter([b"body"]))
+    chunks = policy.begin(b"head", iter([b"body"]))
     policy.bytes_since_last += 25
     assert not policy.is_due()
-    assert list(pieces) == [b"head", b"body"]
+    assert list(chunks) == [b"head", b"body"]
     policy.end()
     assert policy.is_due()
     assert policy.last_size_bytes == 8
@@ -56,27 +56,27 @@ def test_ra_6_log_written_meanwhile_counts_for_the_next_snapshot_and_none_begins
 def test_an_abandoned_snapshot_must_not_be_pulled() -> None:
     """It walks a state that is being replaced."""
     policy = SnapshotPolicy(bytes_min=10, factor=0.0)
-    pieces = policy.begin(b"head", iter([b"body"]))
-    next(pieces)
+    chunks = policy.begin(b"head", iter([b"body"]))
+    next(chunks)
     assert policy.abandon()
     with pytest.raises(InvariantBroken):
-        next(pieces)
+        next(chunks)
 
 
 def test_ra_6_nodes_take_their_snapshots_at_different_times() -> None:
     """Their logs grow alike; two in three of them at one time would hold commits up."""
     policies = [SnapshotPolicy(10_000, 0.0, node_id) for node_id in (1, 2, 3)]
-    begun: list[list[int]] = [[], [], []]
+    started: list[list[int]] = [[], [], []]
     for step in range(1, 1_000):
-        for policy, at in zip(policies, begun, strict=True):
+        for policy, at in zip(policies, started, strict=True):
             policy.bytes_since_last += 100
             if policy.is_due():
                 assert 10_000 <= policy.bytes_since_last <= 15_100
                 at.append(step)
                 list(policy.begin(b"", iter(())))
                 policy.end()
-    assert all(len(at) >= 6 for at in begun)
-    together = set(begun[0]) & set(begun[1]) | set(begun[0]) & set(begun[2])
+    assert all(len(at) >= 6 for at in started)
+    together = set(started[0]) & set(started[1]) | set(started[0]) & set(started[2])
     assert len(together) < 2
 
 

@@ -95,7 +95,7 @@ class Nodes:
         return self.keepers[self.leader].clock.time_ms
 
 
-def begun(count=3, ahead=None, **more):
+def started(count=3, ahead=None, **more):
     """Nodes of which one has just been elected for the first time."""
     nodes = Nodes(count, **more)
     nodes.ahead_ms.update(ahead or {})
@@ -110,7 +110,7 @@ def begun(count=3, ahead=None, **more):
 @pytest.mark.parametrize("count", [1, 2, 3, 5])
 def test_a_new_cluster_has_the_right_date_at_once(count):
     """And nobody writes a correction for it."""
-    nodes = begun(count)
+    nodes = started(count)
     nodes.pass_ms(200)
     assert nodes.state.level == 1
     assert abs(nodes.error_ms) <= STEP_MS
@@ -119,7 +119,7 @@ def test_a_new_cluster_has_the_right_date_at_once(count):
 
 def test_a_first_leader_with_a_wrong_clock_is_corrected_at_once():
     """The log's time begins with its clock, which does not matter: it is a stopwatch."""
-    nodes = begun(ahead={1: 400 * DAY_MS})
+    nodes = started(ahead={1: 400 * DAY_MS})
     nodes.pass_ms(200)
     assert abs(nodes.error_ms) <= TOLERANCE_MS
 
@@ -127,7 +127,7 @@ def test_a_first_leader_with_a_wrong_clock_is_corrected_at_once():
 @pytest.mark.parametrize("wrong_ms", [500, 30_000, 3_600_000])
 def test_a_leaders_wrong_clock_moves_nothing_among_others(wrong_ms):
     """Neither the date nor the stopwatch, however long it lasts."""
-    nodes = begun()
+    nodes = started()
     nodes.pass_ms(20_000)
     before_ms = nodes.time_ms - nodes.now_ms
     nodes.ahead_ms[1] = 400 * DAY_MS
@@ -141,7 +141,7 @@ def test_a_leaders_wrong_clock_moves_nothing_among_others(wrong_ms):
 
 def test_a_lone_nodes_date_follows_its_clock_after_ten_seconds():
     """Not sooner: most wrong clocks are set right again within moments. Back it goes the same."""
-    nodes = begun(1)
+    nodes = started(1)
     nodes.pass_ms(20_000)
     stopwatch_ms = nodes.time_ms - nodes.now_ms
     nodes.ahead_ms[1] = 400 * DAY_MS
@@ -157,7 +157,7 @@ def test_a_lone_nodes_date_follows_its_clock_after_ten_seconds():
 
 def test_clocks_that_disagree_decide_nothing():
     """Two nodes, one of them an hour ahead: nobody can tell which; the date goes on."""
-    nodes = begun(2)
+    nodes = started(2)
     nodes.pass_ms(20_000)
     nodes.ahead_ms[2] = 3_600_000
     nodes.pass_ms(60_000)
@@ -169,7 +169,7 @@ def test_clocks_that_disagree_decide_nothing():
 
 def test_a_restarted_node_hears_the_time_before_it_leads():
     """The log was idle for days: its last entry says nothing of them."""
-    nodes = begun()
+    nodes = started()
     nodes.pass_ms(1_000)
     nodes.write()
     nodes.pass_ms(600_000)
@@ -185,7 +185,7 @@ def test_while_a_majority_is_right_the_date_is(seed):
     """Half an hour of wrong clocks, drifting oscillators, changing leaders and restarts."""
     rng = random.Random(seed)
     count = rng.choice((3, 5))
-    nodes = begun(count, drift_ppm=100)
+    nodes = started(count, drift_ppm=100)
     nodes.pass_ms(200)
     begin_ms, worst_ms = nodes.time_ms - nodes.now_ms, 0
     last_ms = nodes.time_ms
@@ -215,7 +215,7 @@ def test_while_a_majority_is_right_the_date_is(seed):
 
 def test_the_level_rises_when_the_last_member_can_apply_it():
     """One by one, and back: nothing happens before all are there."""
-    nodes = begun(3, levels={1: None, 2: 1, 3: 1})
+    nodes = started(3, levels={1: None, 2: 1, 3: 1})
     nodes.lead(2)
     nodes.pass_ms(30_000)
     assert nodes.state.level == 0
@@ -232,7 +232,7 @@ def test_the_level_rises_when_the_last_member_can_apply_it():
 
 def test_a_member_that_is_away_holds_the_level_back():
     """It may come back with the release that it had before."""
-    nodes = begun(3, levels={1: 1, 2: 1, 3: 0})
+    nodes = started(3, levels={1: 1, 2: 1, 3: 0})
     nodes.pass_ms(5_000)
     nodes.restart(3, level=1)
     nodes.levels[3] = None  # it hears nothing: stopped again
@@ -242,7 +242,7 @@ def test_a_member_that_is_away_holds_the_level_back():
 
 def test_learners_and_witnesses_count_for_the_level_and_not_for_the_date():
     """Whoever is sent entries must be able to apply them; only voters agree on the time."""
-    nodes = begun(3, ahead={2: DAY_MS, 3: DAY_MS}, levels={1: 1, 2: 1, 3: 0})
+    nodes = started(3, ahead={2: DAY_MS, 3: DAY_MS}, levels={1: 1, 2: 1, 3: 0})
     nodes.configuration = Configuration.of((1,), (2, 3))
     nodes.pass_ms(30_000)
     assert nodes.state.level == 0
@@ -258,7 +258,7 @@ def test_learners_and_witnesses_count_for_the_level_and_not_for_the_date():
 
 def test_without_the_level_a_late_log_catches_up_with_the_agreed_date():
     """At once under a new leader that heard a majority."""
-    nodes = begun(3, levels={1: 1, 2: 1, 3: None})
+    nodes = started(3, levels={1: 1, 2: 1, 3: None})
     nodes.state.time_ms = TRUE_MS - DAY_MS
     nodes.lead(2)
     nodes.pass_ms(5_000)
@@ -268,7 +268,7 @@ def test_without_the_level_a_late_log_catches_up_with_the_agreed_date():
 
 def test_without_the_level_a_leader_among_silent_ones_trusts_its_own_clock_for_once():
     """As leaders always did; but not for a moment's error."""
-    nodes = begun(3, levels={1: 1, 2: None, 3: None})
+    nodes = started(3, levels={1: 1, 2: None, 3: None})
     nodes.pass_ms(20_000)
     nodes.ahead_ms[1] = DAY_MS
     nodes.pass_ms(HOLD_MS // 2)
@@ -279,7 +279,7 @@ def test_without_the_level_a_leader_among_silent_ones_trusts_its_own_clock_for_o
 
 def test_without_the_level_a_date_that_is_ahead_goes_slower_and_never_falls():
     """Nine seconds in ten; and with the level it is right at once."""
-    nodes = begun(3, levels={1: 1, 2: 1, 3: 0})
+    nodes = started(3, levels={1: 1, 2: 1, 3: 0})
     nodes.pass_ms(1_000)
     nodes.state.time_ms = nodes.time_ms + 60_000
     last_ms, begin_ms = 0, nodes.now_ms
@@ -302,7 +302,7 @@ def test_without_the_level_a_date_that_is_ahead_goes_slower_and_never_falls():
 
 def test_releases_without_levels_take_the_messages_for_sessions_that_do_not_exist():
     """They are rows of negative ids; what they send is never taken for one of ours."""
-    nodes = begun(2)
+    nodes = started(2)
     nodes.tick(1)
     ((_, question),) = nodes.keepers[1].messages(nodes.configuration)
     nodes.keepers[2].receive(1, question, 1, nodes.state)
@@ -317,7 +317,7 @@ def test_releases_without_levels_take_the_messages_for_sessions_that_do_not_exis
 
 def test_late_answers_and_unknown_messages_are_passed_over():
     """An answer that took seconds tells an old time; other kinds are for later releases."""
-    nodes = begun(3)
+    nodes = started(3)
     nodes.tick(1)
     keeper, state = nodes.keepers[1], nodes.state
     question = dict(keeper.messages(nodes.configuration))[2]
@@ -335,7 +335,7 @@ def test_late_answers_and_unknown_messages_are_passed_over():
 
 def test_only_the_leader_says_what_time_it_is():
     """A deposed one may not know it yet."""
-    nodes = begun(3)
+    nodes = started(3)
     nodes.tick(1)
     question = dict(nodes.keepers[1].messages(nodes.configuration))[2]
     before_ms = nodes.keepers[2].clock.time_ms

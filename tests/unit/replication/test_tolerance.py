@@ -66,7 +66,7 @@ def test_a_voter_that_full_disks_would_elect_promises_nothing():
 
 
 def test_a_voter_that_only_the_leader_misses_counts_as_one_failure():
-    """Its disk is unknown; if it is full, the node hands over once it is elected."""
+    """Its disk is unknown; if it is full, the node transfers leadership once it is elected."""
     found = verdict(5, (1, 5), unsound={5: "absent"}, reason="refused")
     assert (found.tolerates, kinds(found)) == (1, [("absent", (5,))])
     assert found.weaknesses[0].message.endswith("; node 1 says: refused")

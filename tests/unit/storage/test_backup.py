@@ -18,23 +18,23 @@ from quorate.storage.store import Store
 from quorate.storage.transplant import NewDirectory, Source, transplant
 
 HEAD = BackupHead(SnapshotMeta(42, 7, b"members"), "cc" * 16, 3, "2024-05-01T12:00:00+00:00")
-PIECES = [b"first", b"", b"second" * 10, b"third"]
+CHUNKS = [b"first", b"", b"second" * 10, b"third"]
 NEW = NewDirectory(2, b"d" * 16, b"new members")
 
 
 def backup() -> bytes:
     file = io.BytesIO()
-    assert write_backup(file, HEAD, PIECES) == 70
+    assert write_backup(file, HEAD, CHUNKS) == 70
     return file.getvalue()
 
 
 def read(data: bytes) -> tuple[BackupHead, list[bytes]]:
-    head, pieces = read_backup(io.BytesIO(data), "backup.q")
-    return head, list(pieces)
+    head, chunks = read_backup(io.BytesIO(data), "backup.q")
+    return head, list(chunks)
 
 
 def test_what_is_saved_reads_back():
-    """Head and pieces, the empty one left out."""
+    """Head and chunks, the empty one left out."""
     assert read(backup()) == (HEAD, [b"first", b"second" * 10, b"third"])
 
 
@@ -81,11 +81,11 @@ def open_store(disk: VirtualDisk) -> tuple[Store, object]:
 def test_a_directory_from_a_backup_opens_as_the_new_member_with_the_new_members():
     """Another identity, a much higher incarnation, the snapshot, the new configuration."""
     disk = VirtualDisk()
-    assert transplant(disk, NEW, Source(OLD, HEAD.meta, PIECES, incarnation=1 << 40)) == 42
+    assert transplant(disk, NEW, Source(OLD, HEAD.meta, CHUNKS, incarnation=1 << 40)) == 42
     store, recovered = open_store(disk)
     meta = SnapshotMeta(42, 7, b"new members")
     assert (recovered.snapshot, recovered.entries, recovered.damage) == (meta, [], None)
-    assert b"".join(store.open_snapshot(meta)) == b"".join(PIECES)
+    assert b"".join(store.open_snapshot(meta)) == b"".join(CHUNKS)
     identity = load_identity(disk)
     assert identity is not None
     assert identity.directory_id == NEW.directory_id
@@ -96,7 +96,7 @@ def test_a_directory_from_a_backup_opens_as_the_new_member_with_the_new_members(
 def test_founders_that_an_earlier_release_restored_have_another_source():
     """They would not raise the zxid, so no cluster is founded with them."""
     earlier = f"quorate source 1\n{OLD.hex()} (42, 7) 0\n".encode() + NEW.configuration
-    digest = Source(OLD, HEAD.meta, PIECES).digest(NEW.configuration)
+    digest = Source(OLD, HEAD.meta, CHUNKS).digest(NEW.configuration)
     assert digest != sha256(earlier).digest()[:16]
 
 
@@ -104,7 +104,7 @@ def test_entries_behind_the_snapshot_end_with_the_new_membership():
     """Whatever the old entries said about members, the last word counts."""
     old = [Entry(index, 7, EntryKind.BATCH, b"x") for index in range(40, 46)]
     disk = VirtualDisk()
-    assert transplant(disk, NEW, Source(OLD, HEAD.meta, PIECES, old, b"vote")) == 46
+    assert transplant(disk, NEW, Source(OLD, HEAD.meta, CHUNKS, old, b"vote")) == 46
     _, recovered = open_store(disk)
     assert [entry.index for entry in recovered.entries] == [43, 44, 45, 46]
     assert recovered.entries[-1] == Entry(46, 7, EntryKind.CONFIGURATION, b"new members")
@@ -114,14 +114,14 @@ def test_entries_behind_the_snapshot_end_with_the_new_membership():
 def test_what_was_made_from_the_same_source_is_known_by_it():
     """Directories of several members agree, whatever their ids; other ends and members do not."""
     end = Entry(43, 7, EntryKind.BATCH, b"x")
-    source = Source(OLD, HEAD.meta, PIECES, [end])
+    source = Source(OLD, HEAD.meta, CHUNKS, [end])
     same = Source(OLD, HEAD.meta, [], [end])
     assert source.digest(b"members") == same.digest(b"members")
     others = [
-        Source(b"x" * 16, HEAD.meta, PIECES, [end]),
-        Source(OLD, HEAD.meta, PIECES),
-        Source(OLD, HEAD.meta, PIECES, [replace(end, epoch=8)]),
-        Source(OLD, HEAD.meta, PIECES, [end], incarnation=1 << 40),
+        Source(b"x" * 16, HEAD.meta, CHUNKS, [end]),
+        Source(OLD, HEAD.meta, CHUNKS),
+        Source(OLD, HEAD.meta, CHUNKS, [replace(end, epoch=8)]),
+        Source(OLD, HEAD.meta, CHUNKS, [end], incarnation=1 << 40),
     ]
     digests = {other.digest(b"members") for other in others} | {source.digest(b"other members")}
     assert len(digests - {source.digest(b"members")}) == 5
@@ -130,8 +130,8 @@ def test_what_was_made_from_the_same_source_is_known_by_it():
 def test_a_directory_that_holds_something_is_refused():
     """Nothing is overwritten by mistake."""
     disk = VirtualDisk()
-    transplant(disk, NEW, Source(OLD, HEAD.meta, PIECES))
+    transplant(disk, NEW, Source(OLD, HEAD.meta, CHUNKS))
     before = disk.counts().operations
     with pytest.raises(UsageError, match="not empty"):
-        transplant(disk, NEW, Source(OLD, HEAD.meta, PIECES))
+        transplant(disk, NEW, Source(OLD, HEAD.meta, CHUNKS))
     assert disk.counts().operations == before

@@ -35,14 +35,14 @@ def sender(state: bytes = STATE, settings: StorageSettings = SETTINGS) -> Store:
 
 
 def feed(store: Store, source: Store, begin: int, end: int | None = None, size: int = 50) -> int:
-    """Send pieces from ``begin`` until ``end``, or until the last one; returns how far it is."""
+    """Send parts from ``begin`` until ``end``, or until the last one; returns how far it is."""
     while end is None or begin < end:
-        piece = source.read_snapshot(META, begin, size if end is None else min(size, end - begin))
-        assert piece.data is not None
-        chunk = SnapshotChunk(META, begin, piece.data, piece.last, True, piece.identity)
+        part = source.read_snapshot(META, begin, size if end is None else min(size, end - begin))
+        assert part.data is not None
+        chunk = SnapshotChunk(META, begin, part.data, part.last, True, part.identity)
         store.persist([Persist(1, chunk=chunk)])
-        begin += len(piece.data)
-        if piece.last:
+        begin += len(part.data)
+        if part.last:
             break
     return begin
 
@@ -184,7 +184,7 @@ def test_ra_6_every_flipped_byte_of_the_list_costs_time_and_nothing_else() -> No
 
 
 def test_ra_6_a_snapshot_that_is_not_what_was_sent_never_counts() -> None:
-    """Every block fits its CRC, the whole not its identity: thrown away, and begun again."""
+    """Every block fits its CRC, the whole not its identity: thrown away, and started again."""
     disk, source = VirtualDisk(), sender()
     store, _ = open_store(disk)
     feed(store, source, 0, 5 * BLOCK)
@@ -200,7 +200,7 @@ def test_ra_6_a_snapshot_that_is_not_what_was_sent_never_counts() -> None:
 
 
 def test_ra_6_two_snapshots_of_one_index_are_told_apart() -> None:
-    """Equal metadata is not enough: a piece of another snapshot does not continue this one."""
+    """Equal metadata is not enough: a part of another snapshot does not continue this one."""
     one, other = sender(), sender(STATE[::-1])
     assert identity(one) != identity(other)
     disk = VirtualDisk()
@@ -239,13 +239,13 @@ def test_a_snapshot_of_an_older_release_is_read_and_sent() -> None:
     assert content(store) == STATE
 
 
-def test_compressed_bytes_that_unfold_to_much_come_in_pieces() -> None:
-    """No piece is larger than a MiB, whatever the payload claims to be."""
+def test_compressed_bytes_that_unfold_to_much_come_in_parts() -> None:
+    """No part is larger than a MiB, whatever the payload claims to be."""
     store = sender(bytes(5 << 20), StorageSettings(preallocate_bytes=0))
     assert store.read_snapshot(META, 0, 1 << 20).last
-    pieces = list(store.open_snapshot(META))
-    assert max(map(len, pieces)) == 1 << 20
-    assert sum(map(len, pieces)) == 5 << 20
+    parts = list(store.open_snapshot(META))
+    assert max(map(len, parts)) == 1 << 20
+    assert sum(map(len, parts)) == 5 << 20
 
 
 @pytest.mark.parametrize("damage", [lambda d: d[:-3], lambda d: d + b"x", lambda d: b"?" + d[1:]])
@@ -263,7 +263,7 @@ def test_bytes_that_are_no_compressed_stream_are_damage(damage) -> None:
 
 
 def test_a_snapshot_that_is_being_sent_outlives_newer_ones() -> None:
-    """Kept until its last piece was read, so that a slow transfer ends."""
+    """Kept until its last part was read, so that a slow transfer ends."""
     store = sender()
     assert not store.read_snapshot(META, 0, 10).last
     for index in range(10, 15):

@@ -44,17 +44,17 @@ def a_log(*, is_closed: bool = True) -> VirtualDisk:
     return disk
 
 
-def mending_of(disk: VirtualDisk) -> LogBackfill | None:
+def backfill_of(disk: VirtualDisk) -> LogBackfill | None:
     identity = load_identity(disk)
     assert identity is not None
     return LogBackfill.find(disk, identity)
 
 
 def answers(
-    mending: LogBackfill, held: Sequence[Entry] = ENTRIES
+    backfill: LogBackfill, held: Sequence[Entry] = ENTRIES
 ) -> dict[EntryRange, list[Entry]] | None:
     """What a node with these entries, from the first on, says."""
-    found = {wanted: entries_between(held, 1, wanted) for wanted in mending.wanted}
+    found = {wanted: entries_between(held, 1, wanted) for wanted in backfill.wanted}
     return None if None in found.values() else found  # type: ignore[return-value]
 
 
@@ -63,11 +63,11 @@ def contents(disk: VirtualDisk) -> dict[str, bytes]:
     return {name: disk.open(name).read(0, disk.open(name).size()) for name in names}
 
 
-def mend(disk: VirtualDisk) -> bool:
+def fill_gaps(disk: VirtualDisk) -> bool:
     """Whether the log could be put together."""
-    mending = mending_of(disk)
-    found = answers(mending) if mending is not None else None
-    return mending is not None and found is not None and mending.fill_gaps(found)
+    backfill = backfill_of(disk)
+    found = answers(backfill) if backfill is not None else None
+    return backfill is not None and found is not None and backfill.fill_gaps(found)
 
 
 def start(disk: VirtualDisk) -> Recovered:
@@ -75,8 +75,8 @@ def start(disk: VirtualDisk) -> Recovered:
     return open_store(disk, may_repair=False)[1]
 
 
-def test_pl_4_a_flip_anywhere_in_the_log_is_mended_or_left_to_the_other_way() -> None:
-    """Every third byte of each file: what is mended is nearly always what was there."""
+def test_pl_4_a_flip_anywhere_in_the_log_is_backfilled_or_left_to_the_other_way() -> None:
+    """Every third byte of each file: what is backfilled is nearly always what was there."""
     pristine = a_log()
     before, whole = contents(pristine), start(pristine.clone())
     outcomes: Counter[str] = Counter()
@@ -89,7 +89,7 @@ def test_pl_4_a_flip_anywhere_in_the_log_is_mended_or_left_to_the_other_way() ->
                 continue  # behind the end of the log
             except CorruptData:
                 damaged = contents(disk)
-            if not mend(disk):
+            if not fill_gaps(disk):
                 assert contents(disk) == damaged
                 outcomes["the other way"] += 1
                 continue
@@ -122,7 +122,7 @@ def test_several_lost_groups_are_replaced_by_one_that_says_what_follows() -> Non
     overwrite(disk, 3, 6)
     with pytest.raises(CorruptData):
         start(disk.clone())
-    assert mend(disk)
+    assert fill_gaps(disk)
     assert inspect_directory(disk).verdict is Verdict.GOOD
     store, recovered = open_store(disk, may_repair=False)
     assert recovered == whole
@@ -143,10 +143,10 @@ def test_what_a_lost_truncation_removed_does_not_come_back() -> None:
     store.persist([Persist(4, entries=fresh[2:])])
     assert start(disk.clone()).entries == [*ENTRIES[:8], *fresh]
     overwrite(disk, 9, 9)
-    mending = mending_of(disk)
-    assert mending is not None
+    backfill = backfill_of(disk)
+    assert backfill is not None
     # What is read before the gap ends with the stale 10; nobody has that and the fresh 11.
-    assert answers(mending, [*ENTRIES[:8], *fresh]) is None
+    assert answers(backfill, [*ENTRIES[:8], *fresh]) is None
 
 
 def damage(disk: VirtualDisk, index: int) -> None:
@@ -155,25 +155,25 @@ def damage(disk: VirtualDisk, index: int) -> None:
     disk.flip(segment_name(place.segment), place.offset + place.length - 3)
 
 
-def test_nodes_that_are_damaged_at_different_places_mend_each_other() -> None:
+def test_nodes_that_are_damaged_at_different_places_backfill_each_other() -> None:
     """A majority at once, and none of them whole: each has what another one lacks."""
     disks = [a_log() for _ in range(3)]
     before = contents(disks[0])
     for disk, indexes in zip(disks, [(5, 25), (13,), (21, 3)], strict=True):
         for index in indexes:
             damage(disk, index)
-    mendings = [mending_of(disk) for disk in disks]
-    for mending in mendings:
-        assert mending is not None
+    backfills = [backfill_of(disk) for disk in disks]
+    for backfill in backfills:
+        assert backfill is not None
         found = {}
-        for wanted in mending.wanted:
-            told = [other.entries(wanted) for other in mendings if other not in (mending, None)]
+        for wanted in backfill.wanted:
+            told = [other.entries(wanted) for other in backfills if other not in (backfill, None)]
             found[wanted] = next(entries for entries in told if entries is not None)
-        assert mending.fill_gaps(found)
+        assert backfill.fill_gaps(found)
     assert [contents(disk) for disk in disks] == [before] * 3
 
 
-def test_a_crash_anywhere_in_mending_leaves_a_log_that_can_still_be_mended() -> None:
+def test_a_crash_anywhere_in_backfill_leaves_a_log_that_can_still_be_backfilled() -> None:
     """Power fails at every operation, with every fate of what was not synced yet."""
     pristine = a_log()
     before = contents(pristine)
@@ -184,25 +184,25 @@ def test_a_crash_anywhere_in_mending_leaves_a_log_that_can_still_be_mended() -> 
             disk = pristine.clone()
             disk.fail_after(operations)
             try:
-                assert mend(disk)
+                assert fill_gaps(disk)
             except DiskFailed:
                 disk.crash([lambda n: 0, lambda n: n - 1, lambda n: n // 2][fate])
             else:
                 assert operations > 5
                 return
             if contents(disk) != before:
-                assert mend(disk)
+                assert fill_gaps(disk)
             assert contents(disk) == before
-    raise AssertionError("mending never came to an end")
+    raise AssertionError("backfill never came to an end")
 
 
 def test_entries_that_cannot_be_the_lost_ones_are_not_taken() -> None:
     """Of another epoch, without a place in common, or withheld by a witness."""
     disk = a_log()
     damage(disk, 5)
-    mending = mending_of(disk)
-    assert mending is not None
-    (wanted,) = mending.wanted
+    backfill = backfill_of(disk)
+    assert backfill is not None
+    (wanted,) = backfill.wanted
     right = entries_between(ENTRIES, 1, wanted)
     assert right == ENTRIES[4:6]
     assert wanted.accepts(right)
@@ -224,10 +224,10 @@ def test_damage_below_a_whole_snapshot_needs_nobody() -> None:
     writer.finish()
     store.close()
     damage(disk, 5)
-    mending = mending_of(disk)
-    assert mending is not None
-    assert mending.wanted == []
-    assert mending.fill_gaps({})
+    backfill = backfill_of(disk)
+    assert backfill is not None
+    assert backfill.wanted == []
+    assert backfill.fill_gaps({})
     recovered = start(disk)
     assert recovered.damage is None
     assert recovered.snapshot is not None
@@ -239,7 +239,7 @@ def test_a_log_that_may_have_lost_its_vote_is_left_alone() -> None:
     disk = a_log(is_closed=False)
     damage(disk, 5)
     damage(disk, 28)
-    assert mending_of(disk) is None
+    assert backfill_of(disk) is None
 
 
 def test_a_marked_directory_goes_on_as_it_began() -> None:
@@ -247,10 +247,10 @@ def test_a_marked_directory_goes_on_as_it_began() -> None:
     disk = a_log()
     damage(disk, 5)
     open_store(disk)
-    assert mending_of(disk) is None
+    assert backfill_of(disk) is None
 
 
-def test_damage_outside_of_the_log_is_not_mended() -> None:
+def test_damage_outside_of_the_log_is_not_backfilled() -> None:
     """The only snapshot is damaged, and the log does not reach back: no entry can help."""
     disk = a_log(is_closed=False)
     store, _ = open_store(disk)
@@ -262,7 +262,7 @@ def test_damage_outside_of_the_log_is_not_mended() -> None:
     disk.flip(next(name for name in disk.names() if name.startswith("snapshot-")), 60)
     with pytest.raises(CorruptData):
         start(disk)
-    assert mending_of(disk) is None
+    assert backfill_of(disk) is None
 
 
 def test_sectors_that_fail_while_peers_are_asked_are_not_overwritten_with_zeros() -> None:
@@ -270,7 +270,7 @@ def test_sectors_that_fail_while_peers_are_asked_are_not_overwritten_with_zeros(
     disk = a_log()
     overwrite(disk, 3, 4)
     before = contents(disk)
-    backfill = mending_of(disk)
+    backfill = backfill_of(disk)
     disk.fail_reads()
     assert not backfill.fill_gaps(answers(backfill))
     disk.calm()

@@ -59,21 +59,21 @@ def test_what_is_read_back_is_the_log_as_it_is_or_nothing(seed, mark_bytes, monk
 
 
 def check(store, log: list[Entry], first: int, kept: int) -> None:
-    """From each entry on: all that follow, in pieces; only compacted ones may be gone."""
+    """From each entry on: all that follow, in parts; only compacted ones may be gone."""
     end = first + len(log) - 1
     for index in range(first, end + 1):
         found = store.read_log(index, end, 1 << 20)
         assert found == (log[index - first :] if found else [])
         assert found or index <= kept
         if found:
-            piece = store.read_log(index, end, 40)
-            assert piece == log[index - first :][: len(piece)]
-            assert 1 <= len(piece) <= 3
+            part = store.read_log(index, end, 40)
+            assert part == log[index - first :][: len(part)]
+            assert 1 <= len(part) <= 3
     assert store.read_log(end + 1, end + 9, 100) == []
     assert store.read_log(max(0, first - 3), first - 1, 100) == []
 
 
-def test_pieces_of_two_logs_are_never_handed_out_as_one(monkeypatch):
+def test_parts_of_two_logs_are_never_handed_out_as_one(monkeypatch):
     """Entries are replaced while another node's gap is being read: it is read once more."""
     monkeypatch.setattr("quorate.storage.store._READ_BYTES", 1)
     store, _ = open_store(VirtualDisk())

@@ -59,18 +59,18 @@ def test_scarce_space_is_left_to_the_log() -> None:
     node.disk.fill(2 * SMALL.segment_bytes)
     assert not list(node.store.prepare_log())
     node.disk.free()
-    pieces = node.store.prepare_log()
-    next(pieces)
+    chunks = node.store.prepare_log()
+    next(chunks)
     node.disk.fill()
     with pytest.raises(DiskFull):
-        next(pieces)
+        next(chunks)
     assert NEXT_NAME not in node.disk.names()
     node.append(1, 1)
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_a_group_whose_zeros_are_written_in_pieces_is_durable(seed):
-    """One sync follows the last piece."""
+def test_a_group_whose_zeros_are_written_in_chunks_is_durable(seed):
+    """One sync follows the last chunk."""
     disk, calls, entries = VirtualDisk(), [], []
     settings = StorageSettings(preallocate_bytes=2 * ZEROS_CHUNK_BYTES)
     store, _ = open_store(disk, settings)

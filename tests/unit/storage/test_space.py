@@ -56,7 +56,7 @@ def entries(node: Node, count: int, size: int) -> Persist:
 @pytest.mark.parametrize("size", [0, 1, 100, 3_000, 5_000])
 @pytest.mark.parametrize("count", [1, 2, 9])
 def test_steps_that_have_room_never_meet_a_full_disk(count: int, size: int) -> None:
-    """Whatever the space: either it is not begun, or it is done."""
+    """Whatever the space: either it is not started, or it is done."""
     done = 0
     for free_bytes in range(0, 3 * MARGIN + 9 * 5_000, 997):
         node = running(free_bytes)
@@ -81,7 +81,7 @@ def test_votes_may_use_what_writes_may_not() -> None:
     assert node.disk.fault_counts().no_space == 0
 
 
-def test_a_piece_of_a_snapshot_needs_its_own_room() -> None:
+def test_a_part_of_a_snapshot_needs_its_own_room() -> None:
     """It is not written into the log, however much of that was filled before."""
     meta = SnapshotMeta(5, 1, b"members")
     chunk = SnapshotChunk(meta, 0, bytes(10_000), False, False, b"")

@@ -365,7 +365,7 @@ def test_after_a_failed_sync_nothing_is_ever_written_again():
         Persist(2, compact_to=2),
         Persist(2, chunk=SnapshotChunk(meta_of(9), 5, b"x", last=True, discard_log=True)),
     ],
-    ids=["gap", "overlap", "truncate beyond", "compact without snapshot", "missing piece"],
+    ids=["gap", "overlap", "truncate beyond", "compact without snapshot", "missing part"],
 )
 def test_a_step_that_contradicts_the_log_is_refused(step):
     """A bug above must not become a hole on disk; the store is dead after it."""
@@ -390,15 +390,15 @@ def test_compacted_entries_cannot_be_truncated():
 
 
 def test_another_cluster_or_node_is_refused_and_nothing_is_touched():
-    """The words say what belongs to whom."""
+    """The message says what belongs to whom."""
     disk = VirtualDisk()
     open_store(disk)[0].close()
     before = disk.counts().operations
-    for node_id, cluster, words in (
+    for node_id, cluster, message in (
         (2, CLUSTER, "belongs to node 1"),
         (1, b"x" * 16, f"belongs to cluster {CLUSTER.hex()}"),
     ):
-        with pytest.raises(WrongDirectory, match=words):
+        with pytest.raises(WrongDirectory, match=message):
             Store.open(
                 disk,
                 node_id=node_id,
@@ -454,7 +454,7 @@ def test_a_log_file_of_another_directory_is_refused():
 
 
 def test_a_newer_format_is_named_as_such():
-    """A downgrade is refused in words, not as damage."""
+    """A downgrade is refused with its reason, not as damage."""
     from zlib import crc32
 
     disk = VirtualDisk()
@@ -551,10 +551,10 @@ def test_a_snapshot_under_restore_survives_its_removal():
     )
     store.persist([Persist(1, entries=entries(1, 9))])
     save_snapshot(store, 1, payload=b"a" * (BLOCK_BYTES + 1))
-    pieces = store.open_snapshot(meta_of(1))
-    first = next(pieces)
+    parts = store.open_snapshot(meta_of(1))
+    first = next(parts)
     save_snapshot(store, 2)
-    assert len(first) + sum(map(len, pieces)) == BLOCK_BYTES + 1
+    assert len(first) + sum(map(len, parts)) == BLOCK_BYTES + 1
     with pytest.raises(StorageError, match="no snapshot at index 1"):
         store.open_snapshot(meta_of(1))
 
@@ -573,22 +573,22 @@ def test_an_abandoned_snapshot_leaves_nothing():
     assert store.statistics().snapshot_index == 1
 
 
-def test_pieces_of_an_incoming_snapshot_may_be_repeated_and_restarted():
-    """A repeated piece changes nothing; offset 0 starts over, also with another snapshot."""
+def test_parts_of_an_incoming_snapshot_may_be_repeated_and_restarted():
+    """A repeated part changes nothing; offset 0 starts over, also with another snapshot."""
     disk = VirtualDisk()
     store, _ = open_store(disk)
 
-    def piece(index: int, offset: int, data: bytes, *, last: bool = False) -> None:
+    def part(index: int, offset: int, data: bytes, *, last: bool = False) -> None:
         chunk = SnapshotChunk(meta_of(index), offset, data, last=last, discard_log=True)
         store.persist([Persist(1, chunk=chunk)])
 
-    piece(5, 0, b"wrong")
-    piece(7, 0, b"abc")
-    piece(7, 3, b"def")
-    piece(7, 3, b"def")
-    piece(7, 0, b"ABC")
-    piece(7, 3, b"DEF")
-    piece(7, 6, b"GH", last=True)
+    part(5, 0, b"wrong")
+    part(7, 0, b"abc")
+    part(7, 3, b"def")
+    part(7, 3, b"def")
+    part(7, 0, b"ABC")
+    part(7, 3, b"DEF")
+    part(7, 6, b"GH", last=True)
     assert b"".join(store.open_snapshot(meta_of(7))) == b"ABCDEFGH"
     assert open_store(disk)[1].snapshot == meta_of(7)
 

@@ -33,9 +33,9 @@ def cost_of(tree, writer, parent):
 
     for number in range(50):
         parts = create(parent + b"/x%d" % number), delete(parent + b"/x%d" % number)
-        begun = time.process_time_ns()
+        started = time.process_time_ns()
         apply(tree, writer, *parts)
-        seconds.append(time.process_time_ns() - begun)
+        seconds.append(time.process_time_ns() - started)
     sys.setprofile(count)
     try:
         apply(tree, writer, create(parent + b"/last"), delete(parent + b"/last"))

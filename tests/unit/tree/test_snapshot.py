@@ -85,13 +85,13 @@ def test_a_restored_tree_goes_on_as_the_original_does(client):
     assert dump(copy) == dump(client.tree)
 
 
-def test_piece_boundaries_mean_nothing(client):
+def test_part_boundaries_mean_nothing(client):
     """Byte by byte or all at once: the same tree."""
     fill(client)
     data = b"".join(client.tree.snapshot())
     for size in (1, 7, 1000, len(data)):
-        pieces = [data[i : i + size] for i in range(0, len(data), size)]
-        assert restored(pieces).digest() == client.tree.digest()
+        parts = [data[i : i + size] for i in range(0, len(data), size)]
+        assert restored(parts).digest() == client.tree.digest()
 
 
 @pytest.mark.parametrize("seed", range(8))
@@ -239,7 +239,7 @@ def test_a_znode_without_its_parent_before_it_is_noticed(client, monkeypatch):
 
 
 def test_a_block_that_claims_to_be_huge_is_refused_at_once():
-    """The size is judged before anything is gathered."""
+    """The size is checked before anything is gathered."""
     with pytest.raises(CorruptData, match="use another snapshot"):
         Tree().restore([b"\xff" * 8, b"x"])
 
