@@ -252,11 +252,11 @@ print(*sorted({name.split(".")[1] for name in sys.modules if name.startswith("qu
     )
     assert done.stdout.split() == [
         "client",
+        "compiling",
         "errors",
         "objects",
         "printable",
         "protocol",
-        "sources",
         "stop_signals",
         "user_files",
     ]
