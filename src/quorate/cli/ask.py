@@ -13,8 +13,8 @@ import socket
 import ssl
 from typing import Any
 
+from quorate.cluster.addresses import Address
 from quorate.node.security.identity import certificate_error
-from quorate.node.settings.units import Address
 
 _ANSWER_BYTES_MAX = 1 << 20
 """Also the size of a snapshot chunk (``node/admin/snapshot_pages.py``)."""

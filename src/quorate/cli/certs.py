@@ -6,8 +6,8 @@ from pathlib import Path
 
 import click
 
+from quorate.cluster.addresses import parse_address
 from quorate.errors import SettingsError, UsageError
-from quorate.node.settings.units import parse_address
 
 _NODES_MAX = 99
 

@@ -24,8 +24,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from quorate.cli.tls_options import client_context
+from quorate.cluster.addresses import Address
 from quorate.errors import UsageError
-from quorate.node.settings.units import Address
 
 _HOST = "127.0.0.1"
 PEER_PORT_OFFSET = 100

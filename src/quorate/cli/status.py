@@ -22,7 +22,7 @@ from quorate.cli.summary import SILENT, ClusterStatus, Metrics, ServerStatus, su
 from quorate.cli.tls_options import client_context, tls_options
 from quorate.client.hosts import read_hosts
 from quorate.client.settings import DEFAULT_SERVERS
-from quorate.node.settings.units import Address
+from quorate.cluster.addresses import Address
 
 _TIMEOUT_SECONDS = 2.0
 _NUMBERS = ("zxid", "lag", "sessions", "connections", "watches", "znodes")

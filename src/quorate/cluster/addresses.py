@@ -1,4 +1,4 @@
-"""Peer addresses: which one to dial next, and when the one in the log is outdated.
+"""Addresses: how they are written, which one to dial next, and when the logged one is outdated.
 
 An address (``HOST:PORT``) locates a node but never identifies it. ``peer_checks.py`` verifies the
 cluster, node and directory id of the node that answers. This module does no I/O or name resolution.
@@ -26,16 +26,97 @@ Invariants:
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from enum import IntEnum
+from ipaddress import ip_address
 from typing import NamedTuple
 from zlib import crc32
+
+from quorate.errors import SettingsError
 
 ADDRESSES_MAX = 8
 """Maximum number of addresses taken from one source."""
 
 WORKED_MS_MIN = 10_000
 """How long a link must be up before its address is written to the log."""
+
+_URL = re.compile(r"\s*(?P<scheme>[A-Za-z][\w+.-]*)://(?:[^/?#]*@)?(?P<address>[^/?#\s]*)")
+_PORT_MAX = 65535
+_HOST_BYTES_MAX = 253  # of a name in the DNS
+
+
+class Address(NamedTuple):
+    """A host and a TCP port."""
+
+    host: str
+    port: int
+
+    @property
+    def is_wildcard(self) -> bool:
+        """Whether this names every interface, and so can be bound but not dialled."""
+        return self.host in ("", "0.0.0.0", "::", "*")
+
+    @property
+    def hosts(self) -> tuple[str, ...]:
+        """What to bind to listen here: ``[::]`` is every interface, for IPv4 too."""
+        return ("0.0.0.0", "::") if self.host in ("::", "*") else (self.host,)
+
+    @property
+    def is_loopback(self) -> bool:
+        """Whether only this machine reaches it."""
+        return is_loopback(str(self))
+
+    @property
+    def is_ip(self) -> bool:
+        """Whether the host is an IP address rather than a name."""
+        try:
+            ip_address(self.host)
+        except ValueError:
+            return False
+        return True
+
+    def __str__(self) -> str:
+        host = f"[{self.host}]" if ":" in self.host else self.host
+        return f"{host}:{self.port}"
+
+
+def parse_address(text: str) -> Address:
+    """Turn ``HOST:PORT`` or ``[IPv6]:PORT`` into an Address.
+
+    Raises:
+        SettingsError: it is a URL, the port is missing or impossible, an IPv6 address has no
+            brackets, or the host name is invalid.
+    """
+    if url := _URL.match(text):
+        scheme, address = url["scheme"], url["address"] or "HOST"
+        port = "" if address.rpartition(":")[2].isdecimal() else ":PORT"
+        tls = "; for TLS give --tls-ca" if scheme.lower() == "https" else ""
+        raise SettingsError(
+            f"a URL is not HOST:PORT; write {address:.300}{port}, without {scheme:.20}://{tls}"
+        )
+    host, colon, port_text = map(str.strip, text.rpartition(":"))
+    if not colon or not host:
+        raise SettingsError(f"{text!r} is not HOST:PORT; write for example 127.0.0.1:2181")
+    if host.startswith("[") and host.endswith("]"):
+        host = host[1:-1].strip()
+    elif ":" in host:
+        raise SettingsError(f"{text!r}: put an IPv6 address in brackets, as in [::1]:2181")
+    is_port = port_text.isdecimal() and len(port_text) <= len(str(_PORT_MAX))
+    if not is_port or not 0 < int(port_text) <= _PORT_MAX:
+        raise SettingsError(f"{text!r:.200}: the port must be a number from 1 to {_PORT_MAX}")
+    if not _is_name(host):
+        raise SettingsError(f"{text!r:.200}: invalid host name")
+    return Address(host, int(port_text))
+
+
+def _is_name(host: str) -> bool:
+    """Whether the resolver accepts this name; for others it raises ValueError, not OSError."""
+    try:
+        longest = max(len(host.encode("idna")), len(host.encode()))
+    except UnicodeError:  # a label that is empty or too long, or half a character
+        return False
+    return longest <= _HOST_BYTES_MAX and not re.search(r"[\0\s]", host)
 
 
 class Source(IntEnum):

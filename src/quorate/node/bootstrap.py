@@ -17,12 +17,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
+from quorate.cluster.addresses import Address, parse_address
 from quorate.consensus.membership import Configuration
 from quorate.errors import SettingsError, WrongDirectory
 from quorate.node.security.identity import NODE_NAME, names_nodes
 from quorate.node.security.security import Security
 from quorate.node.settings.node_settings import NodeSettings, cluster_text
-from quorate.node.settings.units import Address, parse_address, parse_cluster
+from quorate.node.settings.units import parse_cluster
 from quorate.storage.identity import Identity
 
 JOINED = "joined"

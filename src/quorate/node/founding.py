@@ -17,6 +17,7 @@ import asyncio
 import secrets
 from collections.abc import Iterable, Mapping
 
+from quorate.cluster.addresses import Address
 from quorate.cluster.founding import Founding, Message, Votes
 from quorate.errors import QuorateError, WrongDirectory
 from quorate.events import ALONE_UNCHECKED, FOUNDED, FOUNDING_WAITS
@@ -24,7 +25,6 @@ from quorate.node.bootstrap import Bootstrap
 from quorate.node.listeners.early import answering
 from quorate.node.peers.requests import Request, Secured, ask
 from quorate.node.security.security import PeerSecurity
-from quorate.node.settings.units import Address
 from quorate.protocol.peer import Hello
 from quorate.storage.disk import Disk
 from quorate.storage.identity import VOTES_NAME, Identity, save_identity

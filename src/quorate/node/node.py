@@ -18,6 +18,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from quorate import __version__, events
+from quorate.cluster.addresses import Address
 from quorate.cluster.founding import answer_founded
 from quorate.cluster.incarnations import start_of
 from quorate.cluster.peer_checks import OLD_COPY, PeerChecks
@@ -68,7 +69,6 @@ from quorate.node.security.security import Security
 from quorate.node.settings.compared_settings import compared_settings
 from quorate.node.settings.node_settings import NodeSettings, describe
 from quorate.node.settings.sources import service_links
-from quorate.node.settings.units import Address
 from quorate.node.turn_logger import TurnLogger
 from quorate.protocol.peer import Hello
 from quorate.replication.eras import newest_in_log

@@ -8,13 +8,13 @@ from contextlib import closing
 from typing import Any, TypeVar
 
 from quorate.cluster import steps
+from quorate.cluster.addresses import Address
 from quorate.cluster.steps import Handler, Step, Task
 from quorate.errors import QuorateError
 from quorate.node.listeners.early import answering
 from quorate.node.peers.link import as_address
 from quorate.node.peers.requests import Answer, ask
 from quorate.node.security.security import PeerSecurity
-from quorate.node.settings.units import Address
 
 _T = TypeVar("_T")
 

@@ -11,6 +11,7 @@ import secrets
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from quorate.cluster.addresses import parse_address
 from quorate.cluster.node_ids import settled_members
 from quorate.cluster.seats import ANY_ID, NO_ID, Choice, Step, choose_step, shows_removal
 from quorate.errors import DiskFailed, WrongDirectory
@@ -28,7 +29,6 @@ from quorate.node.peers.requests import Request
 from quorate.node.removed_directory import has_been_member, save_ticket
 from quorate.node.security.security import PeerSecurity
 from quorate.node.settings.node_settings import NodeSettings, cluster_text
-from quorate.node.settings.units import parse_address
 from quorate.protocol.peer import Hello
 from quorate.storage.disk import Disk
 from quorate.storage.identity import Identity, load_identity, prepare_founder

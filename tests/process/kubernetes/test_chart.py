@@ -16,7 +16,7 @@ from kubernetes_manifest import CHART, MANIFESTS
 from quorate.cli.ask import four_letter_word
 from quorate.client import sync
 from quorate.client.tls import tls_context
-from quorate.node.settings.units import Address
+from quorate.cluster.addresses import Address
 from support.harness import PATIENCE, run_quorate
 from support.kubernetes.isolation import isolated
 from support.kubernetes.kubelet import fetch

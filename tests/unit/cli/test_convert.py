@@ -16,10 +16,10 @@ from quorate.cli.convert.conversion import Conversion
 from quorate.cli.convert.counterparts import COUNTERPARTS
 from quorate.cli.convert.group import command
 from quorate.cli.convert.properties import parse_properties
+from quorate.cluster.addresses import parse_address
 from quorate.errors import UsageError
 from quorate.node.settings.node_settings import BY_KEY
 from quorate.node.settings.sources import load_settings
-from quorate.node.settings.units import parse_address
 from support import ROOT
 
 PAGE = (ROOT / "docs" / "moving-from-zookeeper.md").read_text(encoding="utf-8")

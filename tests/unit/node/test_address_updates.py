@@ -7,11 +7,10 @@ from typing import Any
 
 import pytest
 
-from quorate.cluster.addresses import WORKED_MS_MIN, fingerprint
+from quorate.cluster.addresses import WORKED_MS_MIN, Address, fingerprint
 from quorate.consensus.membership import Configuration
 from quorate.node.membership.address_updates import AddressUpdates
 from quorate.node.peers.requests import Request
-from quorate.node.settings.units import Address
 
 from .fakes import eventually, run, settle
 from .test_peers import NOBODY, Host, at, hello, started

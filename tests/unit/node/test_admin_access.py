@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from quorate.cluster.addresses import parse_address
 from quorate.errors import SettingsError
 from quorate.node.admin import zookeeper_commands
 from quorate.node.admin.access import Caller, Kind, Policy, check, kind_of
@@ -13,7 +14,6 @@ from quorate.node.admin.cluster import why_not
 from quorate.node.admin.gate import policy_of
 from quorate.node.admin.tokens import TokenFile, read_tokens
 from quorate.node.settings.sources import load_settings
-from quorate.node.settings.units import parse_address
 
 HARMLESS = {Kind.HEALTH, Kind.METRICS, Kind.STATUS}
 ALL = set(Kind)

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from quorate.cluster.addresses import Address
 from quorate.consensus.membership import Configuration
 from quorate.errors import SettingsError, WrongDirectory
 from quorate.node.bootstrap import (
@@ -15,7 +16,7 @@ from quorate.node.bootstrap import (
 )
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.settings.sources import load_settings
-from quorate.node.settings.units import Address, parse_cluster
+from quorate.node.settings.units import parse_cluster
 from quorate.storage.identity import NOT_FOUNDED, Identity
 
 THREE = "1=a:1,2=b:2,3=c:3"

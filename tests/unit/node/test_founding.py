@@ -2,11 +2,11 @@
 
 import asyncio
 
+from quorate.cluster.addresses import Address
 from quorate.cluster.founding import Founding
 from quorate.node.founding import CALL_SECONDS, _Founder
 from quorate.node.peers import link
 from quorate.node.security.security import PeerSecurity
-from quorate.node.settings.units import Address
 from quorate.simulation.model.disk import VirtualDisk
 from quorate.storage.identity import NOT_FOUNDED, Identity
 

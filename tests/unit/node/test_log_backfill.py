@@ -6,12 +6,11 @@ from typing import Any, cast
 
 import pytest
 
-from quorate.cluster.addresses import AddressBook, Source
+from quorate.cluster.addresses import Address, AddressBook, Source
 from quorate.consensus.entry import Entry
 from quorate.errors import NoQuorum
 from quorate.node.peers import log_backfill as mending
 from quorate.node.security.security import PeerSecurity
-from quorate.node.settings.units import Address
 
 from .test_peers import hello
 

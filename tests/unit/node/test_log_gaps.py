@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
+from quorate.cluster.addresses import Address
 from quorate.consensus.entry import Entry
 from quorate.errors import RemoteProtocolError
 from quorate.node.peers import log_gaps as missing_entries
 from quorate.node.peers.log_gaps import LogGapServer, decode_entries, encode_entries, fetch_entries
 from quorate.node.peers.requests import in_the_clear
-from quorate.node.settings.units import Address
 from quorate.protocol.peer import Hello
 from quorate.storage.gaps import EntryRange, Place, entries_between
 

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from quorate.cluster.addresses import Address, parse_address
 from quorate.cluster.incarnations import closing_incarnation, era_of, first_incarnation
 from quorate.consensus.change import Change
 from quorate.consensus.engine import ChangeOutcome, MembershipAnswer
@@ -17,7 +18,6 @@ from quorate.errors import SettingsError
 from quorate.node.membership import api as cluster_desk
 from quorate.node.membership.api import MembershipApi
 from quorate.node.membership.change_json import parse_change
-from quorate.node.settings.units import Address, parse_address
 from quorate.protocol.peer import Hello
 
 from .fakes import run

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from quorate.cluster.addresses import Address
 from quorate.cluster.peer_checks import (
     PeerChecks,
     Refusal,
@@ -20,7 +21,6 @@ from quorate.errors import NoQuorum, RemoteProtocolError, WrongDirectory
 from quorate.node.peers.network import PeerNetwork
 from quorate.node.peers.requests import REQUEST_CHANNEL, Request, ask
 from quorate.node.security.security import PeerSecurity
-from quorate.node.settings.units import Address
 from quorate.protocol.peer import HELLO_CHANNEL, PEER_PROTOCOL_VERSION, Hello, encode_frame
 from support.ports import free_ports
 

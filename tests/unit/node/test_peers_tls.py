@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from quorate.cli.dev_authority import DevAuthority
+from quorate.cluster.addresses import Address
 from quorate.node.security.certificates import load_peer_material
 from quorate.node.security.security import PeerSecurity
 from quorate.node.security.settings import Files
-from quorate.node.settings.units import Address
 from quorate.protocol.peer import HELLO_CHANNEL, encode_frame
 from support.certificates import BOTH, files, node_files, stranger
 

@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 
 from quorate.cli.dev_authority import DevAuthority
+from quorate.cluster.addresses import Address
 from quorate.errors import SettingsError
 from quorate.node.listeners.clients import ClientBounds, ClientListener
 from quorate.node.listeners.refusal_log import RefusalLog
 from quorate.node.security import security as module
 from quorate.node.security.security import Security
 from quorate.node.security.settings import TlsSettings
-from quorate.node.settings.units import Address
 from support.certificates import BOTH, client_context, expired, files, node_files
 
 from .fakes import FakeServer, eventually, listening, run

@@ -4,12 +4,13 @@ from pathlib import Path
 
 import pytest
 
+from quorate.cluster.addresses import Address
 from quorate.errors import SettingsError
 from quorate.node.security.settings import TLS_SETTINGS
 from quorate.node.settings.client_limits import LIMIT_SETTINGS, REQUEST_BYTES_MAX
 from quorate.node.settings.node_settings import SETTINGS
 from quorate.node.settings.sources import load_settings, service_links
-from quorate.node.settings.units import Address, parse_cluster
+from quorate.node.settings.units import parse_cluster
 from quorate.protocol.peer import PEER_FRAME_BYTES_MAX
 from quorate.tree.snapshot import BLOCK_SIZE_MAX
 

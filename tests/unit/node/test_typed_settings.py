@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from quorate.client.address import parse_hosts
+from quorate.cluster.addresses import Address
 from quorate.errors import SettingsError, UsageError
 from quorate.node.security.sasl_users import read_users
 from quorate.node.settings.node_settings import SETTINGS, NodeSettings
 from quorate.node.settings.sources import gather, load_settings
-from quorate.node.settings.units import Address
 
 DIGEST = "D/InIHSb7yEEbrWz8b9l71RjZJU="
 

@@ -2,10 +2,9 @@
 
 import pytest
 
+from quorate.cluster.addresses import Address, parse_address
 from quorate.errors import SettingsError
 from quorate.node.settings.units import (
-    Address,
-    parse_address,
     parse_cluster,
     parse_count,
     parse_duration_ms,

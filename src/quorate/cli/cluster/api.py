@@ -14,8 +14,9 @@ import click
 
 from quorate.cli.ask import NotSent, read_page, request, status_page
 from quorate.cli.tls_options import client_context, tls_options
+from quorate.cluster.addresses import Address
 from quorate.errors import DidNotHappen, NoQuorum, OutcomeUnknown, SettingsError, UsageError
-from quorate.node.settings.units import Address, parse_addresses
+from quorate.node.settings.units import parse_addresses
 
 DEFAULT_ADMIN = "127.0.0.1:2381,127.0.0.1:2382,127.0.0.1:2383"
 _ASK_SECONDS = 5.0

@@ -6,8 +6,9 @@ from collections.abc import Collection, Iterable
 
 from quorate.cli.cluster.api import Refused
 from quorate.cli.cluster.view import ClusterView
+from quorate.cluster.addresses import parse_address
 from quorate.errors import SettingsError, UsageError
-from quorate.node.settings.units import parse_address, parse_addresses
+from quorate.node.settings.units import parse_addresses
 
 
 def parse_members(members: Iterable[str]) -> tuple[list[int], list[str]]:

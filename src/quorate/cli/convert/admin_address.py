@@ -11,7 +11,7 @@ from ipaddress import IPv4Address
 from typing import Final
 
 from quorate.cli.convert.servers import Server
-from quorate.node.settings.units import Address
+from quorate.cluster.addresses import Address
 
 _LOOPBACK: Final = "127.0.0.1"
 _PORT_OFFSET: Final = 200

@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from quorate.cluster.addresses import Address, parse_address
 from quorate.errors import SettingsError, UsageError
-from quorate.node.settings.units import Address, parse_address
 
 ANY: Final = "::"
 

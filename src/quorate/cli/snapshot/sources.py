@@ -16,9 +16,9 @@ from typing import Any
 
 from quorate.cli.ask import read_page
 from quorate.cli.cluster.api import Cluster
+from quorate.cluster.addresses import Address
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import DidNotHappen, NoQuorum, UsageError
-from quorate.node.settings.units import Address
 from quorate.storage.snapshot_file import decompress
 
 _STATUS_SECONDS = 5.0

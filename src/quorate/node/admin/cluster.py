@@ -15,11 +15,11 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
+from quorate.cluster.addresses import Address
 from quorate.errors import RemoteProtocolError
 from quorate.node.admin.access import Caller, Kind, Policy, check
 from quorate.node.admin.request import AdminRequest, Answer, json_answer
 from quorate.node.peers.requests import Request, decode_object
-from quorate.node.settings.units import Address
 
 OPERATIONS = {"/cluster/change": "change", "/cluster/transfer": "transfer"}
 

@@ -10,13 +10,13 @@ import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 
+from quorate.cluster.addresses import Address
 from quorate.cluster.peer_checks import PeerChecks, Refusal
 from quorate.cluster.seats import NO_ID
 from quorate.node.listeners.binding import bind, serve
 from quorate.node.peers.network import PeerNetwork
 from quorate.node.peers.requests import Answer
 from quorate.node.security.security import PeerSecurity
-from quorate.node.settings.units import Address
 from quorate.protocol.peer import Hello
 
 

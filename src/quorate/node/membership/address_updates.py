@@ -14,14 +14,13 @@ import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
-from quorate.cluster.addresses import WORKED_MS_MIN, Found, outdated
+from quorate.cluster.addresses import WORKED_MS_MIN, Address, Found, outdated
 from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import has_fixed_membership
 from quorate.errors import QuorateError
 from quorate.events import MEMBER_MOVED
 from quorate.node.peers.link import PeerLink
 from quorate.node.peers.requests import Answer, Secured, ask, in_the_clear
-from quorate.node.settings.units import Address
 from quorate.protocol.peer import Hello
 
 _CHECK_SECONDS = 1.0

@@ -34,6 +34,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any, Protocol
 
+from quorate.cluster.addresses import Address, parse_address
 from quorate.cluster.incarnations import INCARNATION_MAX, era_of, first_incarnation
 from quorate.cluster.node_ids import Claim, MemberRows, is_free, judge_claim
 from quorate.cluster.seats import ANY_ID, NO_ID, Seat, check_seat, fresh_id
@@ -48,7 +49,6 @@ from quorate.node.membership.audited import audit_line
 from quorate.node.membership.change_json import parse_change
 from quorate.node.membership.reconfig_outcome import read_request
 from quorate.node.peers.requests import Request, Secured, ask, in_the_clear
-from quorate.node.settings.units import Address, parse_address
 from quorate.protocol.members_text import ServerLine
 from quorate.protocol.peer import Hello
 

@@ -13,10 +13,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from quorate.cluster.addresses import parse_address
 from quorate.consensus.change import Change, MemberRole, NewMember
 from quorate.consensus.membership import MEMBERS_MAX
 from quorate.errors import SettingsError
-from quorate.node.settings.units import parse_address
 
 _T = TypeVar("_T")
 _LISTS = ("add", "remove", "promote", "demote")

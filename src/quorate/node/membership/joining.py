@@ -22,13 +22,13 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, NamedTuple
 
+from quorate.cluster.addresses import Address
 from quorate.cluster.incarnations import INCARNATION_MAX
 from quorate.errors import NoQuorum, QuorateError, SettingsError, WrongDirectory
 from quorate.events import CATCHING_UP, JOIN_WAITS, JOINED, JOINING
 from quorate.node import bootstrap
 from quorate.node.peers.requests import Request, Secured, ask, in_the_clear
 from quorate.node.settings.node_settings import NodeSettings
-from quorate.node.settings.units import Address
 from quorate.node.versions import highest_level
 from quorate.protocol.peer import Hello
 from quorate.storage.disk import Disk

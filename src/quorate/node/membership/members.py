@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Protocol
 
+from quorate.cluster.addresses import Address
 from quorate.cluster.node_ids import settled_members
 from quorate.consensus.engine import ConfigurationInForce, MembershipAnswer
 from quorate.consensus.membership import Configuration
@@ -17,7 +18,6 @@ from quorate.node.bootstrap import JOINED, Bootstrap
 from quorate.node.membership.api import MembershipApi
 from quorate.node.membership.joining import Joiner
 from quorate.node.membership.reconfig_relay import ReconfigRelay
-from quorate.node.settings.units import Address
 from quorate.service.reconfigurations import ReconfigRequest
 
 _CHECK_SECONDS = 0.25

@@ -10,10 +10,10 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
+from quorate.cluster.addresses import parse_address
 from quorate.consensus.change import Change, MemberRole, NewMember
 from quorate.consensus.membership import Configuration
 from quorate.errors import SettingsError, UsageError
-from quorate.node.settings.units import parse_address
 from quorate.protocol.members_text import ServerLine, parse_servers
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.service.reconfigurations import ReconfigRequest, parse_ids

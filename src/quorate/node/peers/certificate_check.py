@@ -14,6 +14,7 @@ import asyncio
 import time
 from collections.abc import Callable
 
+from quorate.cluster.addresses import Address
 from quorate.errors import QuorateError
 from quorate.events import LINK_OUTLIVES_CERTIFICATE
 from quorate.node.membership.member_search import ASKED
@@ -21,7 +22,6 @@ from quorate.node.peers.link import PeerLink
 from quorate.node.peers.requests import ask
 from quorate.node.security.failures import is_about_certificate, with_names
 from quorate.node.security.security import PeerSecurity
-from quorate.node.settings.units import Address
 from quorate.protocol.peer import Hello
 
 _PAUSE_SECONDS = 2.0

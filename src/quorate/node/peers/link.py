@@ -22,7 +22,7 @@ import socket
 from collections.abc import Callable
 from typing import NamedTuple, cast
 
-from quorate.cluster.addresses import AddressBook
+from quorate.cluster.addresses import Address, AddressBook
 from quorate.cluster.peer_checks import (
     CONTROL_CHANNEL,
     REFUSES,
@@ -36,7 +36,6 @@ from quorate.events import LINK_STANDS, LINK_TROUBLE
 from quorate.node.peers.write_now import descriptor_of, write_now
 from quorate.node.security.failures import is_about_certificate, with_names
 from quorate.node.security.security import PeerSecurity
-from quorate.node.settings.units import Address
 from quorate.protocol.peer import (
     HELLO_CHANNEL,
     Hello,

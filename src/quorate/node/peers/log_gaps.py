@@ -23,10 +23,10 @@ import base64
 import struct
 from collections.abc import Callable, Sequence
 
+from quorate.cluster.addresses import Address
 from quorate.consensus.entry import Entry
 from quorate.errors import RemoteProtocolError
 from quorate.node.peers.requests import Answer, Request, Secured, ask
-from quorate.node.settings.units import Address
 from quorate.protocol.peer import Hello
 from quorate.storage.gaps import EntryRange, Place
 from quorate.storage.store import GAP_BYTES_MAX

@@ -22,7 +22,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import cast
 
-from quorate.cluster.addresses import AddressBook, Source
+from quorate.cluster.addresses import Address, AddressBook, Source, parse_address
 from quorate.cluster.link_table import LinkTable
 from quorate.cluster.peer_checks import (
     CONTROL_CHANNEL,
@@ -43,7 +43,6 @@ from quorate.node.peers.link import (
 from quorate.node.peers.requests import Answer, AnsweringSide
 from quorate.node.security.identity import names_nodes
 from quorate.node.security.security import PeerSecurity
-from quorate.node.settings.units import Address, parse_address
 from quorate.protocol.peer import HELLO_CHANNEL, Hello, PeerConnection, encode_frame
 from quorate.service.server import CoordinationServer
 

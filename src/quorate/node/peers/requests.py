@@ -20,8 +20,8 @@ import json
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeAlias, cast
 
+from quorate.cluster.addresses import Address
 from quorate.errors import NoQuorum, OutcomeUnknown, RemoteProtocolError
-from quorate.node.settings.units import Address
 from quorate.protocol.peer import (
     HELLO_CHANNEL,
     REQUEST_FRAME_BYTES_MAX,

@@ -18,6 +18,7 @@ from collections.abc import Callable
 from typing import Any
 
 from quorate import events
+from quorate.cluster.addresses import Address
 from quorate.errors import SettingsError
 from quorate.node.listeners.refusal_log import RefusalLog
 from quorate.node.security.certificates import (
@@ -30,7 +31,6 @@ from quorate.node.security.identity import certificate_error, names_nodes
 from quorate.node.security.secret_files import Signature
 from quorate.node.security.settings import Files, TlsSettings
 from quorate.node.security.transport import Pacer, TlsOptions, TlsProtocol
-from quorate.node.settings.units import Address
 
 _CHECK_SECONDS = 2.0
 _PEER_HANDSHAKE_SECONDS = 1.9  # just below the handshake timeout of ``peers/link.py``

@@ -15,9 +15,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from quorate.cluster.addresses import Address
 from quorate.errors import SettingsError
 from quorate.node.settings.setting import OneOf, Setting
-from quorate.node.settings.units import Address, parse_addresses
+from quorate.node.settings.units import parse_addresses
 
 PEER_MODES = ("off", "accept", "dial", "require")
 CLIENT_MODES = ("mutual", "on")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorate.cluster.addresses import parse_address
 from quorate.node.settings.setting import OneOf, Setting
-from quorate.node.settings.units import parse_address
 
 SWITCH: Final = ("on", "off")
 NOT_ADVERTISED: Final = "none"

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from quorate.cluster.addresses import Address, parse_address
 from quorate.cluster.seats import ANY_ID
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.consensus.settings import DRIFT_PERCENT_MAX, DRIFT_PERCENT_MIN
@@ -48,8 +49,6 @@ from quorate.node.settings.ensemble_settings import AS_LISTEN, ENSEMBLE_SETTINGS
 from quorate.node.settings.object_settings import OBJECT_SETTINGS, check_retired, check_sources
 from quorate.node.settings.setting import OneOf, Setting
 from quorate.node.settings.units import (
-    Address,
-    parse_address,
     parse_addresses,
     parse_cluster,
     parse_count,

@@ -17,12 +17,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from quorate.cluster.addresses import parse_address
 from quorate.errors import SettingsError, UsageError
 from quorate.node.clock import CLOCK_VARIABLE
 from quorate.node.settings.node_settings import BY_KEY, SETTINGS, NodeSettings, complete
 from quorate.node.settings.setting import OneOf, Setting
 from quorate.node.settings.settings_file import SettingsFile, read_settings_file
-from quorate.node.settings.units import add_member, parse_address, parse_count
+from quorate.node.settings.units import add_member, parse_count
 from quorate.node.versions import LEVEL_VARIABLE, VARIABLE
 from quorate.user_files import typed_path
 
