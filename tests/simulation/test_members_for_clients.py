@@ -5,12 +5,13 @@ from struct import pack
 
 import pytest
 
-from quorate.consensus.engine import ChangeOutcome
+from quorate.consensus.engine import ChangeMembership, ChangeOutcome
 from quorate.node.membership.reconfig_outcome import read_request, request_of
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.members_text import decode_members
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.protocol.zookeeper_client import Part, create, get
+from quorate.service.controls import NodeAddresses, ReconfigDone
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
 from quorate.simulation.model.ensemble import SimulatedEnsemble
@@ -87,15 +88,15 @@ class Ensemble(SimulatedEnsemble):
 
 
 def _introduce(core, other):
-    core.introduce(other, f"n{other}:2281", f"n{other}:2181")
+    core.control(NodeAddresses(other, f"n{other}:2281", f"n{other}:2181"))
 
 
 def _change(core, token, change):
-    core.change_membership(token, change)
+    core.control(ChangeMembership(token, change))
 
 
 def _done(core, token, code, version):
-    core.reconfig_done(token, code, version)
+    core.control(ReconfigDone(token, code, version))
 
 
 def superuser(ensemble, node):

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from quorate.consensus.change import Change
+from quorate.consensus.engine import ChangeMembership
 from quorate.simulation.faults.actions import Action
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.model.ensemble import SimulatedEnsemble
@@ -97,7 +98,7 @@ def test_a_removed_server_serves_nobody_and_says_what_it_is():
     leader = ensemble.leader()
     gone = leader % 3 + 1
     change = Change(remove=(gone,))
-    ensemble.hosts[leader].call(lambda core: core.change_membership("token", change))
+    ensemble.hosts[leader].call(lambda core: core.control(ChangeMembership("token", change)))
     server = ensemble.hosts[gone].core
     ensemble.run_until(lambda: server.status()["standing"] == "removed")
     assert not server.is_serving()

@@ -41,7 +41,7 @@ def replay_seed(monkeypatch, seed, engine):
                 if last is not None:
                     player = Player(last)
                     for step in player.read(read_records(source.tape.take())):
-                        methods.add(step.method)
+                        methods.add(step.as_call()[0])
                         player.run(step)
                     player.server.service.digest()
                     player.compare(now)
@@ -60,7 +60,7 @@ def replay_seed(monkeypatch, seed, engine):
 @pytest.mark.parametrize("engine", ENGINES)
 def test_segments_replay_under_faults(monkeypatch, engine):
     """Every field is equal after each segment, also across snapshots, transfers and lost links."""
-    missing = {"install", "pull_snapshot", "was_read", "peer_closed", "client_closed"}
+    missing = {"install", "pull_snapshot", "SnapshotRead", "LinkClosed", "client_closed"}
     for seed in range(7, 47):
         missing -= replay_seed(monkeypatch, seed, engine)
         if not missing:

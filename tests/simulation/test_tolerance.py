@@ -6,6 +6,7 @@ import pytest
 
 from quorate.consensus.membership import Configuration
 from quorate.replication import reporter, tolerance
+from quorate.replication.controls import LinkClosed, LinkFailed, LinkOpened, NoteIncarnation
 from quorate.replication.report import REPORT
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
@@ -153,7 +154,7 @@ def test_a_voter_that_is_farther_away_than_the_witness_does_not_count():
     assert told(ensemble, NOTICED_US) == (1, [])
     ensemble.cluster.slow_node(one, LinkQuality((50_000, 50_000), ordered=True))
     assert told(ensemble, NOTICED_US) == (0, [("behind_witness", one)])
-    ensemble.hosts[leader].call(lambda server: server.note_incarnation(9, 1))  # any entry
+    ensemble.hosts[leader].call(lambda server: server.control(NoteIncarnation(9, 1)))  # any entry
     ensemble.world.run(20_000)
     ensemble.cluster.isolate(leader)
     ensemble.world.run(NOTICED_US)
@@ -163,8 +164,8 @@ def test_a_voter_that_is_farther_away_than_the_witness_does_not_count():
 def test_the_reason_for_a_missing_link_reaches_every_node():
     """From the follower that knows it, through the leader, to the other follower."""
     ensemble, _, (one, other) = started()
-    ensemble.hosts[one].call(lambda server: server.peer_closed(other))
-    ensemble.hosts[one].call(lambda server: server.peer_failed(other, "unknown CA"))
+    ensemble.hosts[one].call(lambda server: server.control(LinkClosed(other)))
+    ensemble.hosts[one].call(lambda server: server.control(LinkFailed(other, "unknown CA")))
     assert told(ensemble) == (0, [("link", one, other)])
     (weakness,) = health(ensemble, other)["weaknesses"]
     assert weakness["message"].endswith(f"node {one} says: unknown CA")
@@ -186,7 +187,7 @@ def test_a_voter_that_trails_the_leader_does_not_count():
     check = quiet.check
     quiet.check = lambda engine, now_ms, *_: check(engine, now_ms, 0, 0)
     ensemble.cluster.stall_disk(one, 3_000_000)
-    ensemble.hosts[leader].call(lambda server: server.note_incarnation(9, 1))  # any entry
+    ensemble.hosts[leader].call(lambda server: server.control(NoteIncarnation(9, 1)))  # any entry
     assert told(ensemble, 500_000) == (1, [])
     assert told(ensemble, 1_500_000) == (0, [("lagging", one)])
     assert told(ensemble, 1_000_000 + SOON_US) == (1, [])
@@ -206,14 +207,14 @@ def test_an_older_release_is_sent_no_report_and_assumed_to_be_sound():
     ensemble, leader, (old, other) = started()
     ensemble.hosts[old].core.replica.reporter.check = lambda *_: []
     for node in (leader, other):
-        ensemble.hosts[node].call(lambda server: server.peer_closed(old))
-        ensemble.hosts[node].call(lambda server: server.peer_opened(old, reports=False))
+        ensemble.hosts[node].call(lambda server: server.control(LinkClosed(old)))
+        ensemble.hosts[node].call(lambda server: server.control(LinkOpened(old, reports=False)))
     seen = count_reports(ensemble)
     ensemble.world.run(NOTICED_US)
     assert set(seen) == {(leader, other), (other, leader)}
     page = health(ensemble, other)
     assert (page["tolerates"], page["weaknesses"], page["assumed_sound"]) == (1, [], [old])
-    ensemble.hosts[other].call(lambda server: server.peer_closed(old))
+    ensemble.hosts[other].call(lambda server: server.control(LinkClosed(old)))
     ensemble.world.run(SOON_US)
     assert health(ensemble, leader)["tolerates"] == 0
 

@@ -6,6 +6,7 @@ from quorate.objects.classes import register
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.log_state import LEVEL_MAX
+from quorate.service.controls import SetLimits
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
 from support.server_trio import WALL_MS, Trio
@@ -23,7 +24,7 @@ class Capped(Trio):
         service = ServiceSettings(objects=tuple(map(register, classes)))
         super().__init__(self._collect, settings=ServerSettings(service=service))
         for server, level, cap in zip(self.servers.values(), levels, caps, strict=True):
-            server.set_limits(level, cap)
+            server.control(SetLimits(level, cap))
         self.now_ms = 1_000
         self.pass_ms(200)
         self.clients = dict(zip(self.servers, self.connect(3), strict=True))

@@ -23,6 +23,7 @@ from quorate.cluster.founding import answer_founded
 from quorate.cluster.incarnations import start_of
 from quorate.cluster.peer_checks import OLD_COPY, PeerChecks
 from quorate.compiling import build_info
+from quorate.consensus.engine import DiskSpace, HardStatePersisted, TransferLeadership
 from quorate.consensus.entry import Recovered
 from quorate.errors import ClassMissing, CorruptData, DiskFull, QuorateError
 from quorate.node import exit_codes
@@ -72,6 +73,7 @@ from quorate.node.settings.sources import service_links
 from quorate.node.turn_logger import TurnLogger
 from quorate.protocol.peer import Hello
 from quorate.replication.eras import newest_in_log
+from quorate.service.controls import NodeAddresses, SetLimits
 from quorate.service.server import CoordinationServer
 from quorate.storage.notes import OLD_COPY_NAME, REMOVED_NAME
 from quorate.storage.store import Store
@@ -155,7 +157,7 @@ class Node:
         self._watch = self._make_watch()
         self._object_watch = ObjectWatch(server.service.tree.host)
         self.hello = own = make_hello(settings, store, bootstrap)
-        server.introduce(own.node_id, own.address, own.client_address)
+        server.control(NodeAddresses(own.node_id, own.address, own.client_address))
         self._api = self._make_api(own)
         self._members = Members(
             node_id=settings.node_id,
@@ -409,7 +411,7 @@ class Node:
         """Reload the files and settings that can change while the node serves."""
         self._reloader.reload()
         now = self._reloader.in_force
-        self._server.set_limits(now.feature_level_max, now.limits.data_bytes_max)
+        self._server.control(SetLimits(now.feature_level_max, now.limits.data_bytes_max))
 
     def connect_client(self) -> asyncio.Protocol:
         """The protocol for a client connection that did not come through a listener."""
@@ -422,7 +424,7 @@ class Node:
         if not others or not self._server.replica.leadership.established:
             return 0
         successor = min(others, key=lambda node: (node < own, node))
-        self._server.transfer_leadership(successor)
+        self._server.control(TransferLeadership(successor))
         self._driver.wake()
         return successor
 
@@ -560,11 +562,11 @@ class Node:
         self._driver.wake_if_due()
 
     def _hard_state_durable(self, sequence: int) -> None:
-        self._server.hard_state_persisted(sequence)
+        self._server.control(HardStatePersisted(sequence))
         self._driver.wake_if_due()
 
     def _space_changed(self, is_full: bool) -> None:
-        self._server.disk_space(is_full=is_full)
+        self._server.control(DiskSpace(is_full))
         self._driver.wake()
 
     def _disk_failed(self, error: BaseException) -> None:
@@ -626,7 +628,7 @@ class Node:
         """Transfer leadership; two attempts, because each stops writes for up to a timeout."""
         # The engine would choose the longest log, even that of a voter that has just stopped.
         if others.issubset(self._peers.linked()) or not self.transfer_to_next():
-            self._server.transfer_leadership()
+            self._server.control(TransferLeadership())
             self._driver.wake()
         retry = self._loop.time() + 2 * self._settings.election_timeout_ms / 1000
         if not await self._wait_until(self._has_successor, min(retry, deadline)):

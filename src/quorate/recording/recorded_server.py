@@ -8,21 +8,18 @@ Invariant: every public method of the server is overridden here, or is one of ``
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
-from quorate.consensus.change import Change
-from quorate.consensus.engine import LogRead, SnapshotRead
 from quorate.consensus.entry import SnapshotMeta
 from quorate.protocol.extensions import SocketAddress
-from quorate.protocol.members_text import ServerLine
-from quorate.protocol.zookeeper import ErrorCode
 from quorate.recording import tape
 from quorate.recording.credentials import CredentialFilter
 from quorate.recording.image import encode
 from quorate.recording.tape import Tape
 from quorate.replication.turn import SnapshotJob
 from quorate.service.audit_trail import AuditRecord
+from quorate.service.controls import Control
 from quorate.service.server import CoordinationServer, ServerTurn
 
 QUERIES: Final = (
@@ -44,8 +41,8 @@ class RecordedServer(CoordinationServer):
         self._tape = destination
         self._filters = {}
 
-    def _call(self, name: str, *arguments: object, **keywords: object) -> None:
-        self._tape.add(tape.CALL, 0, 0, encode((name, arguments, keywords)))
+    def _call(self, name: str, *arguments: object) -> None:
+        self._tape.add(tape.CALL, 0, 0, encode((name, arguments)))
 
     def take(self) -> ServerTurn:
         self._tape.add(tape.TAKE)
@@ -90,11 +87,6 @@ class RecordedServer(CoordinationServer):
         self._call("client_closed", connection, by_client)
         super().client_closed(connection, by_client)
 
-    def note_members(self, lines: Iterable[ServerLine]) -> None:
-        listed = list(lines)
-        self._call("note_members", listed)
-        super().note_members(listed)
-
     def tick(self, now_ms: int, wall_ms: int) -> None:
         self._tape.add(tape.TICK, now_ms, wall_ms)
         super().tick(now_ms, wall_ms)
@@ -102,30 +94,6 @@ class RecordedServer(CoordinationServer):
     def observe_clock(self, now_ms: int) -> None:
         self._tape.add(tape.CLOCK, now_ms)
         super().observe_clock(now_ms)
-
-    def client_refused(self) -> None:
-        self._call("client_refused")
-        super().client_refused()
-
-    def client_certified(self, connection: int, subject: str) -> None:
-        self._call("client_certified", connection, subject)
-        super().client_certified(connection, subject)
-
-    def client_congested(self, connection: int, congested: bool) -> None:
-        self._call("client_congested", connection, congested)
-        super().client_congested(connection, congested)
-
-    def peer_opened(self, peer: int, reports: bool = True) -> None:
-        self._call("peer_opened", peer, reports)
-        super().peer_opened(peer, reports)
-
-    def peer_failed(self, peer: int, reason: str) -> None:
-        self._call("peer_failed", peer, reason)
-        super().peer_failed(peer, reason)
-
-    def peer_closed(self, peer: int) -> None:
-        self._call("peer_closed", peer)
-        super().peer_closed(peer)
 
     def peer_received(self, peer: int, channel: int, payload: bytes) -> None:
         self._tape.add(tape.PEER, peer, channel, payload)
@@ -135,22 +103,6 @@ class RecordedServer(CoordinationServer):
         self._tape.add(tape.PERSISTED, sequence)
         super().persisted(sequence)
 
-    def hard_state_persisted(self, sequence: int) -> None:
-        self._call("hard_state_persisted", sequence)
-        super().hard_state_persisted(sequence)
-
-    def disk_space(self, *, is_full: bool) -> None:
-        self._call("disk_space", is_full=is_full)
-        super().disk_space(is_full=is_full)
-
-    def set_limits(self, level_offered: int, data_bytes_max: int) -> None:
-        self._call("set_limits", level_offered, data_bytes_max)
-        super().set_limits(level_offered, data_bytes_max)
-
-    def snapshot_failed(self) -> None:
-        self._call("snapshot_failed")
-        super().snapshot_failed()
-
     def ask_for_snapshot(self) -> int:
         self._call("ask_for_snapshot")
         return super().ask_for_snapshot()
@@ -158,14 +110,6 @@ class RecordedServer(CoordinationServer):
     def ask_read_point(self) -> int:
         self._call("ask_read_point")
         return super().ask_read_point()
-
-    def snapshot_saved(self, meta: SnapshotMeta, size_bytes: int) -> None:
-        self._call("snapshot_saved", meta, size_bytes)
-        super().snapshot_saved(meta, size_bytes)
-
-    def was_read(self, answer: SnapshotRead | LogRead) -> None:
-        self._call("was_read", answer)
-        super().was_read(answer)
 
     def announce(self) -> None:
         self._tape.add(tape.ANNOUNCE)
@@ -175,30 +119,10 @@ class RecordedServer(CoordinationServer):
         self._tape.add(tape.END_DELAY, wait)
         super().end_commit_delay(wait)
 
-    def transfer_leadership(self, to: int = 0) -> None:
-        self._call("transfer_leadership", to)
-        super().transfer_leadership(to)
-
-    def change_membership(self, token: Hashable, change: Change) -> None:
-        self._call("change_membership", token, change)
-        super().change_membership(token, change)
-
-    def note_incarnation(self, node: int, incarnation: int) -> None:
-        self._call("note_incarnation", node, incarnation)
-        super().note_incarnation(node, incarnation)
-
-    def introduce(self, node_id: int, address: str, client_address: str) -> None:
-        self._call("introduce", node_id, address, client_address)
-        super().introduce(node_id, address, client_address)
-
-    def reconfig_done(self, token: int, code: ErrorCode | None, version: int = 0) -> None:
-        self._call("reconfig_done", token, code, version)
-        super().reconfig_done(token, code, version)
-
     def take_audit_records(self) -> list[AuditRecord]:
         self._call("take_audit_records")
         return super().take_audit_records()
 
-    def reset_counters(self, *, server: bool) -> None:
-        self._call("reset_counters", server=server)
-        super().reset_counters(server=server)
+    def control(self, event: Control) -> None:
+        self._call("control", event)
+        super().control(event)

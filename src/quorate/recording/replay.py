@@ -47,7 +47,12 @@ class Step(NamedTuple):
     time_us: int
     method: str
     arguments: tuple[Any, ...]
-    keywords: dict[str, Any]
+
+    def as_call(self) -> tuple[str, tuple[Any, ...]]:
+        """Name and arguments for display; for ``control``, the class and fields of its event."""
+        if self.method == "control":
+            return type(self.arguments[0]).__name__, tuple(self.arguments[0])
+        return self.method, self.arguments
 
 
 class Player:
@@ -90,7 +95,7 @@ class Player:
             Diverged: the server did not do what the node did.
         """
         self.steps += 1
-        server, (_, method, arguments, keywords) = self.server, step
+        server, (_, method, arguments) = self.server, step
         if method == "take":
             turn = server.take()
             if self._expect(tape.OUTPUT).first != tape.output_checksum(turn):
@@ -112,7 +117,7 @@ class Player:
                 raise Diverged(f"the node stopped with digest {digest:016x} at index {index}")
             self.stop_reason = reason
         else:
-            return getattr(server, method)(*arguments, **keywords)
+            return getattr(server, method)(*arguments)
         return None
 
     def compare(self, checkpoint: bytes) -> None:
@@ -141,14 +146,14 @@ def step_of(record: Record) -> Step:
     """Decode the record of an input."""
     kind, time_us, first, _, data = record
     if kind == tape.CLIENT:
-        return Step(time_us, "client_received", (first, data), {})
+        return Step(time_us, "client_received", (first, data))
     if kind in _METHODS:
         method, count = _METHODS[kind]
-        return Step(time_us, method, record[2 : 2 + count], {})
+        return Step(time_us, method, record[2 : 2 + count])
     if kind == tape.INSTALL:
-        return Step(time_us, "install", (decode(data),), {})
+        return Step(time_us, "install", (decode(data),))
     if kind == tape.END:
-        return Step(time_us, "stop", (first, *decode(data)), {})
+        return Step(time_us, "stop", (first, *decode(data)))
     if kind != tape.CALL:
         raise Diverged("the node asked for a random number or another answer; the replay did not")
     step = Step(time_us, *decode(data))

@@ -25,34 +25,36 @@ from collections import deque
 from collections.abc import Callable, Hashable, Iterable
 from typing import Final
 
-from quorate.consensus.change import Change
 from quorate.consensus.engine import (
     NO_LEADER,
     Announce,
-    ChangeMembership,
     Clock,
     DiskSpace,
     Effects,
     Engine,
-    HardStatePersisted,
     Leadership,
-    LogRead,
     PeerClosed,
     PeerOpened,
     Persisted,
     Propose,
     ReadBarrier,
     Received,
-    SnapshotRead,
     SnapshotSaved,
     Tick,
-    TransferLeadership,
 )
 from quorate.consensus.entry import WITHHELD_BODY, Entry, EntryKind, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.errors import InvariantBroken, RemoteProtocolError
 from quorate.replication.barriers import ReadBarriers
 from quorate.replication.batch import decode_entry, encode_sub_batch
+from quorate.replication.controls import (
+    LinkClosed,
+    LinkFailed,
+    LinkOpened,
+    NoteIncarnation,
+    ReplicaControl,
+    SnapshotFailed,
+)
 from quorate.replication.counters import ReplicaCounters, ReplicaStatistics
 from quorate.replication.digests import DigestAgreement
 from quorate.replication.log_state import LEVEL_WITH_FLOORS
@@ -213,19 +215,41 @@ class Replica(Replicated):
         else:
             raise RemoteProtocolError(f"unknown channel {channel}")
 
-    def peer_opened(self, peer: int, reports: bool = True) -> None:
-        """Note that the link to this peer is up; earlier messages may have been lost."""
-        self.reporter.opened(peer, reports=reports)
-        self.engine.step(PeerOpened(peer))
-        self.timekeeper.forget(peer)
-        if peer == self.leadership.leader:
-            self._outbox.resend()
-
-    def peer_closed(self, peer: int) -> None:
-        """Note that the operating system closed the link to this peer."""
-        self.reporter.closed(peer)
-        self.engine.step(PeerClosed(peer))
-        self.timekeeper.forget(peer)
+    def control(self, event: ReplicaControl) -> None:
+        """Handle a rare input."""
+        match event:
+            case LinkOpened():
+                self.reporter.opened(event.peer, reports=event.reports)
+                self.engine.step(PeerOpened(event.peer))
+                self.timekeeper.forget(event.peer)
+                if event.peer == self.leadership.leader:
+                    self._outbox.resend()
+            case LinkClosed():
+                self.reporter.closed(event.peer)
+                self.engine.step(PeerClosed(event.peer))
+                self.timekeeper.forget(event.peer)
+            case LinkFailed():
+                self.reporter.failed(event.peer, event.reason)
+            case DiskSpace():  # while the disk is full, proposals and snapshots are suspended
+                if self._is_disk_full is not event.is_full:
+                    self._is_disk_full = self.reporter.is_disk_full = event.is_full
+                    self.reporter.changed()
+                    self._snapshot_not_before_ms = 0
+                    self.engine.step(event)
+            case SnapshotSaved():
+                self._counters.snapshots_saved += 1
+                self._snapshots.end()
+                keep_from = min(self._keep_from, event.meta.index + 1)
+                self.engine.step(SnapshotSaved(event.meta, event.size_bytes, keep_from))
+            case SnapshotFailed():
+                self._snapshots.put_off()
+                self._snapshot_not_before_ms = self._now_ms + self.settings.snapshot_retry_ms
+            case NoteIncarnation():
+                assert event.node != self.node_id
+                if self._proposer.is_open:
+                    self._proposer.admit(encode_sub_batch(event.node, event.incarnation, 1, b""))
+            case _:
+                self.engine.step(event)
 
     def persisted(self, sequence: int) -> None:
         """Persistence step ``sequence`` and all before it are durable."""
@@ -237,10 +261,6 @@ class Replica(Replicated):
             _, peer, data = waiting.popleft()
             self._out.sends.append((peer, Channel.ENGINE, data))
 
-    def hard_state_persisted(self, sequence: int) -> None:
-        """The hard state of step ``sequence`` is durable, ahead of steps that wait for space."""
-        self.engine.step(HardStatePersisted(sequence))
-
     def announce(self) -> None:
         """Broadcast the commit index; called shortly after ``Turn.announce_soon``."""
         self.engine.step(Announce())
@@ -248,18 +268,6 @@ class Replica(Replicated):
     def end_commit_delay(self, wait: int) -> None:
         """End the group commit delay whose number ``Turn.propose_soon`` gave."""
         self._proposer.delay.give_up(wait)
-
-    def transfer_leadership(self, to: int = 0) -> None:
-        """Ask the engine to hand leadership over (to the best voter by default)."""
-        self.engine.step(TransferLeadership(to))
-
-    def disk_space(self, *, is_full: bool) -> None:
-        """Set whether the disk is full; while it is, proposals and snapshots are suspended."""
-        if self._is_disk_full is not is_full:
-            self._is_disk_full = self.reporter.is_disk_full = is_full
-            self.reporter.changed()
-            self._snapshot_not_before_ms = 0
-            self.engine.step(DiskSpace(is_full))
 
     def ask_for_snapshot(self, keep_from: int = 0) -> int:
         """Take a snapshot soon; returns the index that it will have at least.
@@ -274,39 +282,6 @@ class Replica(Replicated):
     def weigh(self, size_bytes: int) -> None:
         """Count work that a replay would repeat, as this much log, towards the next snapshot."""
         self._snapshots.bytes_since_last += size_bytes
-
-    def change_membership(self, token: Hashable, change: Change) -> None:
-        """Request a membership change; ``Turn.membership`` answers under ``token``.
-
-        Only the leader accepts it. An accepted change is answered twice: when it is in the log, and
-        when it completes, is aborted, or this node stops leading.
-        """
-        self.engine.step(ChangeMembership(token, change))
-
-    def note_incarnation(self, node: int, incarnation: int) -> None:
-        """Write into the log that this incarnation of another node was in use, if this node leads.
-
-        It is an empty batch in that node's name: from then on no batch of an older incarnation is
-        applied, and every later leader knows that the id was used.
-        """
-        assert node != self.node_id
-        if self._proposer.is_open:
-            self._proposer.admit(encode_sub_batch(node, incarnation, 1, b""))
-
-    def snapshot_saved(self, meta: SnapshotMeta, size_bytes: int) -> None:
-        """The running SnapshotJob is durable."""
-        self._counters.snapshots_saved += 1
-        self._snapshots.end()
-        self.engine.step(SnapshotSaved(meta, size_bytes, min(self._keep_from, meta.index + 1)))
-
-    def snapshot_failed(self) -> None:
-        """The running SnapshotJob failed for lack of space; schedule a retry."""
-        self._snapshots.put_off()
-        self._snapshot_not_before_ms = self._now_ms + self.settings.snapshot_retry_ms
-
-    def was_read(self, answer: SnapshotRead | LogRead) -> None:
-        """Answer of storage to a ``Turn.read_snapshot`` or ``Turn.read_log``."""
-        self.engine.step(answer)
 
     def install(self, meta: SnapshotMeta, chunks: Iterable[bytes]) -> None:
         """Replace the state by the snapshot that ``Turn.install`` named.

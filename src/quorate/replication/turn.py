@@ -35,7 +35,7 @@ class Channel(IntEnum):
 
 
 class SnapshotJob(NamedTuple):
-    """Write these chunks as the snapshot ``meta``, then call ``snapshot_saved``.
+    """Write these chunks as the snapshot ``meta``, then report ``SnapshotSaved``.
 
     ``chunks`` is lazy: pull a chunk, write it, yield to the loop, pull the next. It raises
     InvariantBroken if pulled after ``Turn.abandon_snapshot``.
@@ -66,12 +66,12 @@ class Turn:
         configuration: the new members, with addresses; None when nothing changed. Links to new
             members must be made before ``sends`` are handed over; links to removed members may
             close once they are flushed.
-        membership: answers to ``change_membership``, by token.
+        membership: answers to ``ChangeMembership``, by token.
         install: load this snapshot from storage and call ``Replica.install``.
         abandon_snapshot: stop pulling the running SnapshotJob and drop its file.
         save_snapshot: start writing a snapshot.
-        read_snapshot: chunks of a snapshot to read for peers; answer with ``was_read``.
-        read_log: entries to read back from the log for peers; answer with ``was_read``.
+        read_snapshot: chunks of a snapshot to read for peers; answer with ``SnapshotRead``.
+        read_log: entries to read back from the log for peers; answer with ``LogRead``.
         submitted: number of the newest local batch, when this turn is the first that knows of it;
             0 when there is none. With ``results`` a driver can time batches.
         departed: local batches up to this number are in the leader's log, or on their way to the

@@ -1,9 +1,10 @@
-"""A whole node without I/O: wires its parts, decides whether it serves, reports health and status.
+"""A whole node without I/O: wires its parts, and decides whether it serves.
 
 The parts are a ``Replica`` (the log) and a ``ClientService`` (the clients).
 
 The node process and the simulator drive this object and own all sockets, files, threads and clocks.
 They pass in client bytes and peer messages, then call ``take`` for a *turn*: the I/O to perform.
+Frequent inputs are methods; rare ones are events for ``control`` (``controls.py``).
 
 In each turn the clients' writes become one batch for the replica, committed entries are applied to
 the service, and the replies leave as one write per connection.
@@ -15,34 +16,42 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from quorate.consensus.change import Change
 from quorate.consensus.engine import (
     NO_LEADER,
+    DiskSpace,
     Draw,
     Engine,
-    EngineStatistics,
     Leadership,
-    LogRead,
-    SnapshotRead,
+    SnapshotSaved,
 )
 from quorate.consensus.entry import EntryKind, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
 from quorate.protocol.extensions import SocketAddress
-from quorate.protocol.members_text import ServerLine
-from quorate.protocol.zookeeper import ErrorCode
 from quorate.replication.batch import decode_entry
+from quorate.replication.controls import LinkClosed, LinkOpened, ReplicaControl
 from quorate.replication.log_state import refuse_later_levels
 from quorate.replication.replica import Replica
 from quorate.replication.timekeeper import is_for_timekeeper
 from quorate.replication.turn import Channel, ReplicaSettings, Turn
 from quorate.service.audit_trail import AuditRecord, take_records
 from quorate.service.config_znode import Member, members_znode
+from quorate.service.controls import (
+    ClientCertified,
+    ClientCongested,
+    ClientRefused,
+    Control,
+    NodeAddresses,
+    ReconfigDone,
+    ReconfigLines,
+    ResetCounters,
+    SetLimits,
+)
 from quorate.service.counters import ChangedTimeout, ClosedConnection
 from quorate.service.data_cap import NO_CAP
 from quorate.service.object_upkeep import NOTICES, ObjectUpkeep
@@ -50,6 +59,15 @@ from quorate.service.read_only_mode import READ_ONLY_MODE
 from quorate.service.reconfigurations import ReconfigRequest
 from quorate.service.service import ClientService
 from quorate.service.settings import ServiceSettings
+from quorate.service.status import (
+    client_fields,
+    clock_fields,
+    data_fields,
+    leadership_fields,
+    log_fields,
+    membership_fields,
+    object_fields,
+)
 from quorate.tree.quotas import Excess
 
 _NOTICE: Final = int(Channel.NOTICE)
@@ -79,7 +97,7 @@ class ServerTurn(Turn):
         resumes: connections to read from again.
         closed_connections: connections that ended, and why; for logs.
         reconfig_requests: changes of members that clients ask for, to be sent to the leader and
-            answered by ``reconfig_done``.
+            answered by ``ReconfigDone``.
         excesses: exceeded quotas, for logs; only the leader reports them.
         changed_timeouts: session timeouts that were not granted as requested, for logs.
         audit_records: who changed which znode, for the audit log.
@@ -233,14 +251,6 @@ class CoordinationServer:
         """Register a connection; its number is unique within this process."""
         self.service.client_opened(connection, address, self._now_ms, port, local)
 
-    def client_refused(self) -> None:
-        """Count a connection rejected by a connection limit."""
-        self.service.client_refused()
-
-    def client_certified(self, connection: int, subject: str) -> None:
-        """Record the subject of the client's certificate, before its first bytes."""
-        self.service.client_certified(connection, subject)
-
     def client_received(self, connection: int, data: bytes) -> None:
         """Process a chunk of bytes, which need not end at a frame boundary."""
         self.service.client_received(connection, data, self._now_ms)
@@ -249,31 +259,45 @@ class CoordinationServer:
         """A connection is gone; ``by_client``: the other end closed or reset it first."""
         self.service.client_closed(connection, by_client)
 
-    def client_congested(self, connection: int, congested: bool) -> None:
-        """Note that the transport's output buffer is over or under its bound."""
-        self.service.client_congested(connection, congested)
+    # ---- peers, disk and operators -------------------------------------------------------------
 
-    def reset_counters(self, *, server: bool) -> None:
-        """Reset the counters of the connections; with ``server``, the node's too."""
-        self.service.words.reset_counters(server=server)
+    def control(self, event: Control) -> None:
+        """Handle a rare input."""
+        service = self.service
+        match event:
+            case ClientRefused():
+                service.client_refused()
+            case ClientCertified():
+                service.client_certified(event.connection, event.subject)
+            case ClientCongested():
+                service.client_congested(event.connection, event.is_congested)
+            case ResetCounters():
+                service.words.reset_counters(server=event.server)
+            case SetLimits():
+                self.replica.timekeeper.set_limits(event.level_offered, event.data_bytes_max)
+                self._update_cap()
+            case NodeAddresses():
+                if service.members.introduce(event.node_id, event.address, event.client_address):
+                    self._are_members_due = True
+            case ReconfigLines():
+                service.members.note(event.lines)
+            case ReconfigDone():
+                service.reconfig_done(event.token, event.code, event.version)
+            case _:
+                self.replica.control(event)
+                self._follow_replica(event)
 
-    # ---- peers and disk ------------------------------------------------------------------------
-
-    def peer_opened(self, peer: int, reports: bool = True) -> None:
-        """The link to this peer is up; ``reports`` is from its hello."""
-        self.replica.peer_opened(peer, reports)
-        if self._objects is not None:
-            self._objects.forget(peer)
-
-    def peer_closed(self, peer: int) -> None:
-        """The operating system closed the link to this peer."""
-        self.replica.peer_closed(peer)
-        if self._objects is not None:
-            self._objects.forget(peer)
-
-    def peer_failed(self, peer: int, reason: str) -> None:
-        """Note why the link to this peer does not come up, for the status of every node."""
-        self.replica.reporter.failed(peer, reason)
+    def _follow_replica(self, event: ReplicaControl) -> None:
+        """Pass on what an input of the replica means for clients and objects."""
+        if isinstance(event, DiskSpace):
+            self._is_disk_full = event.is_full
+            self.service.set_full(event.is_full)
+            self._update_serving()
+        elif self._objects is not None:
+            if isinstance(event, (LinkOpened, LinkClosed)):
+                self._objects.forget(event.peer)
+            elif isinstance(event, SnapshotSaved):
+                self._objects.snapshot_saved(event.meta.index)
 
     def peer_received(self, peer: int, channel: int, payload: bytes) -> None:
         """Process a message from a peer.
@@ -294,29 +318,9 @@ class CoordinationServer:
         """Persistence step ``sequence`` and all before it are durable."""
         self.replica.persisted(sequence)
 
-    def hard_state_persisted(self, sequence: int) -> None:
-        """The hard state of step ``sequence`` is durable, ahead of steps that wait for space."""
-        self.replica.hard_state_persisted(sequence)
-
-    def disk_space(self, *, is_full: bool) -> None:
-        """Report whether the disk is full; while it is, this node refuses client writes."""
-        self._is_disk_full = is_full
-        self.replica.disk_space(is_full=is_full)
-        self.service.set_full(is_full)
-        self._update_serving()
-
-    def set_limits(self, level_offered: int, data_bytes_max: int) -> None:
-        """Change these two of ``ReplicaSettings``."""
-        self.replica.timekeeper.set_limits(level_offered, data_bytes_max)
-        self._update_cap()
-
     def _update_cap(self) -> None:
         cap_bytes, _member = self.replica.timekeeper.caps.smallest(self.configuration())
         self.service.data_cap.bytes_max = cap_bytes or NO_CAP
-
-    def snapshot_failed(self) -> None:
-        """The snapshot of ``Turn.save_snapshot`` does not fit on the disk."""
-        self.replica.snapshot_failed()
 
     def ask_for_snapshot(self) -> int:
         """Take a snapshot soon; returns the index that it will have at least."""
@@ -325,16 +329,6 @@ class CoordinationServer:
     def ask_read_point(self) -> int:
         """Request a read barrier; ``service.is_waiting`` is false for the result once it passed."""
         return self.service.open_read_point()
-
-    def snapshot_saved(self, meta: SnapshotMeta, size_bytes: int) -> None:
-        """The snapshot of ``Turn.save_snapshot`` is durable."""
-        self.replica.snapshot_saved(meta, size_bytes)
-        if self._objects is not None:
-            self._objects.snapshot_saved(meta.index)
-
-    def was_read(self, answer: SnapshotRead | LogRead) -> None:
-        """Answer a ``Turn.read_snapshot`` or a ``Turn.read_log``."""
-        self.replica.was_read(answer)
 
     def install(self, meta: SnapshotMeta, chunks: Iterable[bytes]) -> None:
         """Load the snapshot that ``Turn.install`` named."""
@@ -348,39 +342,11 @@ class CoordinationServer:
         """End the group commit delay that ``Turn.propose_soon`` requested."""
         self.replica.end_commit_delay(wait)
 
-    def transfer_leadership(self, to: int = 0) -> None:
-        """If leading, transfer leadership to node ``to``, or to the best other voter."""
-        self.replica.transfer_leadership(to)
-
-    def change_membership(self, token: Hashable, change: Change) -> None:
-        """Request a change; ``Turn.membership`` answers under ``token``, leading or not."""
-        self.replica.change_membership(token, change)
-
     def incarnation_of(self, node: int) -> int:
         """The newest incarnation of this node that the log knows; 0: none."""
         return self.replica.incarnation_of(node)
 
-    def note_incarnation(self, node: int, incarnation: int) -> None:
-        """Write into the log that this incarnation of another node was in use, when leading."""
-        self.replica.note_incarnation(node, incarnation)
-
-    # ---- /zookeeper/config and reconfig ----- ----------------------------------------------------
-
-    def introduce(self, node_id: int, address: str, client_address: str) -> None:
-        """Record the peer and client addresses of this or another node: ``HOST:PORT``, or empty.
-
-        Until the first call, this node does not write ``/zookeeper/config``.
-        """
-        if self.service.members.introduce(node_id, address, client_address):
-            self._are_members_due = True
-
-    def note_members(self, lines: Iterable[ServerLine]) -> None:
-        """Record the member lines of a ``reconfig`` request; pass none if it was refused."""
-        self.service.members.note(lines)
-
-    def reconfig_done(self, token: int, code: ErrorCode | None, version: int = 0) -> None:
-        """One of ``ServerTurn.reconfig_requests`` has ended; see ``Reconfigurations.finish``."""
-        self.service.reconfig_done(token, code, version)
+    # ---- /zookeeper/config ----------------------------------------------------------------------
 
     def _publish_members(self) -> None:
         """Publish the membership once it is committed; retried on every tick until done."""
@@ -398,7 +364,7 @@ class CoordinationServer:
             wanted = service.members.compose(members, membership.index, present)
         self._are_members_due = service.update_config_znode(wanted)
 
-    # ---- output ---- ---------------------------------------------------------------------------
+    # ---- output ---------------------------------------------------------------------------------
 
     def take(self) -> ServerTurn:
         """Process pending input; return all effects since the last call."""
@@ -486,7 +452,7 @@ class CoordinationServer:
         may_read = has_data and self.replica.leadership.leader == NO_LEADER
         self.service.set_serving(self.is_serving(), self._now_ms, may_read=may_read)
 
-    # ---- status --- ----------------------------------------------------------------------------
+    # ---- status ---------------------------------------------------------------------------------
 
     def is_serving(self) -> bool:
         """Whether this node serves clients: it is a member with data, and writes can commit.
@@ -554,133 +520,20 @@ class CoordinationServer:
             return "observer"
         return "leader" if self.replica.leadership.leader == self.node_id else "follower"
 
-    def _clocks(self) -> dict[str, Any]:
-        """Known errors of the nodes' clocks against the log's date, and the feature level."""
-        state, keeper = self.replica.log_state, self.replica.timekeeper
-        errors = keeper.errors_ms(state)
-        return {
-            "clock_errors_ms": {str(node): error for node, error in errors.items()},
-            "date_offset_ms": state.offset_ms,
-            "feature_level": state.level,
-            "feature_level_since": state.release,
-            "feature_level_held_back_by": keeper.held_back_by(state, self.configuration().members),
-            "feature_level_held_by_setting": keeper.held_by_setting(state),
-            "feature_level_max": keeper.level_offered,
-        }
-
-    def _data(self) -> dict[str, Any]:
-        """The size of the data, the cap in force (0: none), and the member whose cap that is."""
-        cap_bytes, member = self.replica.timekeeper.caps.smallest(self.configuration())
-        state = self.service.tree.state
-        return {
-            "data_used_bytes": state.size_bytes - state.guessed_bytes,
-            "data_max_bytes": cap_bytes,
-            "data_max_member": member,
-            "writes_over_data_max": self.service.data_cap.refused,
-        }
-
-    @staticmethod
-    def _membership(engine: EngineStatistics, configuration: Configuration) -> dict[str, Any]:
-        """The members, and the progress of a membership change."""
-        membership = engine.membership
-        voting = {*configuration.voters, *configuration.outgoing}
-        return {
-            "standing": membership.standing,
-            "learners": [node for node in configuration.members if node not in voting],
-            "witnesses": list(configuration.witnesses),
-            "outgoing": list(configuration.outgoing),
-            "next_voters": list(configuration.next_voters),
-            "configuration_index": membership.index,
-            "configuration_committed": membership.is_committed,
-            "change_under_way": membership.in_progress,
-            "change_failed": membership.last_failure,
-            "catching_up": [catching_up._asdict() for catching_up in membership.catching_up],
-            "priorities": {str(node): rank for node, rank in configuration.priorities},
-            "addresses": {str(node): address for node, address in configuration.addresses},
-        }
-
     def health(self) -> dict[str, Any]:
         """Leadership, members and failure tolerance; cheap, and part of ``status``."""
-        engine = self.replica.engine.statistics()
-        configuration = self.replica.engine.configuration()
-        voters = configuration.voters
-        tolerance = self.replica.reporter.status(engine, self._now_ms)
-        halves = [half for half in (voters, configuration.outgoing) if half]
-        leads = self.replica.leadership.established
-        behind = engine.commit_heard - self.replica.applied_index
-        frozen = self._objects.frozen() if self._objects is not None else []
         return {
-            "node_id": self.node_id,
-            "mode": self.mode(),
-            "role": engine.role,
-            "serving": self.is_serving(),
-            "why_not_serving": self.why_not_serving(),
-            "disk_full": self._is_disk_full,
-            "engine": engine.engine,
-            "epoch": engine.epoch,
-            "leader": engine.leader,
-            "behind_entries": max(0, behind),
-            "voters": list(voters),
-            "objects": self._objects.switches.status() if self._objects is not None else [],
-            "objects_frozen": [path.decode() for path in frozen],
-            **self._clocks(),
-            **self._data(),
-            **self._membership(engine, configuration),
-            **tolerance,
-            "failures_tolerated": tolerance["tolerates"] if leads else None,
-            "failures_tolerated_when_whole": min(
-                ((len(half) - 1) // 2 for half in halves), default=0
-            ),
-            "members": [
-                {
-                    "node_id": peer.node_id,
-                    "match_index": peer.match_index,
-                    "lag_entries": max(0, engine.last_index - peer.match_index),
-                    "active": peer.is_active,
-                    "state": peer.state,
-                }
-                for peer in engine.peers
-            ],
+            **leadership_fields(self.replica, self.mode(), self.why_not_serving()),
+            **object_fields(self._objects),
+            **clock_fields(self.replica),
+            **data_fields(self.replica, self.service),
+            **membership_fields(self.replica, self._now_ms),
         }
 
     def progress(self) -> dict[str, Any]:
         """``status`` without the fields that visit every client and session."""
-        replica = self.replica.statistics()
-        engine = replica.engine
-        return {
-            **self.health(),
-            "commit_index": engine.commit_index,
-            "applied_index": replica.applied_index,
-            "first_index": engine.first_index,
-            "last_index": engine.last_index,
-            "durable_index": engine.durable_index,
-            "zxid": self.service.tree.zxid,
-            "pending_bytes": replica.bytes_pending,
-            "digest_agreed_index": replica.digest_agreed_index,
-            "batches_submitted": replica.batches_submitted,
-            "batches_applied": replica.batches_applied,
-            "batches_pending": replica.batches_pending,
-            "batches_dropped": replica.batches_dropped,
-            "batches_repeated": replica.duplicates_refused,
-            "bytes_applied": replica.bytes_applied,
-            "leader_changes": replica.leader_changes,
-            "role_changes": [
-                {"role": role, "cause": cause, "count": count}
-                for (role, cause), count in sorted(engine.role_changes.items())
-            ],
-            "snapshot_running": replica.snapshot_running,
-            "snapshots_saved": replica.snapshots_saved,
-            "snapshots_installed": replica.snapshots_installed,
-            "snapshot_last_bytes": replica.snapshot_last_bytes,
-            "snapshot_threshold_bytes": replica.snapshot_threshold_bytes,
-            "log_bytes_since_snapshot": replica.log_bytes_since_snapshot,
-            "ignored": dict(sorted(engine.ignored.items())),
-        }
+        return {**self.health(), **log_fields(self.replica.statistics(), self.service.tree.zxid)}
 
     def status(self) -> dict[str, Any]:
         """Everything a status page shows, ready for JSON."""
-        return {
-            **self.progress(),
-            "connections_closed": dict(sorted(self.service.closed.items())),
-            **self.service.statistics()._asdict(),
-        }
+        return {**self.progress(), **client_fields(self.service)}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from quorate.consensus.engine import TransferLeadership
 from quorate.consensus.raft import election
 from quorate.consensus.raft.state import RaftState
 from quorate.protocol.zookeeper_client import create, set_data
@@ -138,7 +139,7 @@ def test_ra_10_leadership_moves_on_request_and_no_client_sees_an_error(seed: int
                 written[number] += 1
             ensemble.world.run(500)
         old, before_us = ensemble.leader(), ensemble.world.now_us
-        ensemble.hosts[old].core.transfer_leadership()
+        ensemble.hosts[old].core.control(TransferLeadership())
         ensemble.hosts[old].drive()
         ensemble.run_until(lambda old=old: ensemble.leader() not in (0, old))
         slowest_us = max(slowest_us, ensemble.world.now_us - before_us)

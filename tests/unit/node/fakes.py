@@ -10,6 +10,8 @@ from typing import Any
 
 from quorate.consensus.engine import ReadSnapshot
 from quorate.consensus.entry import Persist, SnapshotMeta
+from quorate.replication.controls import LinkFailed
+from quorate.service.controls import Control
 
 PATIENCE_SECONDS = 60.0
 """How long to wait for what must happen; only a failing test waits that long."""
@@ -64,8 +66,11 @@ class FakeServer:
 
         return record
 
-    def peer_failed(self, peer: int, reason: str) -> None:
-        self.reasons[peer] = reason
+    def control(self, event: Control) -> None:
+        if isinstance(event, LinkFailed):
+            self.reasons[event.peer] = event.reason
+        else:
+            self.events.append((type(event).__name__, *event))
 
     def install(self, meta: SnapshotMeta, chunks: Iterable[bytes]) -> None:
         self.events.append(("install", meta, b"".join(chunks)))

@@ -157,7 +157,7 @@ def test_congestion_is_told_and_too_much_unread_output_ends_the_connection() -> 
                 if not len(clients):
                     break
             await eventually(lambda: server.named("client_closed"))
-            assert ("client_congested", 1, True) in server.events
+            assert ("ClientCongested", 1, True) in server.events
             sock.close()
 
     run(story)
@@ -173,9 +173,9 @@ def test_a_client_that_reads_again_is_uncongested() -> None:
         async with listening(clients.connect) as port, dialled(port) as (reader, _):
             await eventually(lambda: len(clients))
             clients.write(1, bytes(16 << 20))
-            await eventually(lambda: ("client_congested", 1, True) in server.events)
+            await eventually(lambda: ("ClientCongested", 1, True) in server.events)
             assert len(await reader.readexactly(16 << 20)) == 16 << 20
-            await eventually(lambda: ("client_congested", 1, False) in server.events)
+            await eventually(lambda: ("ClientCongested", 1, False) in server.events)
 
     run(story)
 
@@ -195,7 +195,7 @@ def test_too_many_connections_are_closed_and_cost_nothing() -> None:
             async with dialled(port) as (reader, _):
                 assert await _ended(reader)
             assert clients.refused == 1
-            assert server.events[2:] == [("client_refused",)]
+            assert server.events[2:] == [("ClientRefused",)]
             first.transport.abort()
             await eventually(lambda: len(clients) == 1)
             async with dialled(port):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import Any
 
 import pytest
@@ -19,6 +20,7 @@ from quorate.node.membership import api as cluster_desk
 from quorate.node.membership.api import MembershipApi
 from quorate.node.membership.change_json import parse_change
 from quorate.protocol.peer import Hello
+from quorate.service.controls import Control
 
 from .fakes import run
 
@@ -64,6 +66,12 @@ class Leader:
 
     def incarnation_of(self, node: int) -> int:
         return self.rows.get(node, 0)
+
+    def control(self, event: Control) -> None:
+        """Call the method that has the event's name."""
+        getattr(self, re.sub(r"\B([A-Z])", r"_\1", type(event).__name__).lower(), lambda *_: 0)(
+            *event
+        )
 
     def note_incarnation(self, node: int, incarnation: int) -> None:
         self.rows[node] = max(incarnation, self.incarnation_of(node))

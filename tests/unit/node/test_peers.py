@@ -193,8 +193,8 @@ def test_a_link_outlives_a_search_for_another_node_at_the_same_address() -> None
             await eventually(lambda: one.network.linked() == [2] and two.network.linked() == [1])
             one.network.set_members({2: at(two.port), 3: at(two.port)})
             await eventually(lambda: one.network._links[3]._backoff_seconds > 0.1)
-            assert not one.server.named("peer_closed")
-            assert not two.server.named("peer_closed")
+            assert not one.server.named("LinkClosed")
+            assert not two.server.named("LinkClosed")
 
     run(story)
 
@@ -209,7 +209,7 @@ def test_a_link_that_stands_outlives_news_of_other_addresses() -> None:
             one.network.set_members({2: NOBODY})
             for incoming in list(two.network._incoming.values()):
                 incoming.transport.abort()
-            await eventually(lambda: len(one.server.named("peer_opened")) == 2)
+            await eventually(lambda: len(one.server.named("LinkOpened")) == 2)
             assert one.network.address_of(2) == at(two.port)
 
     run(story)
@@ -221,7 +221,7 @@ def test_links_stand_and_carry_messages_in_order() -> None:
     async def story() -> None:
         async with pair() as (one, two):
             await eventually(lambda: one.server.events and two.server.events)
-            assert one.server.events == [("peer_opened", 2, False)]
+            assert one.server.events == [("LinkOpened", 2, False)]
             assert one.network.linked() == [2]
             big = bytes(300_000)
             one.network.send([(2, 1, b"a"), (2, 2, big), (2, 1, b"")])
@@ -241,9 +241,9 @@ def test_a_node_introduces_itself() -> None:
     async def story() -> None:
         second = hello(2)._replace(address="b:1", client_address="b:2")
         async with pair(second=second) as (one, two):
-            await eventually(lambda: one.server.named("introduce"))
-            assert one.server.named("introduce") == [("introduce", 2, "b:1", "b:2")]
-            assert two.server.named("introduce") == []
+            await eventually(lambda: one.server.named("NodeAddresses"))
+            assert one.server.named("NodeAddresses") == [("NodeAddresses", 2, "b:1", "b:2")]
+            assert two.server.named("NodeAddresses") == []
 
     run(story)
 
@@ -257,8 +257,8 @@ def test_a_lost_link_is_told_at_once_and_dialled_again() -> None:
             for incoming in list(two.network._incoming.values()):
                 incoming.transport.abort()
             await eventually(lambda: len(one.server.events) == 3)
-            opened = ("peer_opened", 2, False)
-            assert one.server.events == [opened, ("peer_closed", 2), opened]
+            opened = ("LinkOpened", 2, False)
+            assert one.server.events == [opened, ("LinkClosed", 2), opened]
 
     run(story)
 
@@ -412,7 +412,7 @@ def test_garbage_on_the_peer_port_hurts_nobody(caplog: pytest.LogCaptureFixture)
             await eventually(lambda: "an unidentified peer at 127.0.0.1 dropped" in caplog.text)
             two.network.send([(1, 1, b"still here")])
             await eventually(lambda: one.server.named("peer_received"))
-            assert not one.server.named("peer_closed")
+            assert not one.server.named("LinkClosed")
 
     run(story)
 
@@ -428,9 +428,9 @@ def test_a_peer_that_does_not_read_loses_its_link() -> None:
             for _ in range(100):
                 one.network.send([(2, 1, bytes(1 << 20))])
                 await asyncio.sleep(0)
-                if one.server.named("peer_closed"):
+                if one.server.named("LinkClosed"):
                     break
-            assert one.server.named("peer_closed") == [("peer_closed", 2)]
+            assert one.server.named("LinkClosed") == [("LinkClosed", 2)]
 
     run(story)
 
@@ -456,7 +456,7 @@ def test_links_follow_the_configuration_and_guests_are_dialled_back() -> None:
             await eventually(lambda: len(one.server.named("peer_received")) == 2)
             one.network._links[2].close()  # as when its process ends
             await eventually(lambda: not two.network._links)
-            assert two.server.named("peer_closed") == [("peer_closed", 1)]
+            assert two.server.named("LinkClosed") == [("LinkClosed", 1)]
             two.network.send([(1, 1, b"to nobody")])
 
     run(story)

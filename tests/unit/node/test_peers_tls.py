@@ -85,7 +85,7 @@ def test_a_certificate_for_a_host_proves_nothing_elsewhere(authority: DevAuthori
             ):
                 one.network.set_members({2: at(1)})
                 two.network.set_members({1: at(one.port)})
-                await eventually(lambda one=one: one.server.named("introduce"))
+                await eventually(lambda one=one: one.server.named("NodeAddresses"))
                 book = one.network._links[2].book
                 assert ("127.0.0.2:9" in book.addresses) == is_believed
 
@@ -210,7 +210,7 @@ def test_a_certificate_is_checked_while_moving_too(
     async def story() -> None:
         async with pair(one, impostor) as (_, second):
             await eventually(lambda: "refused node 2 at 127.0.0.1" in words.text)
-            assert second.server.named("peer_opened") == []
+            assert second.server.named("LinkOpened") == []
             words.clear()
 
     run(story)

@@ -15,6 +15,7 @@ from quorate.node.membership.reconfig_outcome import outcome_of, read_request, r
 from quorate.node.membership.reconfig_relay import ReconfigRelay
 from quorate.protocol.members_text import ServerLine
 from quorate.protocol.zookeeper import ErrorCode
+from quorate.service.controls import ReconfigDone
 from quorate.service.reconfigurations import ReconfigRequest
 
 from .fakes import eventually, run
@@ -93,7 +94,7 @@ class NotingLeader(Leader):
         self.page |= {"configuration_index": 7, "configuration_committed": True}
         self.notes: list[tuple[ServerLine, ...]] = []
 
-    def note_members(self, lines: tuple[ServerLine, ...]) -> None:
+    def reconfig_lines(self, lines: tuple[ServerLine, ...]) -> None:
         self.notes.append(lines)
 
     def change_membership(self, token: int, change: Change) -> None:
@@ -148,8 +149,8 @@ class Told:
     def __init__(self) -> None:
         self.done: list[tuple[int, ErrorCode | None, int]] = []
 
-    def reconfig_done(self, token: int, code: ErrorCode | None, version: int = 0) -> None:
-        self.done.append((token, code, version))
+    def control(self, event: ReconfigDone) -> None:
+        self.done.append(event)
 
 
 def test_a_request_waits_for_a_leader_and_always_comes_back() -> None:

@@ -179,8 +179,8 @@ def test_a_snapshot_is_walked_on_the_loop_and_written_in_the_thread() -> None:
         thread = snapshots_of(store, server)
         thread.start()
         thread.save(SimpleNamespace(meta=META, chunks=chunks()))  # type: ignore[arg-type]
-        await eventually(lambda: server.named("snapshot_saved"))
-        assert server.named("snapshot_saved") == [("snapshot_saved", META, 11)]
+        await eventually(lambda: server.named("SnapshotSaved"))
+        assert server.named("SnapshotSaved") == [("SnapshotSaved", META, 11, 0)]
         assert store.written == [b"onetwothree"]
         assert walked == {"MainThread"}
         assert store.threads == {"quorate-snapshots"}
@@ -215,7 +215,7 @@ def test_the_walk_waits_for_a_thread_that_is_slow() -> None:
         await asyncio.sleep(0)
         assert (len(walked), thread._gathered_bytes) == (16, snapshot_thread.PIECE_BYTES)
         may_write.set()
-        await eventually(lambda: server.named("snapshot_saved"))
+        await eventually(lambda: server.named("SnapshotSaved"))
         assert b"".join(store.written) == b"x" * 40 * 65_536
         assert thread.stop(PATIENCE_SECONDS)
 
@@ -251,7 +251,7 @@ def test_the_loop_rests_from_a_snapshot_three_times_as_long_as_it_worked_on_it(
         thread = snapshots_of(FakeStore(), server, later=later)
         thread.start()
         thread.save(SimpleNamespace(meta=META, chunks=chunks()))  # type: ignore[arg-type]
-        await eventually(lambda: server.named("snapshot_saved"))
+        await eventually(lambda: server.named("SnapshotSaved"))
         assert rests == [0.0, 0.03, 0.25, 0.14, 0.0]
         assert [round(at, 3) for at in walked] == [100.0, 100.04, 110.29, 110.45]
         assert thread.stop(PATIENCE_SECONDS)
@@ -281,7 +281,7 @@ def test_a_cancelled_snapshot_is_abandoned_and_never_advanced() -> None:
         thread.cancel()
         await eventually(lambda: store.abandoned)
         assert closed == [True]
-        assert server.named("snapshot_saved") == []
+        assert server.named("SnapshotSaved") == []
         assert thread.stop(PATIENCE_SECONDS)
 
     run(story)
@@ -297,7 +297,7 @@ def test_pieces_are_read_for_other_nodes() -> None:
         thread.read(ReadSnapshot(2, META, 4, 100))
         await eventually(lambda: server.events)
         answer = SnapshotRead(2, META, 4, b"oad", last=True, identity=b"id")
-        assert server.events == [("was_read", answer)]
+        assert server.events == [("SnapshotRead", *answer)]
         assert thread.stop(PATIENCE_SECONDS)
 
     run(story)
@@ -320,7 +320,7 @@ def test_damage_met_while_reading_for_others_is_reported_and_the_thread_goes_on(
         thread.start()
         thread.read(ReadSnapshot(2, META, 0, 100))
         thread.read(ReadSnapshot(2, META, 0, 100))
-        await eventually(lambda: server.named("was_read"))
+        await eventually(lambda: server.named("SnapshotRead"))
         assert (corrupted, failed) == ([damage], [])
         assert thread.stop(PATIENCE_SECONDS)
 
@@ -611,11 +611,11 @@ def test_a_snapshot_without_space_is_given_up_and_nobody_stops(
         thread = snapshots_of(store, server, failed=failed.append)
         thread.start()
         thread.save(SimpleNamespace(meta=META, chunks=iter([b"one"])))  # type: ignore[arg-type]
-        await eventually(lambda: server.named("snapshot_failed"))
+        await eventually(lambda: server.named("SnapshotFailed"))
         assert not thread.is_saving
         is_full = False
         thread.save(SimpleNamespace(meta=META, chunks=iter([b"one"])))  # type: ignore[arg-type]
-        await eventually(lambda: server.named("snapshot_saved"))
+        await eventually(lambda: server.named("SnapshotSaved"))
         assert failed == []
         assert store.abandoned == (moment != "begin")
         assert thread.stop(PATIENCE_SECONDS)

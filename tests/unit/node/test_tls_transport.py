@@ -110,7 +110,7 @@ def test_whom_the_certificate_names_is_known_before_the_first_bytes(
 
     async def story() -> None:
         for pair, told in (
-            (authority.client(), [("client_certified", 1, "CN=quorate client")]),
+            (authority.client(), [("ClientCertified", 1, "CN=quorate client")]),
             (None, []),
         ):
             door = Door(authority, mutual=pair is not None)
@@ -121,7 +121,7 @@ def test_whom_the_certificate_names_is_known_before_the_first_bytes(
                 writer.write(b"again")
                 await eventually(lambda d=door: len(d.server.named("client_received")) == 2)
             names = [event[0] for event in door.server.events]
-            assert door.server.named("client_certified") == told
+            assert door.server.named("ClientCertified") == told
             assert names[: 2 + len(told)][-1] == "client_received"
 
     run(story)
@@ -172,12 +172,12 @@ def test_a_client_that_does_not_read_is_noticed(authority: DevAuthority) -> None
             (connection,) = door.clients._connections.values()
             for _ in range(400):
                 door.clients.write(1, bytes(100_000))
-                if door.server.named("client_congested"):
+                if door.server.named("ClientCongested"):
                     break
-            assert door.server.named("client_congested") == [("client_congested", 1, True)]
+            assert door.server.named("ClientCongested") == [("ClientCongested", 1, True)]
             assert connection.transport.get_write_buffer_size() > 0
             writer.transport.resume_reading()
-            while len(door.server.named("client_congested")) < 2:
+            while len(door.server.named("ClientCongested")) < 2:
                 await reader.read(1 << 20)
 
     run(story)

@@ -11,7 +11,7 @@ from collections import deque
 
 import pytest
 
-from quorate.consensus.engine import LogRead, SnapshotRead
+from quorate.consensus.engine import LogRead, SnapshotRead, SnapshotSaved
 from quorate.consensus.entry import Entry, Persist, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import create_engine
@@ -136,14 +136,14 @@ class Replicas:
             meta, parts = turn.save_snapshot
             assert meta.index == replica.applied_index
             disk.snapshots[meta] = b"".join(parts)
-            replica.snapshot_saved(meta, len(disk.snapshots[meta]))
+            replica.control(SnapshotSaved(meta, len(disk.snapshots[meta])))
             self.snapshots += 1
         for peer, meta, offset, _ in turn.read_snapshot:
             part = disk.snapshots[meta][offset:]
-            replica.was_read(SnapshotRead(peer, meta, offset, part, last=True))
+            replica.control(SnapshotRead(peer, meta, offset, part, last=True))
         for peer, first, last, _ in turn.read_log:
             held = [disk.entries[index] for index in range(first, last + 1)]
-            replica.was_read(LogRead(peer, first, held))
+            replica.control(LogRead(peer, first, held))
 
 
 @pytest.mark.parametrize("block", range(4))

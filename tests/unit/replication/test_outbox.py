@@ -1,6 +1,7 @@
 """What goes to the leader again: what was lost, soon; not all there is, whenever disks are slow."""
 
 from quorate.replication.batch import encode_entry, iterate_sub_batches
+from quorate.replication.controls import LinkOpened
 from quorate.replication.origins import AppliedBatches
 from quorate.replication.proposer import Proposer
 from quorate.replication.turn import Channel
@@ -118,7 +119,7 @@ def test_another_leader_and_another_link_are_sent_everything_at_once():
     follower.submit(3)
     follower.wait(10 * INTERVAL_MS)
     follower.forwarded.clear()
-    follower.replica.peer_opened(1)
+    follower.replica.control(LinkOpened(1))
     follower.turn()
     assert follower.forwarded == [1, 2, 3]
     follower.wait(INTERVAL_MS)

@@ -18,6 +18,7 @@ from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.errors import InvariantBroken, RemoteProtocolError
 from quorate.replication.batch import decode_entry, encode_sub_batch
+from quorate.replication.controls import LinkOpened, SnapshotFailed
 from quorate.replication.digests import DigestAgreement
 from quorate.replication.log_state import LogState
 from quorate.replication.replica import SLICE_BYTES
@@ -90,7 +91,7 @@ def test_reopened_link_to_the_leader_resends():
     bench.lead(1)
     bench.replica.submit(b"a")
     assert len(forwards(bench.replica.take())) == 1
-    bench.replica.peer_opened(1)
+    bench.replica.control(LinkOpened(1))
     assert len(forwards(bench.replica.take())) == 1
 
 
@@ -299,13 +300,13 @@ def test_pl_7_the_log_is_kept_until_a_snapshot_is_saved():
     bench = Bench(node_id=1, snapshot_bytes_min=1, snapshot_retry_ms=100)
     bench.commit_sub(b"a", node=2)
     assert b"".join(bench.replica.take().save_snapshot.chunks)
-    bench.replica.snapshot_failed()
+    bench.replica.control(SnapshotFailed())
     assert bench.replica.take().save_snapshot is None
     bench.replica.tick(10_000, 0)
     job = bench.replica.take().save_snapshot
     size_bytes = len(b"".join(job.chunks))
     assert bench.engine.of(SnapshotSaved) == []
-    bench.replica.snapshot_saved(job.meta, size_bytes)
+    bench.replica.control(SnapshotSaved(job.meta, size_bytes))
     assert bench.engine.of(SnapshotSaved) == [SnapshotSaved(job.meta, size_bytes)]
 
 
@@ -451,7 +452,7 @@ def test_what_was_applied_is_counted():
     job = bench.replica.take().save_snapshot
     assert bench.replica.statistics().snapshot_running
     size_bytes = sum(map(len, job.chunks))
-    bench.replica.snapshot_saved(job.meta, 77)  # compressed
+    bench.replica.control(SnapshotSaved(job.meta, 77))  # compressed
     statistics = bench.replica.statistics()
     assert (statistics.batches_applied, statistics.duplicates_refused) == (2, 1)
     assert statistics.bytes_applied > len(b"minetheirstheirs")
@@ -463,7 +464,7 @@ def test_a_change_of_members_goes_to_the_engine_and_its_answers_come_back():
     """What is asked, by token; who belongs from now on, before anything is sent to them."""
     bench = Bench(node_id=1)
     change = Change(remove=(3,))
-    bench.replica.change_membership("token", change)
+    bench.replica.control(ChangeMembership("token", change))
     assert bench.engine.of(ChangeMembership) == [ChangeMembership("token", change)]
     answer = MembershipAnswer("token", ChangeOutcome.DONE, 7)
     now = ConfigurationInForce(7, Configuration.of([1, 2]))

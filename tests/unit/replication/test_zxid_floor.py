@@ -7,6 +7,7 @@ import struct
 import pytest
 
 from quorate.cluster.incarnations import before_era_after
+from quorate.consensus.engine import TransferLeadership
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.replication.batch import decode_entry, encode_entry, note_in
 from quorate.replication.eras import newest_in_log
@@ -78,7 +79,7 @@ def test_the_first_write_of_an_era_is_above_the_clock_on_all_nodes(clients: int)
     first = trio.leader()
     floor = min(trio.servers[first].service.tree.sessions) - 1
     assert WALL_MS * 1000 <= floor < (WALL_MS + 10_000) * 1000
-    trio.servers[first].transfer_leadership()
+    trio.servers[first].control(TransferLeadership())
     trio.settle()
     assert trio.leader() not in (0, first)
     connect(trio, 1)

@@ -6,6 +6,7 @@ import tracemalloc
 import pytest
 
 from quorate.client.core import calls
+from quorate.consensus.engine import TransferLeadership
 from quorate.consensus.membership import Configuration
 from quorate.node.checks.data_watch import DataWatch
 from quorate.objects.classes import register
@@ -15,6 +16,7 @@ from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.replication.log_state import LEVEL_MAX
 from quorate.replication.member_caps import MemberCaps
+from quorate.service.controls import SetLimits
 from quorate.service.data_cap import DataCap
 from quorate.service.growth import growth_of
 from quorate.tree.state import check_state
@@ -89,11 +91,11 @@ def test_the_smallest_cap_holds_for_all():
     trio = Capped(caps=(0, 0, CAP))
     assert trio.health("data_max_bytes") == [CAP] * 3
     assert trio.health("data_max_member") == [3] * 3
-    trio.fill().servers[1].transfer_leadership(2)
+    trio.fill().servers[1].control(TransferLeadership(2))
     trio.pass_ms(100)
     assert trio.leader() == 2
     assert trio.send(wire.create(b"/new"), node=1) == [FULL]
-    trio.servers[3].set_limits(LEVEL_MAX, 2 * CAP)
+    trio.servers[3].control(SetLimits(LEVEL_MAX, 2 * CAP))
     trio.pass_ms(2_200)
     assert trio.send(wire.create(b"/new"), node=1) == [0]
 
@@ -116,7 +118,7 @@ def test_one_member_holds_the_feature_level_back():
     assert trio.health("feature_level_held_back_by")[0] == [3]
     assert trio.health("feature_level_held_by_setting")[0] == [3]
     for offered in (LEVEL_MAX + 1, 0):
-        trio.servers[3].set_limits(offered, 0)
+        trio.servers[3].control(SetLimits(offered, 0))
         trio.pass_ms(2_400)
         assert trio.health("feature_level") == [LEVEL_MAX] * 3
         assert trio.health("feature_level_held_by_setting")[0] == []
@@ -171,7 +173,7 @@ def test_objects_count_between_audits_and_can_be_drained(level):
     while trio.send(call(Queue, b"/q", "put", bytes(5_000))) == [0]:
         puts += 1
     assert 0.9 * CAP < 12 * 5_000 * puts <= CAP
-    trio.servers[1].set_limits(level, CAP // 100)
+    trio.servers[1].control(SetLimits(level, CAP // 100))
     trio.pass_ms(2_400)
     assert trio.send(call(Queue, b"/q", "put", b"")) == [FULL]
     for job in range(1, puts + 1):

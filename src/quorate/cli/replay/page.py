@@ -32,13 +32,13 @@ _ENTRIES_MAX = 1_000  # of the log at the start
 _IN_FLIGHT_MAX = 5_000
 _END_US = 100_000  # a span that ends this close to the end of the replay is only cut off
 _EVENTS = {
-    "peer_opened": "Node {node} is connected to node {0}",
-    "peer_closed": "Node {node} loses its connection to node {0}",
+    "LinkOpened": "Node {node} is connected to node {0}",
+    "LinkClosed": "Node {node} loses its connection to node {0}",
     "client_opened": "Node {node} accepts client connection {0}",
-    "transfer_leadership": "Node {node} is asked to transfer leadership",
-    "change_membership": "Node {node} is asked to change the membership",
+    "TransferLeadership": "Node {node} is asked to transfer leadership",
+    "ChangeMembership": "Node {node} is asked to change the membership",
 }
-_CALLS = ("disk_space", "snapshot_failed")
+_CALLS = ("DiskSpace", "SnapshotFailed")
 
 
 def first_shown_us(playback: Playback) -> int:
@@ -96,15 +96,16 @@ class PageObserver:
         replica.engine = watched(
             replica.engine, partial(writer.stepped, node), partial(writer.took, node)
         )
-        if step.method == "peer_received":
-            self._arrive(node, *step.arguments)
-        elif step.method in _EVENTS:
-            writer.event(_EVENTS[step.method].format(*step.arguments, node=node) + ".", node)
-        elif step.method in _CALLS:
+        name, arguments = step.as_call()
+        if name == "peer_received":
+            self._arrive(node, *arguments)
+        elif name in _EVENTS:
+            writer.event(_EVENTS[name].format(*arguments, node=node) + ".", node)
+        elif name in _CALLS:
             writer.event(f"Node {node}: {describe_step(step, shows_data=False)}", node)
-        if step.method in ("peer_opened", "peer_closed"):
-            link = self._links[node, step.arguments[0]]
-            link.is_closed = step.method == "peer_closed"
+        if name in ("LinkOpened", "LinkClosed"):
+            link = self._links[node, arguments[0]]
+            link.is_closed = name == "LinkClosed"
             if not link.is_closed:
                 self._lose(link, len(link.in_flight), "cut")
 

@@ -40,9 +40,8 @@ def describe_failure(error: Exception, *, shows_data: bool) -> str:
 
 def describe_step(step: Step, *, shows_data: bool) -> str:
     """The step as a call."""
-    parts = [_value(each, shows_data) for each in step.arguments]
-    parts += [f"{name}={_value(each, shows_data)}" for name, each in step.keywords.items()]
-    return printable(f"{step.method}({', '.join(parts)})")
+    name, arguments = step.as_call()
+    return printable(f"{name}({', '.join(_value(each, shows_data) for each in arguments)})")
 
 
 def _value(value: object, shows_data: bool) -> str:

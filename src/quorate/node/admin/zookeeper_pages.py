@@ -16,6 +16,7 @@ from quorate.node.admin.snapshot_pages import SnapshotStore
 from quorate.node.admin.zookeeper_commands import Sources, answer_command
 from quorate.node.admin.zookeeper_metrics import render_for_zookeeper
 from quorate.node.settings.node_settings import NodeSettings, describe
+from quorate.service.controls import ResetCounters
 from quorate.service.server import CoordinationServer
 
 
@@ -24,7 +25,10 @@ class _Words:
 
     def __init__(self, server: CoordinationServer) -> None:
         self.view = server.service.words.view
-        self.reset_counters = server.reset_counters
+        self._server = server
+
+    def reset_counters(self, *, server: bool) -> None:
+        self._server.control(ResetCounters(server))
 
 
 def add_zookeeper_pages(

@@ -30,12 +30,13 @@ from queue import SimpleQueue
 from time import monotonic
 from typing import Any, Protocol
 
-from quorate.consensus.engine import LogRead, ReadLog, ReadSnapshot, SnapshotRead
+from quorate.consensus.engine import LogRead, ReadLog, ReadSnapshot, SnapshotRead, SnapshotSaved
 from quorate.errors import CorruptData, DiskFull
 from quorate.events import SNAPSHOT_BEGUN, SNAPSHOT_GIVEN_UP, SNAPSHOT_TAKEN
 from quorate.node.admin.measures import Measures
 from quorate.node.disk.floor_guard import lift_floor_guard
 from quorate.node.disk.log_thread import Post
+from quorate.replication.controls import SnapshotFailed
 from quorate.replication.turn import SnapshotJob
 from quorate.service.server import CoordinationServer
 from quorate.storage.snapshot import SnapshotWriter
@@ -188,7 +189,7 @@ class SnapshotThread:
             SNAPSHOT_TAKEN.log(
                 index=job.meta.index, size_bytes=size_bytes, milliseconds=round(seconds * 1000)
             )
-            self._server.snapshot_saved(job.meta, size_bytes)
+            self._server.control(SnapshotSaved(job.meta, size_bytes))
             self._wake()
 
     def _does_not_fit(self, job: SnapshotJob, error: DiskFull) -> None:
@@ -197,11 +198,11 @@ class SnapshotThread:
         self.cancel()
         self._measures.snapshots_given_up += 1
         SNAPSHOT_GIVEN_UP.log(index=job.meta.index, reason=error)
-        self._server.snapshot_failed()
+        self._server.control(SnapshotFailed())
         self._wake()
 
     def _was_read(self, answer: SnapshotRead | LogRead) -> None:
-        self._server.was_read(answer)
+        self._server.control(answer)
         self._wake()
 
     # ---- in the thread -------------------------------------------------------------------------

@@ -27,6 +27,7 @@ from quorate.node.peers.write_now import descriptor_of, write_one
 from quorate.node.security.failures import NO_TLS_HERE, TLS_RECORD
 from quorate.protocol.x509 import subject_of
 from quorate.protocol.zookeeper import OpCode, Xid, encode_request
+from quorate.service.controls import ClientCertified, ClientCongested, ClientRefused
 from quorate.service.server import CoordinationServer
 
 _HIGH_WATER_BYTES: Final = 256 << 10
@@ -152,7 +153,7 @@ class ClientListener:
             self._by_address[host] += 1
             return True
         self.refused += 1
-        self.server.client_refused()
+        self.server.control(ClientRefused())
         CLIENT_REFUSED.log(address=host, reason=reason, count=self.refused)
         return False
 
@@ -250,7 +251,7 @@ class ClientConnection(asyncio.Protocol):
         if data[0] == TLS_RECORD:
             self._listener.refusals.log(self._host, NO_TLS_HERE)
         elif subject := _certified_subject(self.transport):
-            self._listener.server.client_certified(conn, subject)
+            self._listener.server.control(ClientCertified(conn, subject))
 
     def eof_received(self) -> bool:
         """Handle a half-close: the client may still expect replies (``echo ruok | nc``)."""
@@ -272,13 +273,13 @@ class ClientConnection(asyncio.Protocol):
     def pause_writing(self) -> None:
         """Unread output reached the high-water mark."""
         self._congested = True
-        self._listener.server.client_congested(self.conn, True)
+        self._listener.server.control(ClientCongested(self.conn, True))
         self._wake()
 
     def resume_writing(self) -> None:
         """Unread output fell to the low-water mark."""
         self._congested = False
-        self._listener.server.client_congested(self.conn, False)
+        self._listener.server.control(ClientCongested(self.conn, False))
         self._wake()
 
     def write(self, data: bytes) -> None:

@@ -30,7 +30,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Protocol
 
@@ -39,7 +39,12 @@ from quorate.cluster.incarnations import INCARNATION_MAX, era_of, first_incarnat
 from quorate.cluster.node_ids import Claim, MemberRows, is_free, judge_claim
 from quorate.cluster.seats import ANY_ID, NO_ID, Seat, check_seat, fresh_id
 from quorate.consensus.change import Change, ChangeRefused, fixed_membership, requested
-from quorate.consensus.engine import ChangeOutcome, MembershipAnswer
+from quorate.consensus.engine import (
+    ChangeMembership,
+    ChangeOutcome,
+    MembershipAnswer,
+    TransferLeadership,
+)
 from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import has_fixed_membership
 from quorate.errors import OutcomeUnknown, QuorateError, SettingsError
@@ -49,8 +54,9 @@ from quorate.node.membership.audited import audit_line
 from quorate.node.membership.change_json import parse_change
 from quorate.node.membership.reconfig_outcome import read_request
 from quorate.node.peers.requests import Request, Secured, ask, in_the_clear
-from quorate.protocol.members_text import ServerLine
 from quorate.protocol.peer import Hello
+from quorate.replication.controls import NoteIncarnation
+from quorate.service.controls import Control, ReconfigLines
 
 _HOPS_MAX = 2
 _FORWARD_SECONDS = 20.0
@@ -75,23 +81,14 @@ class Server(Protocol):
     def incarnation_of(self, node: int) -> int:
         """The newest incarnation under a node id that the log knows; 0: none."""
 
-    def note_incarnation(self, node: int, incarnation: int) -> None:
-        """Write into the log that this incarnation was in use, when leading."""
+    def control(self, event: Control) -> None:
+        """Pass a rare input to the server."""
 
     def configuration(self) -> Configuration:
         """The current configuration."""
 
     def why_not_level(self, level_max: int, who: str) -> str:
         """Why a node that can apply this feature level at most cannot take part."""
-
-    def change_membership(self, token: int, change: Change) -> None:
-        """Request a membership change; a later turn carries the answer."""
-
-    def transfer_leadership(self, to: int = 0) -> None:
-        """Hand leadership over."""
-
-    def note_members(self, lines: Iterable[ServerLine]) -> None:
-        """Record the server lines of a client's ``reconfig``; empty if it was refused."""
 
 
 class MembershipApi:
@@ -185,7 +182,7 @@ class MembershipApi:
         if self._leads(page) and page["configuration_committed"]:
             informed = [member["node_id"] for member in page["members"]]
             for node, incarnation in self._rows.writable(missing, informed).items():
-                self._server.note_incarnation(node, incarnation)
+                self._server.control(NoteIncarnation(node, incarnation))
             self._wake()
         loop = asyncio.get_running_loop()
         self._timer = loop.call_later(_CHECK_SECONDS, self._check_rows)
@@ -281,10 +278,10 @@ class MembershipApi:
             return {**_response(200, "nothing is to be changed"), "index": index}
         if words := self._used(change):
             return _response(409, words)
-        self._server.note_members(asked.lines)
+        self._server.control(ReconfigLines(asked.lines))
         answer = await self._carry_out(change, until_done=True)
         if answer["code"] == 409:
-            self._server.note_members(())
+            self._server.control(ReconfigLines(()))
         return answer
 
     async def _carry_out(self, change: Change, *, until_done: bool = False) -> Request:
@@ -310,7 +307,7 @@ class MembershipApi:
         waiting = self._waiting[token] = asyncio.get_running_loop().create_future()
         if until_done:
             self._until_done.add(token)
-        self._server.change_membership(token, self._with_addresses(change))
+        self._server.control(ChangeMembership(token, self._with_addresses(change)))
         self._wake()
         try:
             async with asyncio.timeout(_RECONFIGURE_SECONDS if until_done else _CHANGE_SECONDS):
@@ -376,7 +373,7 @@ class MembershipApi:
         active = {member["node_id"]: member["active"] for member in status["members"]}
         if to and not active.get(to):
             return {**_response(409, f"node {to} does not answer at present"), "retry": True}
-        self._server.transfer_leadership(to)
+        self._server.control(TransferLeadership(to))
         self._wake()
         leader = await self._wait_for_other_leader()
         if not leader:
@@ -538,7 +535,7 @@ class MembershipApi:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + _NOTE_SECONDS
         if self._server.incarnation_of(node) < incarnation:
-            self._server.note_incarnation(node, incarnation)
+            self._server.control(NoteIncarnation(node, incarnation))
             self._wake()
         while self._server.incarnation_of(node) < incarnation:
             if loop.time() > deadline:

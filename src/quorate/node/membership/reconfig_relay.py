@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
 from quorate.node.membership.reconfig_outcome import outcome_of, request_of
-from quorate.protocol.zookeeper import ErrorCode
+from quorate.service.controls import Control, ReconfigDone
 from quorate.service.reconfigurations import ReconfigRequest
 
 _PATIENCE_SECONDS = 10.0
@@ -22,8 +22,8 @@ _NO_LEADER = 503
 class Server(Protocol):
     """The server method that this module uses."""
 
-    def reconfig_done(self, token: int, code: ErrorCode | None, version: int = 0) -> None:
-        """A request has ended."""
+    def control(self, event: Control) -> None:
+        """Pass a rare input to the server."""
 
 
 class ReconfigRelay:
@@ -47,7 +47,7 @@ class ReconfigRelay:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def begin(self, request: ReconfigRequest) -> None:
-        """Start relaying; the outcome goes to ``reconfig_done``."""
+        """Start relaying; the outcome goes to the server."""
         task = asyncio.get_running_loop().create_task(self._run(request))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -63,7 +63,7 @@ class ReconfigRelay:
             answer = await self._bring(request_of(request))
             code, version = outcome_of(answer), int(answer.get("index", 0))
         finally:
-            self._server.reconfig_done(request.token, code, version)
+            self._server.control(ReconfigDone(request.token, code, version))
             self._wake()
 
     async def _bring(self, request: dict[str, Any]) -> dict[str, Any]:

@@ -23,6 +23,7 @@ from quorate.node.peers.requests import ask
 from quorate.node.security.failures import is_about_certificate, with_names
 from quorate.node.security.security import PeerSecurity
 from quorate.protocol.peer import Hello
+from quorate.replication.controls import LinkFailed
 
 _PAUSE_SECONDS = 2.0
 _EVERY_SECONDS = 60.0
@@ -89,7 +90,7 @@ class CertificateCheck:
                 if reason != self._refusals.get(node):
                     LINK_OUTLIVES_CERTIFICATE.log(peer=node, reason=reason)
                 self._refusals[node] = reason
-                link.context.server.peer_failed(node, reason)
+                link.context.server.control(LinkFailed(node, reason))
         else:
             if self._refusals.pop(node, "") and link.is_established:
-                link.context.server.peer_failed(node, "")
+                link.context.server.control(LinkFailed(node, ""))

@@ -5,7 +5,7 @@ incoming ones (``network.py``). Two connections per pair are cheap and need no t
 
 States: disconnected -> dialling -> hello sent -> established -> disconnected ...
 
-The server gets ``peer_opened`` when the link is established and ``peer_closed`` when it breaks: for
+The server gets ``LinkOpened`` when the link is established and ``LinkClosed`` when it breaks: for
 a killed peer within a few hundred microseconds, since the kernel closes its sockets.
 
 The peer's addresses (``cluster/addresses.py``) are tried in turn, followed by a back-off that
@@ -43,6 +43,7 @@ from quorate.protocol.peer import (
     common_version,
     encode_frame,
 )
+from quorate.replication.controls import LinkClosed, LinkFailed, LinkOpened
 from quorate.service.server import CoordinationServer
 
 _BACKOFF_SECONDS_MIN = 0.020
@@ -108,7 +109,7 @@ class PeerLink:
             self._dialling.cancel()
         if self.is_established:  # report now: a new link may be up before this one is gone
             self.is_established = False
-            self.context.server.peer_closed(self.node_id)
+            self.context.server.control(LinkClosed(self.node_id))
         if self._connection is not None:
             self._connection.transport.close()
 
@@ -145,7 +146,7 @@ class PeerLink:
         self._backoff_seconds = _BACKOFF_SECONDS_MIN
         self._said.clear()
         LINK_STANDS.log(peer=self.node_id, address=self.address)
-        self.context.server.peer_opened(self.node_id, hello.reports)
+        self.context.server.control(LinkOpened(self.node_id, hello.reports))
         self.context.wake()
 
     def lost(self, connection: OutgoingConnection) -> None:
@@ -154,7 +155,7 @@ class PeerLink:
         self._connection = None
         if self.is_established:
             self.is_established = False
-            self.context.server.peer_closed(self.node_id)
+            self.context.server.control(LinkClosed(self.node_id))
             self.context.wake()
             if not self.is_closed:
                 self.log("link lost; dialling again")
@@ -170,7 +171,7 @@ class PeerLink:
                 self._said.clear()
             self._said[self.address] = words
             LINK_TROUBLE.log(peer=self.node_id, address=self.address, words=words)
-            self.context.server.peer_failed(self.node_id, self._trouble())
+            self.context.server.control(LinkFailed(self.node_id, self._trouble()))
 
     def _trouble(self) -> str:
         """Why the link is down, for readers on any node; empty while it is up."""

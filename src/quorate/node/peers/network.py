@@ -44,6 +44,7 @@ from quorate.node.peers.requests import Answer, AnsweringSide
 from quorate.node.security.identity import names_nodes
 from quorate.node.security.security import PeerSecurity
 from quorate.protocol.peer import HELLO_CHANNEL, Hello, PeerConnection, encode_frame
+from quorate.service.controls import NodeAddresses
 from quorate.service.server import CoordinationServer
 
 _UNIDENTIFIED_MAX = 64
@@ -264,7 +265,7 @@ class PeerNetwork:
             link.book.know(Source.HELLO, map(str, _addresses_of(hello)))
         link.start()
         if hello.client_address or hello.address:
-            self.server.introduce(node_id, hello.address, hello.client_address)
+            self.server.control(NodeAddresses(node_id, hello.address, hello.client_address))
 
     def asks(self, connection: IncomingConnection) -> AnsweringSide | None:
         """Return the handler for a request connection; None if requests are refused."""

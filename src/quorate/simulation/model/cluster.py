@@ -17,6 +17,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from quorate.consensus.change import Change, MemberRole
+from quorate.consensus.engine import TransferLeadership
 from quorate.consensus.entry import Entry
 from quorate.consensus.membership import Configuration
 from quorate.simulation.checks.checkers import Checkers
@@ -686,4 +687,4 @@ def _may_have_lost_vote(host: Host) -> bool:
 
 
 def _transfer(core: Any) -> None:
-    core.transfer_leadership()
+    core.control(TransferLeadership())

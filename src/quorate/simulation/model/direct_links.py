@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any
 
 from quorate.errors import WrongDirectory
+from quorate.replication.controls import LinkClosed, LinkOpened
 from quorate.simulation.model.host import Host
 from quorate.simulation.model.network import VirtualNetwork
 from quorate.simulation.world import World
@@ -101,9 +102,9 @@ def _accepts(host: Host, peer: Host) -> bool:
 
 def opened(core: Any, peer: int) -> None:
     """Tell a core that a link is up."""
-    core.peer_opened(peer)
+    core.control(LinkOpened(peer))
 
 
 def closed(core: Any, peer: int) -> None:
     """Tell a core that a link is closed."""
-    core.peer_closed(peer)
+    core.control(LinkClosed(peer))

@@ -15,14 +15,23 @@ Invariants:
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Hashable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
-from quorate.consensus.change import Change, MemberRole
-from quorate.consensus.engine import Engine, LogRead, ReadLog, ReadSnapshot, SnapshotRead
+from quorate.consensus.change import MemberRole
+from quorate.consensus.engine import (
+    DiskSpace,
+    Engine,
+    HardStatePersisted,
+    LogRead,
+    ReadLog,
+    ReadSnapshot,
+    SnapshotRead,
+    SnapshotSaved,
+)
 from quorate.consensus.entry import Damage, Entry, Persist, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import create_engine
@@ -38,6 +47,7 @@ from quorate.errors import (
     WasRemoved,
     WrongDirectory,
 )
+from quorate.replication.controls import ReplicaControl, SnapshotFailed
 from quorate.replication.turn import Channel, SnapshotJob, Turn
 from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.faults.ambush import FORWARDS
@@ -83,31 +93,15 @@ class Core(Protocol):
 
     def peer_received(self, peer: int, channel: int, payload: bytes) -> None: ...
 
-    def peer_opened(self, peer: int) -> None: ...
-
-    def peer_closed(self, peer: int) -> None: ...
+    def control(self, event: ReplicaControl) -> None: ...
 
     def persisted(self, sequence: int) -> None: ...
-
-    def hard_state_persisted(self, sequence: int) -> None: ...
 
     def install(self, meta: SnapshotMeta, chunks: Iterable[bytes]) -> None: ...
 
     def announce(self) -> None: ...
 
     def end_commit_delay(self, wait: int) -> None: ...
-
-    def change_membership(self, token: Hashable, change: Change) -> None: ...
-
-    def transfer_leadership(self, to: int = 0) -> None: ...
-
-    def disk_space(self, *, is_full: bool) -> None: ...
-
-    def snapshot_failed(self) -> None: ...
-
-    def snapshot_saved(self, meta: SnapshotMeta, size_bytes: int) -> None: ...
-
-    def was_read(self, answer: SnapshotRead | LogRead) -> None: ...
 
     def is_quiet(self) -> bool: ...
 
@@ -653,7 +647,7 @@ class Host:
         core = self.core
         if core is not None:
             if not self.disk.is_dead and self.gauge.update(self.disk.free_bytes()):
-                core.disk_space(is_full=self.gauge.is_full)
+                core.control(DiskSpace(self.gauge.is_full))
             core.tick(self.clock.now_ms(), self.clock.wall_ms())
             if not core.is_quiet():
                 self.drive()
@@ -768,7 +762,7 @@ class Host:
         if is_ahead:
             self._soon(DISK_FULL_RETRY_US, self._disk_done)
             self._checkers.durability.on_hard_state_confirmed(self.node_id, steps[-1])
-            self.core.hard_state_persisted(sequence)
+            self.core.control(HardStatePersisted(sequence))
         else:
             self._disk_busy = False
             self._checkers.durability.on_confirmed(self.node_id, sequence)
@@ -792,7 +786,7 @@ class Host:
             self._store.abandon_snapshot()
             if self._job is job:
                 self._job = None
-                self.core.snapshot_failed()
+                self.core.control(SnapshotFailed())
 
     def _write_piece(self, job: SnapshotJob, writer: Any, chunks: Iterator[bytes]) -> None:
         if self._job is not job:
@@ -807,7 +801,7 @@ class Host:
             return
         size_bytes = writer.finish()
         self._job = None
-        self.core.snapshot_saved(job.meta, size_bytes)
+        self.core.control(SnapshotSaved(job.meta, size_bytes))
         self.drive()
 
     def _read(self, request: ReadSnapshot | ReadLog) -> None:
@@ -818,11 +812,11 @@ class Host:
             assert store is not None
             if isinstance(request, ReadLog):
                 entries = store.read_log(request.first, request.last, request.size_bytes)
-                self.core.was_read(LogRead(request.peer, request.first, entries))
+                self.core.control(LogRead(request.peer, request.first, entries))
                 return
             meta, offset = request.meta, request.offset
             piece = store.read_snapshot(meta, offset, request.size_bytes)
-            self.core.was_read(SnapshotRead(request.peer, meta, offset, *piece))
+            self.core.control(SnapshotRead(request.peer, meta, offset, *piece))
 
         if self._guarded(read):
             self.drive()

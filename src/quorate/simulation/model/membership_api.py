@@ -13,7 +13,9 @@ from quorate.cluster.addresses import WORKED_MS_MIN, Found, outdated
 from quorate.cluster.incarnations import era_of, first_incarnation
 from quorate.cluster.node_ids import Claim, MemberRows, judge_claim, settled_members
 from quorate.consensus.change import Change, NewMember
+from quorate.consensus.engine import ChangeMembership
 from quorate.consensus.membership import Configuration
+from quorate.replication.controls import NoteIncarnation
 
 if TYPE_CHECKING:
     from quorate.simulation.model.dialled_links import Process
@@ -181,8 +183,8 @@ class VirtualMembershipApi:
 
 
 def _note(core: Any, node: int, incarnation: int) -> None:
-    core.note_incarnation(node, incarnation)
+    core.control(NoteIncarnation(node, incarnation))
 
 
 def _change(core: Any, token: object, change: Change) -> None:
-    core.change_membership(token, change)
+    core.control(ChangeMembership(token, change))

@@ -16,6 +16,7 @@ from functools import partial
 from typing import Any, Protocol
 
 from quorate.consensus.change import Change, MemberRole, NewMember
+from quorate.consensus.engine import ChangeMembership
 from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.model.host import Host
 
@@ -174,4 +175,4 @@ class Operator:
 
 
 def _change(core: Any, token: int, change: Change) -> None:
-    core.change_membership(token, change)
+    core.control(ChangeMembership(token, change))

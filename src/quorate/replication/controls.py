@@ -1,0 +1,69 @@
+"""The rare inputs of a replica, as events for ``Replica.control``.
+
+Most are the engine's own (``consensus/engine.py``). Frequent inputs are methods of the replica.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple, TypeAlias
+
+from quorate.consensus.engine import (
+    ChangeMembership,
+    DiskSpace,
+    HardStatePersisted,
+    LogRead,
+    SnapshotRead,
+    SnapshotSaved,
+    TransferLeadership,
+)
+
+
+class LinkOpened(NamedTuple):
+    """A peer's link is up; earlier messages may have been lost. ``reports`` is from its hello."""
+
+    peer: int
+    reports: bool = True
+
+
+class LinkClosed(NamedTuple):
+    """The operating system closed the link to this peer."""
+
+    peer: int
+
+
+class LinkFailed(NamedTuple):
+    """Why the link to this peer does not come up, for the status of every node."""
+
+    peer: int
+    reason: str
+
+
+class SnapshotFailed(NamedTuple):
+    """The snapshot of ``Turn.save_snapshot`` does not fit on the disk; it is retried later."""
+
+
+class NoteIncarnation(NamedTuple):
+    """If this node leads, write into the log that this incarnation of another node was in use.
+
+    It is an empty batch in that node's name: from then on no batch of an older incarnation is
+    applied, and every later leader knows that the id was used.
+    """
+
+    node: int
+    incarnation: int
+
+
+ReplicaControl: TypeAlias = (
+    LinkOpened
+    | LinkClosed
+    | LinkFailed
+    | DiskSpace
+    | HardStatePersisted
+    | SnapshotSaved
+    | SnapshotFailed
+    | SnapshotRead
+    | LogRead
+    | TransferLeadership
+    | ChangeMembership
+    | NoteIncarnation
+)

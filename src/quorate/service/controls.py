@@ -1,0 +1,82 @@
+"""The rare inputs of a server, as events for ``CoordinationServer.control``.
+
+It also takes those of its replica (``replication/controls.py``). A new event needs a class here and
+a case there; recording and replay need no change.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple, TypeAlias
+
+from quorate.protocol.members_text import ServerLine
+from quorate.protocol.zookeeper import ErrorCode
+from quorate.replication.controls import ReplicaControl
+
+
+class ClientRefused(NamedTuple):
+    """A connection limit rejected a connection."""
+
+
+class ClientCertified(NamedTuple):
+    """The subject of a client's certificate, before its first bytes."""
+
+    connection: int
+    subject: str
+
+
+class ClientCongested(NamedTuple):
+    """The transport's output buffer went over or under its limit."""
+
+    connection: int
+    is_congested: bool
+
+
+class ResetCounters(NamedTuple):
+    """Reset the counters of the connections; with ``server``, the node's too."""
+
+    server: bool
+
+
+class SetLimits(NamedTuple):
+    """Change these two of ``ReplicaSettings``."""
+
+    level_offered: int
+    data_bytes_max: int
+
+
+class NodeAddresses(NamedTuple):
+    """The peer and client addresses of this or another node: ``HOST:PORT``, or empty.
+
+    Until the first of these, this node does not write ``/zookeeper/config``.
+    """
+
+    node_id: int
+    address: str
+    client_address: str
+
+
+class ReconfigLines(NamedTuple):
+    """The member lines of a ``reconfig`` request; none if it was refused."""
+
+    lines: tuple[ServerLine, ...]
+
+
+class ReconfigDone(NamedTuple):
+    """One of ``ServerTurn.reconfig_requests`` has ended; see ``Reconfigurations.finish``."""
+
+    token: int
+    code: ErrorCode | None
+    version: int = 0
+
+
+Control: TypeAlias = (
+    ClientRefused
+    | ClientCertified
+    | ClientCongested
+    | ResetCounters
+    | SetLimits
+    | NodeAddresses
+    | ReconfigLines
+    | ReconfigDone
+    | ReplicaControl
+)
