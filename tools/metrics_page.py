@@ -50,7 +50,7 @@ def events_table() -> str:
     lines = ["| event | level | line | meaning |\n", "|---|---|---|---|\n"]
     for event in EVENTS.values():
         level = logging.getLevelName(event.level).lower()
-        lines.append(f"| `{event.name}` | {level} | {event.words} | {event.meaning} |\n")
+        lines.append(f"| `{event.name}` | {level} | {event.message} | {event.meaning} |\n")
     return "".join(lines)
 
 

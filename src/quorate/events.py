@@ -3,7 +3,7 @@
 Text lines, JSON lines and the table in docs/monitoring.md are generated from it; ``event_log.py``
 writes the lines. Rate limiting applies per event and value of its ``key`` field.
 
-Invariant: every ``say`` passes all fields that the message uses; a missing one raises.
+Invariant: every ``log`` passes all fields that the message uses; a missing one raises.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class Event:
     Attributes:
         name: the stable identifier in JSON lines.
         level: of ``logging``.
-        words: the message, with fields in braces.
+        message: the message, with fields in braces.
         meaning: for the table in docs/monitoring.md.
         key: the field whose values are rate-limited separately; empty for none.
         has_lines: the message may have several lines. They are indented, so that none passes for
@@ -35,7 +35,7 @@ class Event:
 
     name: str
     level: int
-    words: str
+    message: str
     meaning: str
     key: str = ""
     has_lines: bool = False
@@ -47,9 +47,9 @@ class Event:
     def log(self, **fields: Any) -> None:
         """Log the event if its level is enabled. Thread-safe."""
         if _LOGGER.isEnabledFor(self.level):
-            words = self.words.format(**fields)
-            words = printable_lines(words, "    ") if self.has_lines else printable(words)
-            _LOGGER.log(self.level, "%s", words, extra={"event": self, "fields": fields})
+            message = self.message.format(**fields)
+            message = printable_lines(message, "    ") if self.has_lines else printable(message)
+            _LOGGER.log(self.level, "%s", message, extra={"event": self, "fields": fields})
 
 
 # ---- life of the process -------------------------------------------------------------------------
@@ -114,7 +114,7 @@ NODE_FAILED = Event(
 QUITTING = Event(
     "quitting", WARNING, "{signal} again: quitting at once", "a second signal; as safe as a crash"
 )
-HANDED_OVER = Event(
+LEADERSHIP_TRANSFERRED = Event(
     "handed_over",
     INFO,
     "transferred leadership to node {leader}",
@@ -642,19 +642,19 @@ DISK_DAMAGED = Event(
     "{damage}. This node does not vote until its peers have restored the lost data",
     "at start-up: part of the log or the snapshot is lost",
 )
-MENDING_LOG = Event(
+BACKFILL_STARTED = Event(
     "mending_log",
     WARNING,
     "{damage}. Missing: {missing}. Fetching these entries from peers before starting",
     "at start-up: the log has a gap, followed by readable entries",
 )
-LOG_MENDED = Event(
+BACKFILL_FINISHED = Event(
     "log_mended",
     WARNING,
     "the log is repaired: {count} entries came from other nodes; this node keeps its vote",
     "after mending_log",
 )
-LOG_NOT_MENDED = Event(
+BACKFILL_FAILED = Event(
     "log_not_mended",
     WARNING,
     "the log cannot be backfilled ({reason}); the damage is set aside",
@@ -685,7 +685,7 @@ DISK_REPAIRED = Event(
     "repaired: all lost data is restored",
     "the node votes again",
 )
-SNAPSHOT_BEGUN = Event(
+SNAPSHOT_STARTED = Event(
     "snapshot_begun", DEBUG, "snapshot at index {index} started", "the state is being written"
 )
 SNAPSHOT_TAKEN = Event(

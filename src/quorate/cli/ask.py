@@ -175,8 +175,8 @@ def request(
         response = connection.getresponse()
         return response.status, response.read(_ANSWER_BYTES_MAX)
     except http.client.HTTPException:
-        words = "no HTTP response; perhaps it is not an admin address, or requires TLS (--tls-ca)"
-        raise OSError(words) from None
+        message = "no HTTP response; perhaps it is not an admin address, or requires TLS (--tls-ca)"
+        raise OSError(message) from None
     except OSError as error:
         raise OSError(_error_text(error)) from None
     finally:

@@ -115,8 +115,8 @@ class LimitMonitor:
         if self._is_terminal and now - self._shown >= 1:
             self._shown = now
             used = memory_bytes() >> 20
-            words = f"checking {self._source}: {now - self._started:.0f} s, {used} MiB"
-            click.echo(f"\r\x1b[K{words}", nl=False, err=True)
+            status = f"checking {self._source}: {now - self._started:.0f} s, {used} MiB"
+            click.echo(f"\r\x1b[K{status}", nl=False, err=True)
         return bool(self.limit)
 
     def close(self) -> None:
@@ -322,9 +322,9 @@ def _show_many(all_checked: list[Checked]) -> None:
             row += [Text(f"{checked.seconds:.2f}")]
         table.add_row(*row)
     Console(highlight=False, width=_TABLE_WIDTH_MAX).print(table, soft_wrap=True)
-    counts = {word: sum(it.answer == word for it in all_checked) for word in _EXIT_CODES}
-    words = ", ".join(f"{number} {word}" for word, number in counts.items() if number)
-    click.echo(f"{len(all_checked)} histories: {words}")
+    counts = {answer: sum(it.answer == answer for it in all_checked) for answer in _EXIT_CODES}
+    summary = ", ".join(f"{number} {answer}" for answer, number in counts.items() if number)
+    click.echo(f"{len(all_checked)} histories: {summary}")
     if counts[Answer.NOT_LINEARIZABLE.value]:
         click.echo("to see why one is not, check it alone")
 
@@ -334,8 +334,8 @@ def _show_models() -> None:
         model = model_named(name)
         click.echo(click.style(name, bold=True))
         width = max(len(function) for function in model.functions)
-        for function, words in model.functions.items():
-            click.echo(f"  {function:<{width}}  {words}")
+        for function, meaning in model.functions.items():
+            click.echo(f"  {function:<{width}}  {meaning}")
     click.echo(_PARAMETERS)
 
 

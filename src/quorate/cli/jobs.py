@@ -191,8 +191,8 @@ def _show(search: _Search, path: str) -> None:
         click.echo(f"quorate: the tree is too large to find every job; {advice}", err=True)
     if search.denied:
         more = f" and {len(search.denied) - 1:,} more" if search.denied[1:] else ""
-        words = f"no permission to read {printable(search.denied[0])}{more}"
-        click.echo(f"quorate: {words}; give --auth, or a longer PATH", err=True)
+        message = f"no permission to read {printable(search.denied[0])}{more}"
+        click.echo(f"quorate: {message}; give --auth, or a longer PATH", err=True)
 
 
 def _exit_code(jobs: Sequence[Job], *, is_complete: bool, strict: bool) -> int:

@@ -88,7 +88,9 @@ class _LazyGroup(click.Group):
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002
         with formatter.section("Commands"):
-            formatter.write_dl([(name, words) for name, (_, words) in _COMMANDS.items()])
+            formatter.write_dl(
+                [(name, description) for name, (_, description) in _COMMANDS.items()]
+            )
 
 
 _HELP = """Consensus for Python: a replicated coordination service for ZooKeeper clients.

@@ -72,7 +72,7 @@ def several_clusters(found: Mapping[str, str]) -> list[str]:
 
 def full_disks(names: list[str], *, is_too_many: bool) -> str:
     """The warning about full disks and their effect on the cluster."""
-    words = f"the disk of {', '.join(names)} is full"
+    message = f"the disk of {', '.join(names)} is full"
     if is_too_many:
-        return f"{words}: no majority can store anything, so writes wait until there is space"
-    return f"{words}: it stores no writes and counts as a failure"
+        return f"{message}: no majority can store anything, so writes wait until there is space"
+    return f"{message}: it stores no writes and counts as a failure"

@@ -75,10 +75,10 @@ def _run(
 def _make_command() -> click.Command:
     options: list[click.Parameter] = []
     for setting in SETTINGS:
-        words = setting.help
+        text = setting.help
         if setting.default:
-            words += f"  [default: {setting.default}]"
-        option: dict[str, Any] = {"metavar": setting.metavar, "help": words}
+            text += f"  [default: {setting.default}]"
+        option: dict[str, Any] = {"metavar": setting.metavar, "help": text}
         options.append(click.Option([setting.flag, setting.key], **option))
     options.append(
         click.Option(["--config"], metavar="FILE.toml", help="Settings file (QUORATE_CONFIG).")

@@ -56,7 +56,10 @@ def _as_json(
             key: {"value": text, "source": gathered.origins.get(key, DEFAULT)}
             for key, text in in_force.items()
         },
-        "checks": [{**each._asdict(), "ok": not each.exit_code} for each in found],
+        "checks": [
+            {"subject": subject, "words": message, "exit_code": code, "ok": not code}
+            for subject, message, code in found
+        ],
     }
 
 
@@ -70,10 +73,10 @@ def _show(
         click.echo()
     for each in found:
         if not each.exit_code:
-            click.echo(each.words)
+            click.echo(each.message)
     for each in found:
         if each.exit_code:
-            click.echo(f"quorate: {each.words}", err=True)
+            click.echo(f"quorate: {each.message}", err=True)
     if exit_code:
         click.echo(f"a node would not start: exit code {exit_code}", err=True)
     else:

@@ -107,7 +107,7 @@ def summarise(
     ]
     notes = _clusters(servers, [server for server, _ in leading])
     told = [(server, found or {}) for server, (_, found) in zip(servers, answers, strict=True)]
-    # A follower repeats what its leader said last, so the leader's own answer comes first.
+    # A follower repeats its leader's last report, so the leader's own answer comes first.
     informed = [(server, found) for server, found in told if _TOLERATES in found]
     if not leading and not informed:
         notes += _notes(told)

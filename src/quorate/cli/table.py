@@ -24,9 +24,9 @@ class TableScreen:
         self._live = Live(auto_refresh=False)
         self._live.start()
 
-    def say(self, words: str) -> None:
+    def report(self, message: str) -> None:
         """Record an event for the next redraw."""
-        self._events.append(words)
+        self._events.append(message)
 
     def show(self, cluster: LocalCluster, pages: dict[int, dict[str, Any] | None]) -> None:
         """Redraw the table and the events."""

@@ -22,7 +22,7 @@ def tls_options(
 
     With a callback, the values go to it instead of the command. ``option`` is the flags' prefix.
     """
-    for kind, words in (
+    for kind, description in (
         ("key", f"The key of {option}-cert"),
         ("cert", "Client certificate, if the nodes require one"),
         ("ca", "Use TLS and trust these CA certificates"),
@@ -34,7 +34,7 @@ def tls_options(
             type=_FILE,
             envvar=variable,
             metavar="FILE",
-            help=f"{words} ({variable}).",
+            help=f"{description} ({variable}).",
             callback=callback,
             expose_value=callback is None,
         )(command)

@@ -32,7 +32,7 @@ _POLLS_PATIENT = 12
 class Screen(Protocol):
     """The display: a live table or plain lines."""
 
-    def say(self, words: str) -> None:
+    def report(self, message: str) -> None:
         """Report an event."""
 
     def show(self, cluster: LocalCluster, pages: dict[int, dict[str, Any] | None]) -> None:
@@ -45,9 +45,9 @@ class Screen(Protocol):
 class PlainScreen:
     """Lines, for logs and pipes."""
 
-    def say(self, words: str) -> None:
+    def report(self, message: str) -> None:
         """Print the line at once."""
-        click.echo(words)
+        click.echo(message)
         sys.stdout.flush()
 
     def show(self, cluster: LocalCluster, pages: dict[int, dict[str, Any] | None]) -> None:
@@ -79,8 +79,8 @@ class Watcher:
         self._report_leader(pages)
         if not self.is_ready and len(self._serving) == len(self._cluster.nodes):
             self.is_ready = True
-            self._screen.say(f"live page: {self._cluster.page}")
-            self._screen.say(f"ready: {self._cluster.servers}")
+            self._screen.report(f"live page: {self._cluster.page}")
+            self._screen.report(f"ready: {self._cluster.servers}")
         self._screen.show(self._cluster, pages)
         return len(self._dead) < len(self._cluster.nodes)
 
@@ -92,20 +92,20 @@ class Watcher:
             self._dead.add(number)
             self._serving.discard(number)
             if node.was_removed:
-                self._screen.say(f"node {number} was removed from the cluster and has stopped")
+                self._screen.report(f"node {number} was removed from the cluster and has stopped")
                 return None
-            words = "".join(f"\n    {line}" for line in node.log_tail())
-            self._screen.say(
-                f"node {number} died ({node.exit_reason()}); end of {node.log}:{words}"
+            tail = "".join(f"\n    {line}" for line in node.log_tail())
+            self._screen.report(
+                f"node {number} died ({node.exit_reason()}); end of {node.log}:{tail}"
             )
             return None
         page = status_page(node.admin, _ASK_SECONDS, self._context)
         if page is not None and page.get("serving") and number not in self._serving:
             self._serving.add(number)
-            self._screen.say(f"node {number} serves clients on {node.client} (pid {node.pid})")
+            self._screen.report(f"node {number} serves clients on {node.client} (pid {node.pid})")
         elif page is not None and not page.get("serving") and number in self._serving:
             self._serving.discard(number)
-            self._screen.say(f"node {number} does not serve: it has no leader")
+            self._screen.report(f"node {number} does not serve: it has no leader")
         return page
 
     def _report_leader(self, pages: dict[int, dict[str, Any] | None]) -> None:
@@ -115,7 +115,7 @@ class Watcher:
         newest = max(leading, key=lambda page: int(page["epoch"]))
         if newest["node_id"] != self._leader and newest.get("serving"):
             self._leader = newest["node_id"]
-            self._screen.say(f"node {self._leader} leads (epoch {newest['epoch']})")
+            self._screen.report(f"node {self._leader} leads (epoch {newest['epoch']})")
         for each in newest.get("objects", ()):
             self._report_class(each["name"], each["waiting"], each["runs_given_code"])
 
@@ -123,13 +123,13 @@ class Watcher:
         if runs_given_code:
             self._waited.pop(name, None)
             if self._reasons.pop(name, None):
-                self._screen.say(f"{name} runs the given code")
+                self._screen.report(f"{name} runs the given code")
             return
         self._waited[name] = self._waited.get(name, 0) + self.is_ready
         is_lasting = "held back" in reason or self._waited[name] > _POLLS_PATIENT
         if reason and is_lasting and reason != self._reasons.get(name):
             self._reasons[name] = reason
-            self._screen.say(f"{name} does NOT run the given code: {reason}")
+            self._screen.report(f"{name} does NOT run the given code: {reason}")
 
 
 @click.command("up")
@@ -253,16 +253,18 @@ def _run(
             signals.get(timeout=_POLL_SECONDS if watcher.is_ready else _POLL_SECONDS_STARTING)
         except Empty:
             continue
-        screen.say("stopping")
+        screen.report("stopping")
         return True
     return False
 
 
 def _open_page(cluster: LocalCluster, screen: Screen) -> None:
     if cluster.certificates is not None:
-        screen.say(f"the browser needs the CA and the client certificate in {cluster.certificates}")
+        screen.report(
+            f"the browser needs the CA and the client certificate in {cluster.certificates}"
+        )
     if not webbrowser.open(cluster.page):
-        screen.say(f"found no browser to start; open {cluster.page} yourself")
+        screen.report(f"found no browser to start; open {cluster.page} yourself")
 
 
 def _open_screen() -> Screen:

@@ -49,9 +49,9 @@ _MYPY_FLAGS = (
 )
 
 
-def say(words: str, end: str = "\n") -> None:
+def report(message: str, end: str = "\n") -> None:
     """Report progress."""
-    print(words, end=end, file=sys.stderr, flush=True)  # noqa: T201
+    print(message, end=end, file=sys.stderr, flush=True)  # noqa: T201
 
 
 def modules(package: Path) -> list[str]:
@@ -83,7 +83,7 @@ def build(place: Path) -> Path:
     package, result = place / "src" / "quorate", place / RESULT_NAME
     shutil.copytree(PACKAGE, package, ignore=shutil.ignore_patterns("__pycache__", "*.so"))
     files = [f"quorate/{name}" for name in modules(package)]
-    say(f"translating {len(files)} modules to C")
+    report(f"translating {len(files)} modules to C")
     with chdir(package.parent), _quiet_unless_failing():
         extensions = import_module("mypyc.build").mypycify(
             [*_MYPY_FLAGS, f"--cache-dir={place / 'cache'}", *files],
@@ -116,7 +116,7 @@ def _quiet_unless_failing() -> Iterator[None]:
         try:
             yield
         except BaseException:
-            say(printed.getvalue())
+            report(printed.getvalue())
             raise
 
 
@@ -155,7 +155,9 @@ def _compile_c(extensions: list[Any], scratch: Path, result: Path) -> None:
             percent = 100 * sum(weights[done] for done in objects) // sum(weights.values())
             if percent // step > shown // step:
                 shown = percent
-                say(f"compiling C: {percent} %", end="\r" if step == 1 and percent < 100 else "\n")
+                report(
+                    f"compiling C: {percent} %", end="\r" if step == 1 and percent < 100 else "\n"
+                )
     for extension in extensions:
         library = result / (extension.name.replace(".", "/") + EXTENSION_SUFFIXES[0])
         parts = [part for unit in extension.sources for part in objects[unit]]

@@ -23,7 +23,7 @@ from importlib import metadata
 from importlib.util import find_spec
 from pathlib import Path
 
-from quorate.compiling.build import RESULT_NAME, TOOLS, say
+from quorate.compiling.build import RESULT_NAME, TOOLS, report
 from quorate.compiling.sources import COMPILED, PACKAGE, VARIABLE, fits
 from quorate.errors import QuorateError
 from quorate.platforms import sync_path
@@ -61,7 +61,7 @@ def update(is_wanted: Callable[[], bool] = lambda: True, *, wait: bool = True) -
         except BlockingIOError:
             if not wait:
                 return
-            say("waiting for the compilation that is running")
+            report("waiting for the compilation that is running")
             fcntl.flock(directory, fcntl.LOCK_EX)
         if not fits():
             _compile(is_wanted)
@@ -103,13 +103,13 @@ def _compile(is_wanted: Callable[[], bool]) -> None:
     path = os.pathsep.join([str(place / "tools"), str(Path(PACKAGE).parent)])
     environment = os.environ | {VARIABLE: "1", "TMPDIR": str(place), "PYTHONPATH": path}
     try:
-        for words, command in steps(place):
-            say(words)
+        for message, command in steps(place):
+            report(message)
             code = _run(command, environment, is_wanted)
             if code is None:
                 return
             if code:
-                raise CannotCompile(f"{words} failed; see the messages above")
+                raise CannotCompile(f"{message} failed; see the messages above")
         for made in (*(place / RESULT_NAME).rglob("*"), place / RESULT_NAME):
             sync_path(made)
         if RESULT.exists():

@@ -145,7 +145,7 @@ def _key(record: logging.LogRecord) -> tuple[str, str]:
 
 
 class TextFormatter(logging.Formatter):
-    """``2024-05-01 12:00:00.123 INFO     node 1: words``; a traceback follows on further lines."""
+    """``2024-05-01 12:00:00.123 INFO     node 1: message``; a traceback follows on more lines."""
 
     def __init__(self, node_id: int) -> None:
         super().__init__(f"%(asctime)s %(levelname)-8s node {node_id}: %(message)s")

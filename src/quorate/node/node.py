@@ -638,7 +638,7 @@ class Node:
     def _has_successor(self) -> bool:
         """Whether another node is known to lead, or no quorum is left to elect one."""
         if self._server.progress()["leader"] not in (0, self._settings.node_id):
-            events.HANDED_OVER.log(leader=self._server.progress()["leader"])
+            events.LEADERSHIP_TRANSFERRED.log(leader=self._server.progress()["leader"])
             return True
         return self._is_without_quorum()
 

@@ -60,7 +60,7 @@ class Reloader:
             waiting = {key: text for key, text in waiting.items() if key not in FILE_KEYS}
         set_log_level(min(old.log_level, now.log_level, key=LOG_LEVELS.index))
         events.SETTINGS_RELOADED.log(
-            words=_words(changes(old, now), waiting), changed=changes(old, now), waiting=waiting
+            words=_summary(changes(old, now), waiting), changed=changes(old, now), waiting=waiting
         )
         set_log_level(now.log_level)
 
@@ -92,9 +92,9 @@ def _without_files(tls: TlsSettings) -> tuple[TlsSettings, bool, bool]:
     return modes, tls.peer_files is None, tls.client_files is None
 
 
-def _words(changed: dict[str, str], waiting: dict[str, str]) -> str:
-    words = _listed(changed) or "no changes applied"
-    return f"{words}; a restart is needed for {_listed(waiting)}" if waiting else words
+def _summary(changed: dict[str, str], waiting: dict[str, str]) -> str:
+    applied = _listed(changed) or "no changes applied"
+    return f"{applied}; a restart is needed for {_listed(waiting)}" if waiting else applied
 
 
 def _listed(settings: dict[str, str]) -> str:

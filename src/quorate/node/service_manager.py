@@ -42,7 +42,7 @@ class ServiceManager:
         self._send("READY=1")
 
     def stopping(self) -> None:
-        """A clean stop has begun."""
+        """A clean stop has started."""
         self._send("STOPPING=1")
 
     def alive(self) -> None:
@@ -50,12 +50,12 @@ class ServiceManager:
         if self.watchdog_seconds:
             self._send("WATCHDOG=1")
 
-    def status(self, words: str) -> None:
+    def status(self, text: str) -> None:
         """What ``systemctl status`` shows; sent when it changed."""
-        words = words[:_STATUS_CHARACTERS_MAX].replace("\n", " ")
-        if words != self._status:
-            self._status = words
-            self._send(f"STATUS={words}")
+        text = text[:_STATUS_CHARACTERS_MAX].replace("\n", " ")
+        if text != self._status:
+            self._status = text
+            self._send(f"STATUS={text}")
 
     def close(self) -> None:
         """Close the socket."""

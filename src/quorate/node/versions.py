@@ -39,7 +39,7 @@ def spoken_versions(environ: Mapping[str, str]) -> tuple[int, int]:
 
 
 def highest_level(environ: Mapping[str, str]) -> int:
-    """The highest feature level that this node says it can apply.
+    """The highest feature level that this node advertises.
 
     Raises:
         SettingsError: the variable is not a supported level.

@@ -26,13 +26,13 @@ from quorate.storage.backup import FRESH, STALE, BackupHead
 from quorate.tree.tree import Tree
 
 HEAD = BackupHead(SnapshotMeta(1, 1, b""), "cc" * 16, 3, "", freshness=FRESH)
-PIECES = [encode_header(LogState(1), AppliedBatches()), *Tree().snapshot()]
+CHUNKS = [encode_header(LogState(1), AppliedBatches()), *Tree().snapshot()]
 
 
 def save(directory: Path, day: int, index: int = 0, **changes: str) -> tuple[Path, BackupHead]:
     head = replace(HEAD, meta=SnapshotMeta(index or day, 1, b""), **changes)
     file = directory / dated_name(head, datetime(2026, 3, day, tzinfo=UTC))
-    create(file, head, PIECES)
+    create(file, head, CHUNKS)
     return file, head
 
 
@@ -45,24 +45,24 @@ def test_a_backup_is_private_from_its_first_byte(tmp_path: Path) -> None:
     """Whatever the umask; and it has no name of its own until it is whole."""
     file = tmp_path / "backup"
 
-    def pieces() -> Iterator[bytes]:
+    def chunks() -> Iterator[bytes]:
         (part,) = tmp_path.iterdir()
         assert (part != file, part.stat().st_mode & 0o777) == (True, 0o600)
-        yield from PIECES
+        yield from CHUNKS
 
     umask = os.umask(0)
     try:
-        create(file, HEAD, pieces())
+        create(file, HEAD, chunks())
     finally:
         os.umask(umask)
     assert (list(tmp_path.iterdir()), file.stat().st_mode & 0o777) == ([file], 0o600)
 
 
-@pytest.mark.parametrize("pieces", [PIECES[:-1], [*PIECES[:-1], PIECES[-1][:-1] + b"x"]])
-def test_a_damaged_snapshot_leaves_no_file(tmp_path: Path, pieces: list[bytes]) -> None:
+@pytest.mark.parametrize("chunks", [CHUNKS[:-1], [*CHUNKS[:-1], CHUNKS[-1][:-1] + b"x"]])
+def test_a_damaged_snapshot_leaves_no_file(tmp_path: Path, chunks: list[bytes]) -> None:
     """The file's own checksums would be right, so those of the tree are checked too."""
     with pytest.raises(CorruptData):
-        create(tmp_path / "backup", HEAD, pieces)
+        create(tmp_path / "backup", HEAD, chunks)
     assert not list(tmp_path.iterdir())
 
 
@@ -80,7 +80,7 @@ def test_no_file_is_overwritten(
     file, _ = save(tmp_path, 1)
     before = file.read_bytes()
     with pytest.raises(UsageError, match="exists"):
-        create(file, replace(HEAD, node_id=9), PIECES)
+        create(file, replace(HEAD, node_id=9), CHUNKS)
     assert (list(tmp_path.iterdir()), file.read_bytes()) == ([file], before)
 
 
@@ -157,7 +157,7 @@ def test_overlapping_runs_leave_the_newest(
 def test_runs_that_begin_in_the_same_millisecond_both_save(tmp_path: Path) -> None:
     """As timers on two machines may."""
     page = {"index": 1, "epoch": 1, "configuration": "", "cluster_id": "cc" * 16, "node_id": 3}
-    node: Any = SimpleNamespace(wait_for=lambda *_: page, download=lambda *_: PIECES)
+    node: Any = SimpleNamespace(wait_for=lambda *_: page, download=lambda *_: CHUNKS)
     for _ in range(2):
         save_command._fetch(node, 1, 0, tmp_path, datetime(2026, 3, 1, tzinfo=UTC), stale=False)
     assert len(list(tmp_path.iterdir())) == 2

@@ -82,20 +82,20 @@ def test_an_unusable_file_exits_with_2_and_names_the_line() -> None:
 
 @pytest.mark.usefixtures("files")
 @pytest.mark.parametrize(
-    ("name", "words"), [("missing.jsonl", "cannot be read: No such file"), (".", "a directory")]
+    ("name", "message"), [("missing.jsonl", "cannot be read: No such file"), (".", "a directory")]
 )
-def test_a_file_that_cannot_be_read_exits_with_2(name: str, words: str) -> None:
-    """A missing file and a directory are said to be so."""
+def test_a_file_that_cannot_be_read_exits_with_2(name: str, message: str) -> None:
+    """The message tells a missing file from a directory."""
     result = run(name)
     assert result.exit_code == 2
-    assert words in result.stderr
+    assert message in result.stderr
 
 
 @pytest.mark.usefixtures("files")
 def test_a_search_that_gives_up_exits_with_3_and_names_the_limit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Undecided is no verdict in disguise: it says what ended the search."""
+    """The verdict undecided names what ended the search."""
 
     def give_up(history: Any, model: Any, *, budget: Any, search: str) -> Verdict:
         assert budget.configurations_max == 7
@@ -185,7 +185,7 @@ def test_a_page_is_written(files: Path) -> None:
 
 @pytest.mark.usefixtures("files")
 @pytest.mark.parametrize(
-    ("arguments", "words"),
+    ("arguments", "message"),
     [
         ([], "name a history: quorate check FILE"),
         (["good.jsonl", "--model", "map"], "there is no model 'map'; there are "),
@@ -198,7 +198,7 @@ def test_a_page_is_written(files: Path) -> None:
 )
 def test_a_wrong_call_exits_with_2_and_says_what_to_write(
     arguments: list[str],
-    words: str,
+    message: str,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
@@ -207,7 +207,7 @@ def test_a_wrong_call_exits_with_2_and_says_what_to_write(
     with pytest.raises(SystemExit) as stopped:
         main.main()
     assert stopped.value.code == 2
-    assert words in capsys.readouterr().err
+    assert message in capsys.readouterr().err
 
 
 @pytest.mark.usefixtures("files")
@@ -229,8 +229,8 @@ def test_models_are_listed_with_their_functions() -> None:
 def test_help_tells_exit_codes_and_defaults() -> None:
     """Who reads --help knows what a script may rely on."""
     text = " ".join(run("--help").stdout.split())
-    for words in ("0 linearizable", "3 undecided", "[default: 60s]", "[default: 2GiB]"):
-        assert words in text
+    for message in ("0 linearizable", "3 undecided", "[default: 60s]", "[default: 2GiB]"):
+        assert message in text
 
 
 def test_the_pages_example_prints_what_the_page_says(files: Path) -> None:
@@ -260,9 +260,9 @@ def test_long_runs_show_progress_on_a_terminal_only(
         assert not monitor.is_over()
         assert not monitor.is_over()
         monitor.close()
-        said = capsys.readouterr().err
-        assert ("checking h.edn: 2 s" in said) is is_terminal
-        assert said.endswith("\r\x1b[K") is is_terminal
+        output = capsys.readouterr().err
+        assert ("checking h.edn: 2 s" in output) is is_terminal
+        assert output.endswith("\r\x1b[K") is is_terminal
 
 
 @pytest.mark.parametrize(("seen", "code"), [(None, 0), (1, 1)])
@@ -294,8 +294,8 @@ def test_a_string_that_looks_like_another_value_is_quoted(text: str, seen: Any) 
         ("invoke", 0, "read"),
         ("ok", 0, "read", seen),
     )
-    said = run("-", data=data.encode()).stdout
-    assert f"read -> {text} (line 3): it does not fit: the state is '{text}'" in said
+    output = run("-", data=data.encode()).stdout
+    assert f"read -> {text} (line 3): it does not fit: the state is '{text}'" in output
 
 
 def test_a_limit_during_reading_is_undecided() -> None:

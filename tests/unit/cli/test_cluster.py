@@ -1,4 +1,4 @@
-"""``quorate cluster``: a leader's page in words, and what became of a change."""
+"""``quorate cluster``: a leader's page as text, and what became of a change."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ CATCHING_UP = page(
 
 
 def states(found: dict[str, Any]) -> dict[int, str]:
-    return {each.node_id: each.words for each in describe(found).members}
+    return {each.node_id: each.description for each in describe(found).members}
 
 
 def roles(found: dict[str, Any]) -> dict[int, str]:
@@ -65,7 +65,7 @@ def roles(found: dict[str, Any]) -> dict[int, str]:
 
 
 def test_a_healthy_cluster_needs_one_sentence() -> None:
-    """Who leads, how many vote, how many may fail; nothing else to say."""
+    """Who leads, how many vote, how many may fail; no notes."""
     view = describe(page())
     assert view.verdict == "node 1 leads 3 voters; tolerates 1 more failure"
     assert view.notes == []
@@ -73,7 +73,7 @@ def test_a_healthy_cluster_needs_one_sentence() -> None:
     assert [each.address for each in view.members] == ["a:1", "b:2", "c:3"]
 
 
-def test_what_is_not_as_it_should_be_is_said() -> None:
+def test_what_is_not_as_it_should_be_is_reported() -> None:
     """Silence, lag, a learner in step, an even number, a change that was given up."""
     silent = describe(page(members=[member(2), member(3, active=False)], tolerates=0))
     assert silent.verdict.endswith("tolerates no more failure")
@@ -160,7 +160,7 @@ def no_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_watching_goes_on_through_an_election(capsys: pytest.CaptureFixture[str]) -> None:
-    """What is under way is said once, progress in steps; then how the cluster is."""
+    """The change is printed once, its progress in steps, and then the status."""
     later = CATCHING_UP | {"members": [member(2), member(3), member(4, 990)]}
     done = page(voters=[1, 2, 3, 4], members=[member(2), member(3), member(4)])
     wanted = {"add": [{"node_id": 4, "role": "voter"}]}
@@ -197,7 +197,7 @@ def test_what_a_node_asked_for_itself_is_no_refusal(monkeypatch: pytest.MonkeyPa
         assert result.exit_code == exit_code, line
 
 
-def test_commands_ask_for_what_they_say(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_commands_send_the_matching_request(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each subcommand sends one change; --no-wait does not watch."""
     new = {"node_id": 4, "address": "d:4", "role": "voter", "priority": 0}
     for line, content in (
@@ -218,7 +218,7 @@ def test_commands_ask_for_what_they_say(monkeypatch: pytest.MonkeyPatch) -> None
         assert json.loads(result.output)["done"] is False
 
 
-def test_status_in_words_and_without_a_leader(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_status_as_text_and_without_a_leader(monkeypatch: pytest.MonkeyPatch) -> None:
     """The verdict first; without a quorum exit code 1."""
     monkeypatch.setattr(show, "Cluster", lambda _: Pages(CATCHING_UP))
     result = CliRunner().invoke(cli, ["cluster", "status"])

@@ -49,17 +49,17 @@ def node_page(node: int, **changes: Any) -> dict[str, Any]:
 
 
 class Told:
-    """A cluster that says one thing after the other, the last one for ever."""
+    """A cluster that returns these pages in turn, and repeats the last."""
 
-    def __init__(self, *said: dict[str, Any] | None, nodes: dict[str, Any] | None = None) -> None:
-        self.said = list(said)
+    def __init__(self, *turns: dict[str, Any] | None, nodes: dict[str, Any] | None = None) -> None:
+        self.turns = list(turns)
         self.nodes = nodes or {}
 
     def pages(self) -> dict[str, Any]:
         return self.nodes
 
     def page(self) -> dict[str, Any]:
-        found = self.said.pop(0) if len(self.said) > 1 else self.said[0]
+        found = self.turns.pop(0) if len(self.turns) > 1 else self.turns[0]
         if found is None:
             raise NoQuorum("an election is under way")
         return found

@@ -1,4 +1,4 @@
-"""The command line: what is said, to whom, and with which exit code."""
+"""The command line: what is printed, where, and with which exit code."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_version_and_help() -> None:
     assert "--stop-with-stdin" not in serve  # between "up" and its nodes
 
 
-def test_errors_become_words_and_exit_codes(
+def test_errors_become_messages_and_exit_codes(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """A wrong setting exits with 2 and one line; an unknown command, too."""
@@ -148,8 +148,8 @@ class Lines:
     def __init__(self) -> None:
         self.lines: list[str] = []
 
-    def say(self, words: str) -> None:
-        self.lines.append(words)
+    def report(self, message: str) -> None:
+        self.lines.append(message)
 
     def show(self, cluster: LocalCluster, pages: dict[int, dict[str, Any] | None]) -> None:
         pass
@@ -193,8 +193,8 @@ def watch(
     return up.Watcher(cluster, screen), cluster, screen, pages
 
 
-def test_up_says_what_changes_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Serving, leader, ready, lost quorum: each is one line, and nothing is said twice."""
+def test_up_reports_what_changes_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Serving, leader, ready, lost quorum: each is one line, and nothing is printed twice."""
     watcher, _, screen, pages = watch(tmp_path, monkeypatch)
     assert watcher.poll()
     assert screen.lines == []
@@ -220,7 +220,7 @@ def test_up_says_what_changes_once(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     ]
 
 
-def test_up_shows_the_last_words_of_the_dead(
+def test_up_shows_the_end_of_a_dead_nodes_log(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A dead node is reported once, with cause and log; when none is left, that is the end."""
@@ -254,8 +254,8 @@ def test_the_table_draws_every_state(tmp_path: Path, monkeypatch: pytest.MonkeyP
     pages[1] = page(1, "leader")
     screen.show(cluster, pages)
     text = _render(drawn[0])
-    for words in ("leader", "serving", "0x11", "no answer", "dead (killed by SIGKILL)"):
-        assert words in text
+    for message in ("leader", "serving", "0x11", "no answer", "dead (killed by SIGKILL)"):
+        assert message in text
     assert "1 of 3 nodes serve" in text
     assert "an event" in text
     assert watcher.is_ready is False

@@ -79,9 +79,9 @@ def test_inspect_says_whose_it_is_and_what_is_in_it(directory: Path) -> None:
     assert [snapshot["index"] for snapshot in page["snapshots"]] == [5]
     entries = [record for record in page["records"] if record["kind"] == "entry (batch)"]
     assert [entry["index"] for entry in entries] == list(range(1, 21))
-    words = run("inspect", directory).output
-    assert "entries 1 to 20" in words
-    assert "term 7, vote for node 2" in words
+    output = run("inspect", directory).output
+    assert "entries 1 to 20" in output
+    assert "term 7, vote for node 2" in output
 
 
 def test_damage_is_named_with_what_it_means_and_what_to_do(directory: Path) -> None:
@@ -99,7 +99,7 @@ def test_damage_is_named_with_what_it_means_and_what_to_do(directory: Path) -> N
     assert page["problems"][0]["file"] == second.name
 
 
-def test_a_directory_that_nobody_can_use_is_told_apart(directory: Path) -> None:
+def test_a_directory_that_nobody_can_use_is_logged_apart(directory: Path) -> None:
     """Exit code 2: damaged identity, no identity, no log, no data."""
     flip(directory / "identity.q", 20)
     result = run("verify", directory)
@@ -140,7 +140,7 @@ def test_a_missing_directory_is_the_callers_mistake(tmp_path: Path) -> None:
     assert isinstance(result.exception, UsageError)
 
 
-def test_hard_states_in_words() -> None:
+def test_hard_states_as_text() -> None:
     """For people; the tools know nothing of engines."""
     assert describe_hard_state(None) == "no vote yet"
     assert describe_hard_state((7).to_bytes(8) + bytes(4)) == "term 7, no vote in it"

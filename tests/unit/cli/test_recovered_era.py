@@ -53,8 +53,8 @@ def directory(path: Path, *, own: int = 1, saved: int = 1, logged: int = 1) -> P
     )
     store.persist([Persist(1, hard_state=bytes(12), entries=[batch(n, 1) for n in range(1, 7)])])
     writer = store.begin_snapshot(META)
-    for piece in snapshot(1, saved):
-        writer.write(piece)
+    for chunk in snapshot(1, saved):
+        writer.write(chunk)
     writer.finish()
     store.persist([Persist(2, entries=[batch(7, logged)])])
     store.close()

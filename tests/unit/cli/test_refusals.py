@@ -60,10 +60,10 @@ def test_a_file_of_gigabytes_is_refused_unread(
         peak_bytes = tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()
-    said = "".join(capsys.readouterr())
+    output = "".join(capsys.readouterr())
     assert ended.value.code
-    assert message in said
-    assert len(said) < 1000
+    assert message in output
+    assert len(output) < 1000
     assert peak_bytes < 100 << 20
 
 

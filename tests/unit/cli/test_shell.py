@@ -97,7 +97,7 @@ def test_programs_get_one_object_per_answer(capsys: pytest.CaptureFixture[str]) 
 
 
 @pytest.mark.parametrize(
-    ("line", "words"),
+    ("line", "message"),
     [
         ("bogus", "no command 'bogus'"),
         ("get", "Missing argument 'PATH'"),
@@ -108,14 +108,14 @@ def test_programs_get_one_object_per_answer(capsys: pytest.CaptureFixture[str]) 
         ("chacl /app world:anyone:x", "'x' is not a permission"),
     ],
 )
-def test_what_is_no_command_says_why(line: str, words: str) -> None:
+def test_what_is_no_command_says_why(line: str, message: str) -> None:
     """A mistake costs nothing, and names itself."""
-    with pytest.raises(UsageError, match=words):
+    with pytest.raises(UsageError, match=message):
         run_line(make_shell(), line)
 
 
 def test_the_first_error_ends_a_script(capsys: pytest.CaptureFixture[str]) -> None:
-    """Lines before it were done, those behind it are not, and its number is said.
+    """Lines before it were done, those behind it are not, and its number is printed.
 
     ``exit`` ends one, too.
     """

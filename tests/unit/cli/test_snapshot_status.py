@@ -49,7 +49,7 @@ def test_what_is_in_a_backup(backup: Path) -> None:
 def test_what_cannot_be_restored_is_refused(backup: Path, tmp_path: Path) -> None:
     """With the cause: damaged, cut short, something else, or not there."""
     data = backup.read_bytes()
-    for changed, words in (
+    for changed, message in (
         (data[:-1], "cut short"),
         (data[:-30] + b"x" + data[-29:], "damaged"),
         (data[:9], "cut short"),
@@ -59,8 +59,8 @@ def test_what_cannot_be_restored_is_refused(backup: Path, tmp_path: Path) -> Non
     ):
         backup.write_bytes(changed)
         result = status(backup)
-        assert isinstance(result.exception, BadInput), words
-        assert words in str(result.exception)
+        assert isinstance(result.exception, BadInput), message
+        assert message in str(result.exception)
     with pytest.raises(UsageError, match="No such file"):
         raise status(tmp_path / "gone").exception or AssertionError
 

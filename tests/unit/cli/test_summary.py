@@ -91,7 +91,7 @@ def test_under_an_older_leader_a_full_disk_counts_as_a_failure() -> None:
 
 
 def test_servers_of_two_clusters() -> None:
-    """Each is said to belong to its own; a full disk of the other one costs this one nothing."""
+    """Nodes are listed by cluster; a full disk in the other one costs this one nothing."""
     other = server("leader", TWO, disk_full=1)
     found = summarise([("a:1", leader()), ("b:1", server()), ("c:1", other)])
     assert found.notes == [

@@ -42,7 +42,7 @@ def test_lines_and_jaas_name_the_same_users() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "words"),
+    ("text", "message"),
     [
         ("bob secret", "line 1 is neither name:password nor a comment"),
         ("# nobody\n", "names no user"),
@@ -53,11 +53,11 @@ def test_lines_and_jaas_name_the_same_users() -> None:
         ("Server { m required user_bob=", "ends in the middle"),
     ],
 )
-def test_a_file_that_names_nobody_is_refused_in_words(
-    text: str, words: str, tmp_path: Path
+def test_a_file_that_names_nobody_is_refused_with_a_reason(
+    text: str, message: str, tmp_path: Path
 ) -> None:
     """The message names the file and the place, and never the password."""
-    with pytest.raises(SettingsError, match=words) as refused:
+    with pytest.raises(SettingsError, match=message) as refused:
         UsersFile(write(tmp_path, text))
     assert "secret" not in str(refused.value)
     assert str(tmp_path) in str(refused.value)
@@ -98,8 +98,8 @@ def test_changes_count_from_the_next_login_on(
     assert users.find("eve") == secrets_of("eve", "hers")
     path.unlink()
     assert users.find("bob") is not None
-    said = [record.getMessage() for record in caplog.records]
-    assert [words.partition(":")[0] for words in said] == [
+    logged = [record.getMessage() for record in caplog.records]
+    assert [message.partition(":")[0] for message in logged] == [
         f"2 SASL users loaded from {path}",
         "cannot reload SASL users, keeping the old ones",
         "cannot reload SASL users, keeping the old ones",
@@ -125,7 +125,7 @@ def test_access_settings_are_read_and_shown_without_secrets(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize(
-    ("flags", "words"),
+    ("flags", "message"),
     [
         ({"require_auth": "password"}, "'password' is not an authentication scheme"),
         ({"require_auth": "sasl"}, "sasl needs --sasl-users"),
@@ -135,8 +135,8 @@ def test_access_settings_are_read_and_shown_without_secrets(tmp_path: Path) -> N
     ],
 )
 def test_settings_that_would_keep_everybody_out_are_refused(
-    flags: dict[str, str], words: str
+    flags: dict[str, str], message: str
 ) -> None:
     """What nobody could prove here cannot be required."""
-    with pytest.raises(SettingsError, match=words):
+    with pytest.raises(SettingsError, match=message):
         load_settings(FLAGS | flags, {})

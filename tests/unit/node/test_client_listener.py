@@ -139,7 +139,7 @@ def test_a_node_that_stops_reads_no_more_requests_whatever_its_server_says() -> 
     run(story)
 
 
-def test_congestion_is_told_and_too_much_unread_output_ends_the_connection() -> None:
+def test_congestion_is_logged_and_too_much_unread_output_ends_the_connection() -> None:
     """Above high water the server hears of it; above the cap the connection is aborted."""
 
     async def story() -> None:

@@ -38,24 +38,24 @@ def picture(leads: bool = True, offset_ms: int = 0, level: int = 1, **errors_ms:
 
 
 def told(watch: ClockWatch, page: dict[str, Any]) -> list[str]:
-    return [event.words.format(**fields) for event, fields in watch.check(page)]
+    return [event.message.format(**fields) for event, fields in watch.check(page)]
 
 
 def test_a_wrong_clock_is_named_once_and_once_more_when_it_is_right() -> None:
     """With two bounds, so that it does not flap; silence is no news."""
     watch = ClockWatch()
     assert told(watch, picture(n1=0, n2=900)) == []
-    (words,) = told(watch, picture(n1=0, n2=400 * DAY_MS))
-    assert words.startswith("the clock of node 2 is 400 d ahead of the cluster's date")
+    (message,) = told(watch, picture(n1=0, n2=400 * DAY_MS))
+    assert message.startswith("the clock of node 2 is 400 d ahead of the cluster's date")
     assert told(watch, picture(n1=0, n2=-700)) == []
     assert told(watch, picture(n1=0)) == []
-    (words,) = told(watch, picture(n1=0, n2=-400))
-    assert words.startswith("the clock of node 2 agrees")
-    (words,) = told(watch, picture(n2=-90_000))
-    assert "1.5 min behind" in words
+    (message,) = told(watch, picture(n1=0, n2=-400))
+    assert message.startswith("the clock of node 2 agrees")
+    (message,) = told(watch, picture(n2=-90_000))
+    assert "1.5 min behind" in message
 
 
-def test_a_corrected_date_and_a_raised_level_are_told() -> None:
+def test_a_corrected_date_and_a_raised_level_are_logged() -> None:
     """The date by the leader alone; what was so at the start is no news."""
     watch, follower = ClockWatch(), ClockWatch()
     for page in (picture(offset_ms=7, level=1), picture(offset_ms=7, level=1)):
@@ -68,9 +68,9 @@ def test_a_corrected_date_and_a_raised_level_are_told() -> None:
 
 
 @pytest.mark.parametrize(
-    ("span_ms", "words"),
+    ("span_ms", "message"),
     [(0, "0 s"), (-1_500, "1.5 s"), (60_000, "1 min"), (5_400_000, "1.5 h"), (DAY_MS, "1 d")],
 )
-def test_spans_are_readable(span_ms: int, words: str) -> None:
+def test_spans_are_readable(span_ms: int, message: str) -> None:
     """In the largest unit of which there is one."""
-    assert describe_span(span_ms) == words
+    assert describe_span(span_ms) == message

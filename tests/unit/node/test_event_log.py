@@ -53,14 +53,14 @@ def test_a_text_line_names_level_and_node(capsys: pytest.CaptureFixture[str]) ->
     """One line per event, on standard error, readable without a manual."""
     configure()
     events.LINK_STANDS.log(peer=3, address="c:1")
-    events.SNAPSHOT_BEGUN.log(index=7)  # debug
+    events.SNAPSHOT_STARTED.log(index=7)  # debug
     line = written(capsys)
     assert line.endswith(" INFO     node 2: linked to node 3 at c:1\n")
     assert line.count("\n") == 1
 
 
 def test_a_json_line_carries_event_and_fields(capsys: pytest.CaptureFixture[str]) -> None:
-    """Programs find event, level, node, time and fields; words are the same as for people."""
+    """Programs find event, level, node, time and fields; the message is that of the text format."""
     configure(log_format="json", log_level="debug")
     events.ELECTED.log(epoch=4, cause="election timeout")
     logging.getLogger("asyncio").warning("of the %s", "library")
@@ -78,7 +78,7 @@ def test_a_json_line_carries_event_and_fields(capsys: pytest.CaptureFixture[str]
 
 
 def test_repeated_lines_are_bounded_and_counted(capsys: pytest.CaptureFixture[str]) -> None:
-    """A flood of one kind leaves ten lines; other kinds pass; the last words always pass."""
+    """A flood of one kind leaves ten lines; other kinds pass; fatal errors always pass."""
     handler = configure()
     for _ in range(500):
         events.LINK_TROUBLE.log(peer=1, address="a:1", words="cannot be reached")
@@ -95,13 +95,13 @@ def test_nobody_waits_for_whoever_reads_the_log(monkeypatch: pytest.MonkeyPatch)
     """A reader that stops reading costs lines, never time; later lines are written again."""
     monkeypatch.setattr("quorate.node.event_log.FLUSH_SECONDS", 0.01)
     monkeypatch.setattr("quorate.node.event_log.QUEUE_LINES_MAX", 20)
-    begun, may_write, lines = threading.Event(), threading.Event(), []
+    started, may_write, lines = threading.Event(), threading.Event(), []
 
     class Pipe:
         """Full until somebody reads."""
 
         def write(self, line: str) -> None:
-            begun.set()
+            started.set()
             may_write.wait(60)
             lines.append(line)
 
@@ -111,7 +111,7 @@ def test_nobody_waits_for_whoever_reads_the_log(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr("sys.stderr", Pipe())
     handler = configure()
     events.NODE_FAILED.log(reason="word 0")
-    assert begun.wait(60)
+    assert started.wait(60)
     for number in range(1, 50):
         events.NODE_FAILED.log(reason=f"word {number}")
     handler.flush()
@@ -122,7 +122,7 @@ def test_nobody_waits_for_whoever_reads_the_log(monkeypatch: pytest.MonkeyPatch)
     assert [line.split()[-1] for line in lines] == [str(number) for number in range(21)]
 
 
-def test_what_was_left_out_is_told_when_the_window_is_over() -> None:
+def test_what_was_left_out_is_logged_when_the_window_is_over() -> None:
     """The count comes once; afterwards lines pass again."""
     bound, key = RateBound(), ("link_trouble", "1")
     assert [bound.admits(key, 5.0) for _ in range(12)] == [True] * LINES_MAX + [False] * 2
@@ -148,18 +148,18 @@ def test_kinds_are_bounded() -> None:
     assert bound.suppressed == 500 - LINES_MAX
 
 
-def test_every_event_can_be_said(capsys: pytest.CaptureFixture[str]) -> None:
-    """Words and key of each event name fields, and a line comes of it."""
+def test_every_event_can_be_logged(capsys: pytest.CaptureFixture[str]) -> None:
+    """The message and key of each event name its fields, and it can be logged."""
     configure(log_level="debug")
     for event in events.EVENTS.values():
-        fields = {name for _, name, _, _ in string.Formatter().parse(event.words) if name}
+        fields = {name for _, name, _, _ in string.Formatter().parse(event.message) if name}
         assert not event.key or event.key in fields
         event.log(**dict.fromkeys(fields, 1))
         assert event.meaning
     assert len(written(capsys).splitlines()) == len(events.EVENTS)
 
 
-def test_settings_are_told_without_secrets() -> None:
+def test_settings_are_logged_without_secrets() -> None:
     """Every setting in force is named; the digest that opens everything is not shown."""
     told = describe(
         load_settings(FLAGS | {"super_digest": "super:c2VjcmV0c2VjcmV0c2VjcmV0c2U="}, {})
@@ -171,7 +171,7 @@ def test_settings_are_told_without_secrets() -> None:
     assert (told["segment_size"], told["request_max"]) == ("64MiB", "1048575B")
 
 
-def test_settings_of_tls_are_told_as_they_came_out() -> None:
+def test_settings_of_tls_are_logged_as_they_came_out() -> None:
     """Files and doors are named, with what was not given but follows; unused ones are not."""
     files = {"tls_cert": "/c.pem", "tls_key": "/k.pem", "tls_ca": "/a.pem"}
     doors = {"client_tls_listen": "127.0.0.1:2182", "client_tls_cert": "/d.pem"}
@@ -183,7 +183,7 @@ def test_settings_of_tls_are_told_as_they_came_out() -> None:
 
 
 def test_nothing_is_written_past_the_events() -> None:
-    """Node code says events: no logger and no print of its own."""
+    """Node code logs events: no logger and no print of its own."""
     room = Path(events.__file__).parent
     for file in sorted(room.rglob("*.py")):
         if file.name not in ("events.py", "event_log.py"):

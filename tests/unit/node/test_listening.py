@@ -1,4 +1,4 @@
-"""Addresses that are not there yet are waited for; whatever else is wrong with them is said."""
+"""Addresses that are not there yet are waited for; whatever else is wrong with them is an error."""
 
 import asyncio
 import errno
@@ -70,7 +70,7 @@ def test_what_is_not_there_yet_is_waited_for(
         (LATE_ADDRESS, "0.0.0.0"),  # every interface: none will ever have it
     ],
 )
-def test_what_waiting_does_not_help_is_said_at_once(
+def test_what_waiting_does_not_help_is_reported_at_once(
     error: OSError, host: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The flag, the address, the reason, and what to do."""

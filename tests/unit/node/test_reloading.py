@@ -55,9 +55,9 @@ def test_the_log_level_changes_and_the_rest_waits(
     text = 'log_level = "error"\ntick = "3s"\nsuper_digest = "super:c2VjcmV0c2VjcmV0c2VjcmV0c2U="\n'
     assert node.with_text(text).log_level == "error"
     assert LOGGER.level == logging.ERROR
-    said = caplog.messages[-1]
-    assert said.startswith("settings reloaded: log_level error; a restart is needed for tick 3s")
-    assert "super_digest another one" in said
+    logged = caplog.messages[-1]
+    assert logged.startswith("settings reloaded: log_level error; a restart is needed for tick 3s")
+    assert "super_digest another one" in logged
     assert "c2VjcmV0" not in caplog.text
     assert node.with_text('log_level = "info"').tick_ms == 2000
     assert LOGGER.level == logging.INFO

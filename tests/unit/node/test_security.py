@@ -32,7 +32,7 @@ def authority(tmp_path: Path) -> DevAuthority:
 
 
 @pytest.fixture(autouse=True)
-def words(caplog: pytest.LogCaptureFixture) -> Iterator[pytest.LogCaptureFixture]:
+def log(caplog: pytest.LogCaptureFixture) -> Iterator[pytest.LogCaptureFixture]:
     caplog.set_level(logging.DEBUG, "quorate")
     yield caplog
 
@@ -90,7 +90,7 @@ def test_a_hosts_certificate_is_for_the_node_at_this_host(authority: DevAuthorit
 
 
 def test_new_certificates_are_used_for_new_connections(
-    authority: DevAuthority, words: pytest.LogCaptureFixture
+    authority: DevAuthority, log: pytest.LogCaptureFixture
 ) -> None:
     """Those that stand go on; the next one sees the new certificate; nothing is restarted."""
     security = made(authority)
@@ -108,7 +108,7 @@ def test_new_certificates_are_used_for_new_connections(
             await eventually(lambda: len(clients) == 1)
             authority.node(1)
             assert security.reload()
-            assert "certificates loaded; new connections use them" in words.text
+            assert "certificates loaded; new connections use them" in log.text
             assert await certificate_shown(port, authority) != first
             writer.write(b"still here")
             await eventually(lambda: server.named("client_received"))
@@ -123,8 +123,8 @@ def test_new_certificates_are_used_for_new_connections(
 
 
 @pytest.mark.parametrize("kind", ["expired", "garbage", "half", "open key", "gone"])
-def test_a_broken_new_file_keeps_the_old_one_and_says_so(
-    kind: str, authority: DevAuthority, words: pytest.LogCaptureFixture
+def test_a_broken_new_file_keeps_the_old_one_and_logs_it(
+    kind: str, authority: DevAuthority, log: pytest.LogCaptureFixture
 ) -> None:
     """Whatever is wrong with the new files, the node goes on serving with the old ones."""
     security = made(authority)
@@ -145,7 +145,7 @@ def test_a_broken_new_file_keeps_the_old_one_and_says_so(
     else:
         own.key.unlink()
     assert not security.reload()
-    assert "cannot reload certificates, keeping the old ones" in words.text
+    assert "cannot reload certificates, keeping the old ones" in log.text
     assert security.peers.material is before
     assert security.clients.material is door
     authority.node(1)
@@ -157,10 +157,10 @@ def test_a_broken_new_file_keeps_the_old_one_and_says_so(
 def test_no_error_while_loading_stops_a_node_that_serves(
     error: Exception,
     authority: DevAuthority,
-    words: pytest.LogCaptureFixture,
+    log: pytest.LogCaptureFixture,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """A disk that fails, or bytes that nobody foresaw, are words in the log too."""
+    """A disk that fails, or bytes that nobody foresaw, are logged too."""
     security = made(authority)
 
     def fail(_: object) -> None:
@@ -168,7 +168,7 @@ def test_no_error_while_loading_stops_a_node_that_serves(
 
     monkeypatch.setattr(module, "load_peer_material", fail)
     assert not security.reload()
-    assert str(error) in words.text
+    assert str(error) in log.text
 
 
 def test_files_are_taken_up_when_they_have_stopped_changing(
@@ -206,7 +206,7 @@ def _used(security: Security) -> bool:
 
 
 def test_the_watch_finds_a_change_by_itself(
-    authority: DevAuthority, monkeypatch: pytest.MonkeyPatch, words: pytest.LogCaptureFixture
+    authority: DevAuthority, monkeypatch: pytest.MonkeyPatch, log: pytest.LogCaptureFixture
 ) -> None:
     """Without a signal: a changed file is loaded after two looks."""
     monkeypatch.setattr(module, "_CHECK_SECONDS", 0.01)
@@ -215,14 +215,14 @@ def test_the_watch_finds_a_change_by_itself(
     async def story() -> None:
         security.start()
         authority.node(1)
-        await eventually(lambda: "certificates loaded" in words.text)
+        await eventually(lambda: "certificates loaded" in log.text)
         security.stop()
 
     asyncio.run(story())
 
 
-def test_a_certificate_that_ends_soon_is_said_once_a_day(
-    authority: DevAuthority, words: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+def test_a_certificate_that_ends_soon_is_reported_once_a_day(
+    authority: DevAuthority, log: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The log warns two weeks before, and the status page has the date."""
     own = files(authority, authority.node(1, days=3))
@@ -234,15 +234,15 @@ def test_a_certificate_that_ends_soon_is_said_once_a_day(
         security.stop()
 
     asyncio.run(story())
-    assert words.text.count("expires in 3.0 days: put a new one there") == 1
+    assert log.text.count("expires in 3.0 days: put a new one there") == 1
     assert str(security.status()["peer_certificate_not_after"]).endswith("Z")
     dates = security.status()["certificates_not_after_seconds"]
     assert list(dates) == ["peers"]
     assert 2.9 < (dates["peers"] - time.time()) / 86_400 < 3.1
 
 
-def test_a_half_secured_cluster_is_said_at_the_start(
-    authority: DevAuthority, words: pytest.LogCaptureFixture
+def test_a_half_secured_cluster_is_reported_at_the_start(
+    authority: DevAuthority, log: pytest.LogCaptureFixture
 ) -> None:
     """accept and dial take links without TLS; that must not be forgotten."""
     security = Security(TlsSettings("dial", peer_files=node_files(authority, 1)), 1, HERE)
@@ -252,16 +252,16 @@ def test_a_half_secured_cluster_is_said_at_the_start(
         security.stop()
 
     asyncio.run(story())
-    assert "unauthenticated plaintext links are still accepted" in words.text
+    assert "unauthenticated plaintext links are still accepted" in log.text
 
 
-def test_complaints_do_not_fill_the_log(words: pytest.LogCaptureFixture) -> None:
-    """The same words about one host are said at doubling distances; the memory is bounded."""
+def test_complaints_do_not_fill_the_log(log: pytest.LogCaptureFixture) -> None:
+    """The same complaint about a host is logged at doubling intervals; the memory is bounded."""
     refusals = RefusalLog("a door")
     for _ in range(1000):
         refusals.log("10.0.0.1", "it speaks plaintext")
-    assert len(words.records) == 10
-    assert "(512 times so far)" in words.text
+    assert len(log.records) == 10
+    assert "(512 times so far)" in log.text
     for number in range(2000):
         refusals.log(f"host {number}", "x")
     assert len(refusals._counts) <= 256

@@ -51,5 +51,5 @@ def test_what_takes_long_is_ready_and_alive() -> None:
 
     with pytest.raises(ValueError, match="comes through"):
         report(until_heard, manager, 0.0)
-    words = "STATUS=waits for other nodes of its cluster"
-    assert manager.sent[:4] == ["READY=1", words, "WATCHDOG=1", "WATCHDOG=1"]
+    status = "STATUS=waits for other nodes of its cluster"
+    assert manager.sent[:4] == ["READY=1", status, "WATCHDOG=1", "WATCHDOG=1"]

@@ -49,7 +49,7 @@ def test_cluster_as_text_or_as_table(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("flags", "environ", "toml", "words"),
+    ("flags", "environ", "toml", "message"),
     [
         ({}, {"QUORATE_ELECTON_TIMEOUT": "1s"}, "", "did you mean QUORATE_ELECTION_TIMEOUT"),
         (
@@ -90,11 +90,11 @@ def test_cluster_as_text_or_as_table(tmp_path: Path) -> None:
     ],
 )
 def test_refusals_name_the_source_and_the_way_out(
-    flags: dict[str, str], environ: dict[str, str], toml: str, words: str, tmp_path: Path
+    flags: dict[str, str], environ: dict[str, str], toml: str, message: str, tmp_path: Path
 ) -> None:
-    """Whatever is wrong, the message says where it was said and what to do."""
+    """Whatever is wrong, the message names its source and says what to do."""
     file = write(tmp_path, toml)
-    with pytest.raises(SettingsError, match=words):
+    with pytest.raises(SettingsError, match=message):
         load_settings(FLAGS | flags, environ, file)
 
 
@@ -191,7 +191,7 @@ def test_a_file_means_the_same_however_it_is_saved(data: bytes, tmp_path: Path) 
 
 
 @pytest.mark.parametrize(
-    ("data", "words"),
+    ("data", "message"),
     [
         (TEXT.encode("utf-16"), "is in UTF-16.*save it as UTF-8"),
         (TEXT.encode("utf-16-le"), "is in UTF-16"),
@@ -206,11 +206,11 @@ def test_a_file_means_the_same_however_it_is_saved(data: bytes, tmp_path: Path) 
         (b"tick = [1]\n", "write it as text"),
     ],
 )
-def test_what_is_wrong_with_a_file_is_said(data: bytes, words: str, tmp_path: Path) -> None:
+def test_what_is_wrong_with_a_file_is_reported(data: bytes, message: str, tmp_path: Path) -> None:
     """The cause and the place, not what a parser stumbled over."""
     file = tmp_path / "quorate.toml"
     file.write_bytes(data)
-    with pytest.raises(SettingsError, match=words):
+    with pytest.raises(SettingsError, match=message):
         load_settings(FLAGS, {}, file)
 
 
@@ -224,7 +224,7 @@ def test_lists_and_fractions_of_toml(tmp_path: Path) -> None:
     assert settings.superusers == ("sasl:admin", r"x509:CN=a\;b")
 
 
-def test_clients_are_told_an_address_that_they_reach() -> None:
+def test_clients_are_logged_an_address_that_they_reach() -> None:
     """Of several the first that is not for this machine alone."""
     for listen, told in (
         ("127.0.0.1:2181,10.0.0.1:2181", "10.0.0.1:2181"),

@@ -1,4 +1,4 @@
-"""``quorate serve --check``: what a start would say, said without starting or changing anything."""
+"""``quorate serve --check``: reports what a start would, without starting or changing anything."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def as_json(result: Result) -> Any:
     return json.loads(result.stdout)
 
 
-def words(result: Result) -> str:
+def messages(result: Result) -> str:
     return " ".join(found["words"] for found in as_json(result)["checks"])
 
 
@@ -61,19 +61,19 @@ def test_every_setting_is_shown_with_its_source(tmp_path: Path) -> None:
     assert settings["tick"] == {"value": "3s", "source": f"{file}:2"}
     assert settings["read_only"]["value"] == "on"
     assert settings["reads"]["source"] == "default"
-    assert "c2VjcmV0" not in result.output, "secrets are only said to be set"
+    assert "c2VjcmV0" not in result.output, "secrets are only shown as set"
     assert sorted(tmp_path.iterdir()) == [file]
     table = check(tmp_path / "d", "--config", str(file)).output
     assert table.index("tick") < table.index("heartbeat"), "what was chosen comes first"
     assert table.endswith("ok: a node would start with these settings\n")
 
 
-def test_all_mistakes_are_told_at_once(tmp_path: Path) -> None:
+def test_all_mistakes_are_logged_at_once(tmp_path: Path) -> None:
     """A start stops at the first one."""
     result = check(tmp_path, "--tick", "5", "--heartbeat", "5", "--json")
     assert result.exit_code == 2
-    assert "--tick: '5' has no unit" in words(result)
-    assert "--heartbeat: '5' has no unit" in words(result)
+    assert "--tick: '5' has no unit" in messages(result)
+    assert "--heartbeat: '5' has no unit" in messages(result)
     contradiction = check(tmp_path, "--cluster", "2=a:1")
     assert contradiction.exit_code == 2
     assert "--cluster names only 2" in contradiction.output
@@ -86,7 +86,7 @@ def test_it_ends_as_a_start_would(tmp_path: Path) -> None:
     disk.close()
     foreign = check(tmp_path / "of-2", "--json")
     assert (foreign.exit_code, as_json(foreign)["exit_code"]) == (5, 5)
-    assert "belongs to node 2" in words(foreign)
+    assert "belongs to node 2" in messages(foreign)
     (tmp_path / "homework").mkdir()
     (tmp_path / "homework" / "essay.txt").touch()
     assert check(tmp_path / "homework").exit_code == 5
@@ -104,7 +104,7 @@ def test_an_address_of_another_machine_is_found(tmp_path: Path) -> None:
     assert result.exit_code == 0, "a node would wait: the interface may come"
 
 
-def test_a_directory_in_use_is_told_and_no_mistake(tmp_path: Path) -> None:
+def test_a_directory_in_use_is_logged_and_no_mistake(tmp_path: Path) -> None:
     """New settings are checked while the node still runs with the old ones."""
     disk = RealDisk(tmp_path)
     save_identity(disk, Identity(b"c" * 16, 1, bytes(16), founding="1=127.0.0.1:2281"))
@@ -169,7 +169,7 @@ def test_the_directory_for_recordings_is_checked(tmp_path: Path) -> None:
     (tmp_path / "above").touch()
     result = check(tmp_path / "d", *options)
     assert result.exit_code == 2
-    assert "above is not a writable directory" in words(result)
+    assert "above is not a writable directory" in messages(result)
 
 
 def test_a_wrong_engine_is_noticed(tmp_path: Path) -> None:

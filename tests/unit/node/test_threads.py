@@ -17,7 +17,7 @@ from quorate.node.admin.measures import Measures
 from quorate.node.disk import snapshot_thread
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.node.disk.log_thread import DiskThread
-from quorate.node.disk.read_ahead import PIECES_AHEAD, read_ahead
+from quorate.node.disk.read_ahead import CHUNKS_AHEAD, read_ahead
 from quorate.node.disk.scrub_thread import ScrubThread
 from quorate.node.disk.snapshot_thread import SnapshotThread
 from quorate.node.exit_codes import EXIT_DISK, exit_code
@@ -39,11 +39,11 @@ class SlowDisk:
 
     def __init__(self) -> None:
         self.allowed = threading.Semaphore(0)
-        self.begun = threading.Event()
+        self.started = threading.Event()
         self.batches: list[list[int]] = []
 
     def persist(self, steps: list[Persist]) -> None:
-        self.begun.set()
+        self.started.set()
         assert self.allowed.acquire(timeout=PATIENCE_SECONDS)
         self.batches.append([step.sequence for step in steps])
 
@@ -57,7 +57,7 @@ def test_one_write_in_flight_while_the_next_gathers() -> None:
         thread = DiskThread(disk.persist, post, durable.append, failed.append, watch=disk_watch())
         thread.start()
         thread.submit(Persist(1))
-        assert await asyncio.to_thread(disk.begun.wait, PATIENCE_SECONDS)
+        assert await asyncio.to_thread(disk.started.wait, PATIENCE_SECONDS)
         for sequence in (2, 3, 4):
             thread.submit(Persist(sequence))
         disk.allowed.release()
@@ -171,9 +171,9 @@ def test_a_snapshot_is_walked_on_the_loop_and_written_in_the_thread() -> None:
         walked: set[str] = set()
 
         def chunks() -> Iterator[bytes]:
-            for piece in (b"one", b"two", b"three"):
+            for chunk in (b"one", b"two", b"three"):
                 walked.add(threading.current_thread().name)
-                yield piece
+                yield chunk
 
         store, server = FakeStore(), FakeServer()
         thread = snapshots_of(store, server)
@@ -191,7 +191,7 @@ def test_a_snapshot_is_walked_on_the_loop_and_written_in_the_thread() -> None:
 
 
 def test_the_walk_waits_for_a_thread_that_is_slow() -> None:
-    """Two pieces are in memory at most: one being written, one gathered."""
+    """Two chunks are in memory at most: one being written, one gathered."""
 
     async def story() -> None:
         store, server = FakeStore(), FakeServer()
@@ -213,7 +213,7 @@ def test_the_walk_waits_for_a_thread_that_is_slow() -> None:
         thread.save(SimpleNamespace(meta=META, chunks=chunks()))  # type: ignore[arg-type]
         await eventually(lambda: len(walked) == 16)
         await asyncio.sleep(0)
-        assert (len(walked), thread._gathered_bytes) == (16, snapshot_thread.PIECE_BYTES)
+        assert (len(walked), thread._gathered_bytes) == (16, snapshot_thread.CHUNK_BYTES)
         may_write.set()
         await eventually(lambda: server.named("SnapshotSaved"))
         assert b"".join(store.written) == b"x" * 40 * 65_536
@@ -225,7 +225,7 @@ def test_the_walk_waits_for_a_thread_that_is_slow() -> None:
 def test_the_loop_rests_from_a_snapshot_three_times_as_long_as_it_worked_on_it(
     monkeypatch: Any,
 ) -> None:
-    """A long piece is followed by a long rest, with a bound; nothing is walked meanwhile."""
+    """A long chunk is followed by a long rest, with a bound; nothing is walked meanwhile."""
 
     async def story() -> None:
         now = [100.0]
@@ -238,7 +238,7 @@ def test_the_loop_rests_from_a_snapshot_three_times_as_long_as_it_worked_on_it(
                     thread._measures.disk_write.observe(0.001)
                 walked.append(now[0])
                 now[0] += seconds
-                yield b"piece"
+                yield b"chunk"
 
         rests: list[float] = []
 
@@ -277,7 +277,7 @@ def test_a_cancelled_snapshot_is_abandoned_and_never_advanced() -> None:
         thread.start()
         thread.save(SimpleNamespace(meta=META, chunks=chunks()))  # type: ignore[arg-type]
         await eventually(lambda: len(store.written) > 2)
-        assert set(map(len, store.written)) == {snapshot_thread.PIECE_BYTES}
+        assert set(map(len, store.written)) == {snapshot_thread.CHUNK_BYTES}
         thread.cancel()
         await eventually(lambda: store.abandoned)
         assert closed == [True]
@@ -287,8 +287,8 @@ def test_a_cancelled_snapshot_is_abandoned_and_never_advanced() -> None:
     run(story)
 
 
-def test_pieces_are_read_for_other_nodes() -> None:
-    """A request for a piece is answered with data and whether it was the last."""
+def test_chunks_are_read_for_other_nodes() -> None:
+    """A request for a chunk is answered with data and whether it was the last."""
 
     async def story() -> None:
         server = FakeServer()
@@ -445,10 +445,10 @@ def test_turns_before_the_loop_hears_of_a_failed_write_change_nothing() -> None:
         run(partial(story, is_asking=is_asking))
 
 
-def test_reading_ahead_gives_the_same_pieces_and_the_same_error() -> None:
+def test_reading_ahead_gives_the_same_chunks_and_the_same_error() -> None:
     """In order, however many; an error comes behind what was read before it."""
-    pieces = [b"%d" % number for number in range(100)]
-    assert list(read_ahead(pieces)) == pieces
+    chunks = [b"%d" % number for number in range(100)]
+    assert list(read_ahead(chunks)) == chunks
     assert list(read_ahead([])) == []
 
     def damaged() -> Iterator[bytes]:
@@ -462,7 +462,7 @@ def test_reading_ahead_gives_the_same_pieces_and_the_same_error() -> None:
 
 
 def test_reading_ahead_is_bounded_and_ends_with_whoever_takes() -> None:
-    """No more than a few pieces are read that nobody has taken."""
+    """No more than a few chunks are read that nobody has taken."""
     read: list[int] = []
 
     def endless() -> Iterator[bytes]:
@@ -473,7 +473,7 @@ def test_reading_ahead_is_bounded_and_ends_with_whoever_takes() -> None:
     reading = read_ahead(endless())
     for _ in range(5):
         next(reading)
-    assert len(read) <= 5 + PIECES_AHEAD + 1
+    assert len(read) <= 5 + CHUNKS_AHEAD + 1
     reading.close()  # type: ignore[attr-defined]
     assert all(thread.name != "quorate-read-ahead" for thread in threading.enumerate())
 
@@ -564,7 +564,7 @@ def test_a_vote_does_not_wait_behind_entries_without_room() -> None:
     run(story)
 
 
-def test_a_thread_that_waits_for_room_ends_when_it_is_told_to() -> None:
+def test_a_thread_that_waits_for_room_ends_when_it_is_logged_to() -> None:
     """What it could not write was promised to nobody."""
 
     async def story() -> None:

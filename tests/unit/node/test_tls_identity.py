@@ -31,7 +31,7 @@ def test_a_certificate_is_good_for_its_node(
 
 
 @pytest.mark.parametrize(
-    ("names", "node_id", "host", "words"),
+    ("names", "node_id", "host", "message"),
     [
         ([("URI", "quorate:node:2")], 3, "", "for quorate:node:2, not for quorate:node:3"),
         ([("URI", "quorate:node:22")], 2, "", "for quorate:node:22"),
@@ -48,12 +48,12 @@ def test_a_certificate_is_good_for_its_node(
     ],
 )
 def test_a_certificate_of_somebody_else_is_not(
-    names: list[tuple[str, str]], node_id: int, host: str, words: str
+    names: list[tuple[str, str]], node_id: int, host: str, message: str
 ) -> None:
-    """Another node, another host, a wildcard too wide, the common name alone: refused in words."""
+    """Another node, another host, a wildcard too wide, the common name alone: all refused."""
     objection = certificate_error(certificate(*names), node_id, host)
     assert objection is not None
-    assert words in objection
+    assert message in objection
     assert len(objection) < 700
 
 

@@ -55,8 +55,8 @@ def test_a_certificate_of_another_authority_is_refused(
 ) -> None:
     """A certificate that ``--tls-ca`` does not vouch for can link to nobody."""
     other = stranger(tmp_path).node(1)
-    words = refused(Files(other.cert, other.key, authority.own.cert))
-    assert "the authority that signed its certificate is not one of ours (--tls-ca)" in words
+    message = refused(Files(other.cert, other.key, authority.own.cert))
+    assert "the authority that signed its certificate is not one of ours (--tls-ca)" in message
 
 
 def test_a_door_for_clients_may_have_a_certificate_of_any_authority(

@@ -24,7 +24,7 @@ def test_without_files_there_is_no_tls() -> None:
 
 
 def test_a_certificate_means_mutual_tls_between_nodes() -> None:
-    """Giving a certificate is enough to require it of other nodes; saying off is possible."""
+    """Giving a certificate is enough to require it of other nodes; it can be turned off."""
     assert load(OWN).tls.peer_tls == "require"
     assert load(OWN | {"peer_tls": "dial"}).tls.peer_tls == "dial"
     assert load(OWN | DOOR | {"peer_tls": "off"}).tls.peer_files is None
@@ -52,7 +52,7 @@ def test_the_plain_door_can_be_closed() -> None:
 
 
 def test_every_form_of_a_setting_works(tmp_path: Path) -> None:
-    """Flag, environment and file say the same thing."""
+    """Flag, environment and file are equivalent."""
     file = tmp_path / "quorate.toml"
     file.write_text('tls-cert = "c.pem"\ntls_key = "k.pem"\nclient_tls_listen = "127.0.0.1:2381"\n')
     flags = {"id": "1", "data": "/data", "client_tls": "on"}
@@ -65,7 +65,7 @@ def test_every_form_of_a_setting_works(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("flags", "words"),
+    ("flags", "message"),
     [
         ({"tls_cert": "c.pem"}, "--tls-cert is given without --tls-key"),
         ({"client_tls_key": "k.pem"} | DOOR, "--client-tls-key is given without --client-tls-cert"),
@@ -84,8 +84,8 @@ def test_every_form_of_a_setting_works(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_contradictions_are_refused_with_the_way_out(flags: dict[str, str], words: str) -> None:
+def test_contradictions_are_refused_with_the_way_out(flags: dict[str, str], message: str) -> None:
     """TLS that was asked for is never left out, and files are never ignored."""
     with pytest.raises(SettingsError) as caught:
         load(flags)
-    assert words in str(caught.value)
+    assert message in str(caught.value)

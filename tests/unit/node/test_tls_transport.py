@@ -1,4 +1,4 @@
-"""TLS under a protocol: bytes pass whole, misconfigurations are refused in words, nobody waits."""
+"""TLS under a protocol: bytes pass whole, misconfigurations are explained, nobody waits."""
 
 import asyncio
 import contextlib
@@ -32,7 +32,7 @@ def authority(tmp_path: Path) -> DevAuthority:
 
 
 @pytest.fixture(autouse=True)
-def words(caplog: pytest.LogCaptureFixture) -> pytest.LogCaptureFixture:
+def log(caplog: pytest.LogCaptureFixture) -> pytest.LogCaptureFixture:
     caplog.set_level(logging.DEBUG, "quorate")
     return caplog
 
@@ -77,7 +77,7 @@ async def attempt(port: int, context: ssl.SSLContext) -> None:
 def test_bytes_pass_both_ways_whole_and_in_order(
     authority: DevAuthority, version: ssl.TLSVersion
 ) -> None:
-    """Small and large pieces, more than a socket takes at once, arrive as they were sent."""
+    """Small and large chunks, more than a socket takes at once, arrive as they were sent."""
     context = client_context(authority, authority.client())
     context.maximum_version = version
 
@@ -143,7 +143,7 @@ def test_a_chunk_stays_one_chunk(authority: DevAuthority) -> None:
     run(story)
 
 
-def test_close_sends_what_was_written_and_says_goodbye(authority: DevAuthority) -> None:
+def test_close_sends_what_was_written_and_a_close_notify(authority: DevAuthority) -> None:
     """The last answer arrives before a clean end, not a broken connection."""
 
     async def story() -> None:
@@ -210,12 +210,12 @@ def bad_client(kind: str, authority: DevAuthority, tmp_path: Path) -> ssl.SSLCon
         ("old", "it speaks only versions of TLS that are too old"),
     ],
 )
-def test_a_bad_client_is_refused_in_words_and_others_are_served(
+def test_a_bad_client_is_refused_with_a_reason_and_others_are_served(
     kind: str,
     expected: str,
     authority: DevAuthority,
     tmp_path: Path,
-    words: pytest.LogCaptureFixture,
+    log: pytest.LogCaptureFixture,
 ) -> None:
     """Faults, row TLS: each misconfiguration has its sentence; a good client notices nothing."""
     good = client_context(authority, authority.client())
@@ -227,18 +227,18 @@ def test_a_bad_client_is_refused_in_words_and_others_are_served(
             writer.write(b"a")
             await eventually(lambda: door.server.named("client_received"))
             await attempt(port, bad)
-            await eventually(lambda: "refused 127.0.0.1 on --client-tls-listen" in words.text)
-            assert expected in words.text
+            await eventually(lambda: "refused 127.0.0.1 on --client-tls-listen" in log.text)
+            assert expected in log.text
             assert len(door.server.named("client_received")) == 1
             writer.write(b"b")
             await eventually(lambda: len(door.server.named("client_received")) == 2)
             assert door.security.refusals.refused == 1
-            words.clear()
+            log.clear()
 
     run(story)
 
 
-def test_a_refused_client_is_told_why(authority: DevAuthority) -> None:
+def test_a_refused_client_is_logged_why(authority: DevAuthority) -> None:
     """Though it talks on: closed with bytes unread, it would see a reset and not the alert."""
     bad = client_context(authority, None)
 
@@ -260,8 +260,8 @@ def test_a_refused_client_is_told_why(authority: DevAuthority) -> None:
 
 
 @pytest.mark.parametrize("sent", [b"\x00\x00\x00\x2d" + bytes(45), b"ruok", b"GET / HTTP/1.1\r\n"])
-def test_plaintext_on_a_tls_port_is_refused_in_words(
-    sent: bytes, authority: DevAuthority, words: pytest.LogCaptureFixture
+def test_plaintext_on_a_tls_port_is_refused_with_a_reason(
+    sent: bytes, authority: DevAuthority, log: pytest.LogCaptureFixture
 ) -> None:
     """A client without TLS is told nothing, the log everything; the server hears no byte of it."""
 
@@ -273,16 +273,16 @@ def test_plaintext_on_a_tls_port_is_refused_in_words(
             with contextlib.suppress(ConnectionError):
                 assert await reader.read() == b""
             writer.close()
-            await eventually(lambda: "it speaks plaintext" in words.text)
+            await eventually(lambda: "it speaks plaintext" in log.text)
             await eventually(lambda: door.server.named("client_closed"))
             assert not door.server.named("client_received")
-            words.clear()
+            log.clear()
 
     run(story)
 
 
 def test_tls_on_a_plaintext_port_is_named_in_the_log(
-    authority: DevAuthority, words: pytest.LogCaptureFixture
+    authority: DevAuthority, log: pytest.LogCaptureFixture
 ) -> None:
     """A client with TLS on the plain client port, or on the plain admin port, is named."""
     context = client_context(authority, None)
@@ -293,16 +293,16 @@ def test_tls_on_a_plaintext_port_is_named_in_the_log(
         async with listening(clients.connect) as port, listening(pages.connect) as admin_port:
             for door, target in (("--listen", port), ("--admin-listen", admin_port)):
                 knock = asyncio.ensure_future(attempt(target, context))
-                await eventually(lambda d=door: f"on {d}: it speaks TLS" in words.text)
+                await eventually(lambda d=door: f"on {d}: it speaks TLS" in log.text)
                 clients.abort_all()
                 await knock
-            words.clear()
+            log.clear()
 
     run(story)
 
 
 def test_a_slow_handshake_ends_and_blocks_nobody(
-    authority: DevAuthority, words: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+    authority: DevAuthority, log: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Half a handshake, then silence: others are served meanwhile, and the slow one is let go."""
     limit = "quorate.node.security.security._LISTENER_HANDSHAKE_SECONDS"
@@ -324,19 +324,19 @@ def test_a_slow_handshake_ends_and_blocks_nobody(
             assert not any(reader.at_eof() for reader, _ in slow)
             monkeypatch.setattr(limit, 0.05)
             # If the limit passes before the bytes are read, the client counts as silent: try again.
-            while "its TLS handshake took more than 0.05 s" not in words.text:
+            while "its TLS handshake took more than 0.05 s" not in log.text:
                 slow.append(await begin_handshake(port))
                 with contextlib.suppress(ConnectionError):
                     assert await slow[-1][0].read() == b""
             for _, writer in slow:
                 writer.close()
-        words.clear()
+        log.clear()
 
     run(story)
 
 
-def test_a_silent_or_leaving_stranger_costs_no_word(
-    authority: DevAuthority, words: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+def test_a_silent_or_leaving_stranger_is_not_logged(
+    authority: DevAuthority, log: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Probes that only connect are ended and not complained about: they come every second."""
     monkeypatch.setattr("quorate.node.security.security._LISTENER_HANDSHAKE_SECONDS", 0.05)
@@ -351,13 +351,13 @@ def test_a_silent_or_leaving_stranger_costs_no_word(
                 assert await reader.read() == b""
             silent.close()
             await eventually(lambda: not len(door.clients))
-            assert words.text == ""
+            assert log.text == ""
 
     run(story)
 
 
 def test_garbage_that_begins_like_tls_is_bounded_and_refused(
-    authority: DevAuthority, words: pytest.LogCaptureFixture
+    authority: DevAuthority, log: pytest.LogCaptureFixture
 ) -> None:
     """Nonsense behind a first byte of TLS ends the connection, however long it is."""
 
@@ -371,9 +371,9 @@ def test_garbage_that_begins_like_tls_is_bounded_and_refused(
                     assert len(await reader.read()) < 100  # an alert
                 writer.close()
             await eventually(lambda: not len(door.clients))
-            assert words.text.count("refused 127.0.0.1") >= 1
+            assert log.text.count("refused 127.0.0.1") >= 1
             assert not door.server.named("client_received")
-            words.clear()
+            log.clear()
 
     run(story)
 
@@ -382,20 +382,20 @@ def test_the_pacer_runs_one_step_a_round_in_order() -> None:
     """Between two handshakes everything else that is ready gets its turn."""
 
     async def story() -> None:
-        pacer, said = Pacer(), []
+        pacer, ran = Pacer(), []
         for number in range(3):
-            pacer.run(lambda n=number: said.append(n))
+            pacer.run(lambda n=number: ran.append(n))
         seen = []
-        while len(said) < 3:
+        while len(ran) < 3:
             await asyncio.sleep(0)
-            seen.append(len(said))
-        assert said == [0, 1, 2]
+            seen.append(len(ran))
+        assert ran == [0, 1, 2]
         assert sorted(set(seen)) in ([1, 2, 3], [0, 1, 2, 3])  # never two in one round
 
     run(story)
 
 
-def test_every_reason_has_words() -> None:
+def test_every_reason_has_a_message() -> None:
     """Reasons that we know have sentences, others are passed on, and none is empty."""
     error = ssl.SSLError(1, "[SSL: SOMETHING_NEW] something new")
     error.reason = "SOMETHING_NEW"

@@ -28,7 +28,7 @@ def test_sizes_have_binary_units(text: str, size: int) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "words"),
+    ("text", "message"),
     [
         ("150", "has no unit; write for example 150ms"),
         ("fast", "is not a time"),
@@ -37,9 +37,9 @@ def test_sizes_have_binary_units(text: str, size: int) -> None:
         ("0.5ms", "too fine"),
     ],
 )
-def test_bad_times_say_what_to_write(text: str, words: str) -> None:
+def test_bad_times_say_what_to_write(text: str, message: str) -> None:
     """A time that cannot be understood is refused with an example."""
-    with pytest.raises(SettingsError, match=words):
+    with pytest.raises(SettingsError, match=message):
         parse_duration_ms(text)
 
 
@@ -100,7 +100,7 @@ def test_counts_are_whole_numbers() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "words"),
+    ("text", "message"),
     [
         ("a:1", "is not ID=HOST:PORT"),
         ("0=a:1", "start at 1"),
@@ -108,7 +108,7 @@ def test_counts_are_whole_numbers() -> None:
         ("1=a:1,2=a:1", "share the address a:1"),
     ],
 )
-def test_bad_clusters(text: str, words: str) -> None:
+def test_bad_clusters(text: str, message: str) -> None:
     """Members that could not be told apart are refused."""
-    with pytest.raises(SettingsError, match=words):
+    with pytest.raises(SettingsError, match=message):
         parse_cluster(text)

@@ -1,4 +1,4 @@
-"""What a node says that it speaks: the release's range, unless a test says otherwise."""
+"""The versions that a node advertises: the release's, unless a test overrides them."""
 
 import pytest
 

@@ -30,8 +30,8 @@ from .fakes import FakeTurn, eventually, run
 
 
 @pytest.fixture
-def said(caplog: pytest.LogCaptureFixture) -> Any:
-    """Names of the events said so far."""
+def logged(caplog: pytest.LogCaptureFixture) -> Any:
+    """Names of the events logged so far."""
     caplog.set_level(logging.DEBUG, "quorate")
     logging.getLogger("quorate").propagate = True
     return lambda: [record.event.name for record in caplog.records]  # type: ignore[attr-defined]
@@ -69,7 +69,7 @@ def test_no_stage_takes_a_negative_time() -> None:
     assert (stages.peers.count, stages.peers.total) == (1, 0.0)
 
 
-def test_a_batch_that_is_told_of_again_is_timed_once() -> None:
+def test_a_batch_that_is_logged_of_again_is_timed_once() -> None:
     """A leader says with each entry how far its own batches are, also when none is new."""
     timer = BatchTimer(histogram := Histogram((1.0, 2.0, 3.0)))
     timer.begin(1, 10.0)
@@ -83,7 +83,7 @@ def test_a_batch_that_is_told_of_again_is_timed_once() -> None:
 # ---- the disk ------------------------------------------------------------------------------------
 
 
-def test_a_slow_write_is_counted_and_told(monkeypatch: Any, said: Any) -> None:
+def test_a_slow_write_is_counted_and_logged(monkeypatch: Any, logged: Any) -> None:
     """While it lasts it is a stall, told once; when it ends its time is told."""
     now = [100.0]
     monkeypatch.setattr("quorate.node.disk.latency_watch.monotonic", lambda: now[0])
@@ -102,7 +102,7 @@ def test_a_slow_write_is_counted_and_told(monkeypatch: Any, said: Any) -> None:
     thread = DiskThread(persist, lambda *_: None, never, never, watch=watch)
     assert thread.try_persist_now([Persist(1)])
     watch.check()
-    assert (seen, said(), measures.disk_stalls) == ([(False, 0.2)], [], 0)
+    assert (seen, logged(), measures.disk_stalls) == ([(False, 0.2)], [], 0)
     thread.submit(Persist(2))
     thread.submit(Persist(3))
     thread.start()
@@ -110,7 +110,7 @@ def test_a_slow_write_is_counted_and_told(monkeypatch: Any, said: Any) -> None:
     assert (watch.is_stalled, watch.busy_seconds) == (False, 0.0)
     watch.check()
     assert seen[-1] == (True, 0.4)
-    assert said() == ["disk_stalled", "disk_slow", "disk_recovered"]
+    assert logged() == ["disk_stalled", "disk_slow", "disk_recovered"]
     assert (measures.disk_stalls, measures.disk_write.count) == (1, 2)
 
 
@@ -151,7 +151,7 @@ def test_a_member_lags_and_catches_up_once() -> None:
 
     def check(lag: int, active: bool, now_ms: int) -> list[str]:
         found = watch.check(picture((2, lag, active)), now_ms)
-        return [event.words.format(**fields) for event, fields in found]
+        return [event.message.format(**fields) for event, fields in found]
 
     assert check(LAG_ENTRIES, True, 0) == []
     assert check(LAG_ENTRIES + 1, True, 1000) == ["node 2 lags behind: 1001 entries, replicate"]
@@ -162,7 +162,7 @@ def test_a_member_lags_and_catches_up_once() -> None:
     assert check(7, False, 6000) == ["node 2 lags behind: 7 entries, no answer"]
 
 
-def test_tolerance_is_told_when_it_changes() -> None:
+def test_tolerance_is_logged_when_it_changes() -> None:
     """Lower and higher are different events; a new leadership is compared with a whole cluster."""
     watch = MemberWatch()
     told = [
@@ -180,13 +180,13 @@ def test_tolerance_is_told_when_it_changes() -> None:
     assert told == [[], lower, higher, [], lower, []]
     weak = picture(failures=0, epoch=2) | {"weaknesses": [{"message": "a"}, {"message": "b"}]}
     ((event, fields),) = watch.check(weak, 0)
-    assert event.words.format(**fields) == "tolerates 0 more of 1 failures; a; b"
+    assert event.message.format(**fields) == "tolerates 0 more of 1 failures; a; b"
 
 
 # ---- turns into lines ----------------------------------------------------------------------------
 
 
-def test_turns_are_told(said: Any) -> None:
+def test_turns_are_logged(logged: Any) -> None:
     """Causes of elections, who leads, why connections ended, and which quotas are full."""
     teller = TurnLogger(2)
     for turn in (
@@ -210,7 +210,7 @@ def test_turns_are_told(said: Any) -> None:
         FakeTurn(excesses=[Excess("/a", "znodes", 2, 1, False), Excess("/a", "bytes", 2, 1, True)]),
     ):
         teller.log(turn)
-    assert said() == [
+    assert logged() == [
         *("campaigning", "elected", "serving", "stepped_down", "leader_lost", "leader_known"),
         *("connection_ended", "connection_closed", "quota_passed", "quota_refused"),
     ]
@@ -238,7 +238,7 @@ class Manager:
 
 
 def test_the_manager_hears_ready_status_and_stopping(tmp_path: Path) -> None:
-    """As sd_notify(3) words it; a status is sent when it changed; a lost socket is no error."""
+    """The messages of sd_notify(3); a status is sent when it changed; a lost socket is no error."""
     manager = Manager(tmp_path / "notify")
     service = ServiceManager(manager.environ, 7)
     assert service.watchdog_seconds == 0.4
@@ -285,7 +285,7 @@ def never(_: object) -> None:
 
 
 def test_alive_is_reported_only_while_turns_are_taken(
-    tmp_path: Path, monkeypatch: Any, said: Any
+    tmp_path: Path, monkeypatch: Any, logged: Any
 ) -> None:
     """A loop that runs without deciding anything gets no more of the watchdog's patience."""
     monkeypatch.setattr("quorate.node.checks.health.CHECK_SECONDS", 0.001)
@@ -330,10 +330,10 @@ def test_alive_is_reported_only_while_turns_are_taken(
         manager.socket.close()
 
     run(story)
-    assert "loop_blocked" not in said()
+    assert "loop_blocked" not in logged()
 
 
-def test_a_late_loop_is_told(monkeypatch: Any, said: Any) -> None:
+def test_a_late_loop_is_logged(monkeypatch: Any, logged: Any) -> None:
     """When the watch comes much later than it wanted, the process stood still."""
     now = [100.0]
     monkeypatch.setattr("quorate.node.checks.health.monotonic", lambda: now[0])
@@ -357,7 +357,7 @@ def test_a_late_loop_is_told(monkeypatch: Any, said: Any) -> None:
         await asyncio.sleep(0)
 
     run(story)
-    assert said()[0] == "loop_blocked"
+    assert logged()[0] == "loop_blocked"
 
 
 def test_ready_means_serving_and_not_far_behind() -> None:

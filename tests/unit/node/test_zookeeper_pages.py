@@ -70,7 +70,7 @@ class Clients(EmptyListings):
 
 
 class Words:
-    """The words of a service that has only figures."""
+    """The four-letter words of a service that has only figures."""
 
     def __init__(self, mode: str = "follower", list_max: int = 100) -> None:
         info = ServerInfo(
@@ -118,7 +118,7 @@ def test_the_list_of_commands_links_to_each() -> None:
     assert answer_command(sources, AdminRequest("DELETE", "/commands/stats"))[0] == 405
 
 
-def test_four_letters_are_enough_and_what_is_unknown_is_said() -> None:
+def test_four_letters_are_enough_and_what_is_unknown_is_reported() -> None:
     """/commands/mntr is /commands/monitor; an error is text, not a code."""
     assert ask("mntr?x=1")["command"] == "monitor"
     assert ask("nosuch") == {"command": "nosuch", "error": "Unknown command: nosuch"}
@@ -134,7 +134,7 @@ def test_who_leads_and_who_votes() -> None:
 
 
 def test_a_node_that_does_not_serve_shows_only_itself() -> None:
-    """ZooKeeper's words as the error; settings and health are answered all the same."""
+    """ZooKeeper's message as the error; settings and health are answered all the same."""
     cut_off = Words(mode="")
     assert "not currently serving" in ask("monitor", cut_off)["error"]
     assert set(ask("monitor", cut_off)) == {"command", "error"}

@@ -165,20 +165,20 @@ class Cluster:
                     "`quorate cluster status` before you retry"
                 ) from None
             answer = read_page(body)
-            words = _refusal(code, answer)
+            message = _refusal(code, answer)
             if code in (200, 202) and "words" in answer:
                 return code, answer
             if code == 504:
-                raise OutcomeUnknown(words)
+                raise OutcomeUnknown(message)
             if code not in (*_CLOSED, 404, 503) or (code == 404 and "words" in answer):
-                raise Refused(words)
-            failures.append(f"{address}: {words}")
+                raise Refused(message)
+            failures.append(f"{address}: {message}")
             codes.add(code)
         raise _failure(failures, codes)
 
 
 def _failure(failures: list[str], codes: set[int]) -> DidNotHappen:
-    """A closed address says nothing about the quorum, and waiting would not open it."""
+    """A closed address tells nothing about the quorum, and waiting would not open it."""
     return (Refused if codes and codes <= _CLOSED else NoQuorum)("; ".join(failures))
 
 

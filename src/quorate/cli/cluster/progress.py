@@ -79,7 +79,7 @@ class _Screen:
 
     def __init__(self, *, quiet: bool) -> None:
         self._is_quiet = quiet
-        self._said: dict[int, int] = {}
+        self._printed: dict[int, int] = {}
         self._change = ""
         self._bars: dict[int, Any] = {}
         self._progress: Any = None
@@ -113,25 +113,27 @@ class _Screen:
             return
         if view.change != self._change:
             self._change = view.change
-            self._say(f"in progress: {view.change}")
+            self._print(f"in progress: {view.change}")
         for member in view.members:
             if member.percent is None:
                 continue
             if self._progress is not None:
                 self._move_bar(member.node_id, member.percent)
-            elif member.percent >= self._said.get(member.node_id, -_STEP_PERCENT) + _STEP_PERCENT:
-                self._said[member.node_id] = member.percent
-                self._say(f"node {member.node_id} is {member.words}")
+            elif (
+                member.percent >= self._printed.get(member.node_id, -_STEP_PERCENT) + _STEP_PERCENT
+            ):
+                self._printed[member.node_id] = member.percent
+                self._print(f"node {member.node_id} is {member.description}")
 
     def _move_bar(self, node: int, percent: int) -> None:
         if node not in self._bars:
-            words = f"node {node} is catching up"
-            self._bars[node] = self._progress.add_task(words, total=100)
+            message = f"node {node} is catching up"
+            self._bars[node] = self._progress.add_task(message, total=100)
         self._progress.update(self._bars[node], completed=percent)
 
-    def _say(self, words: str) -> None:
+    def _print(self, message: str) -> None:
         if self._progress is not None:
-            self._progress.console.print(words)
+            self._progress.console.print(message)
         else:
-            click.echo(words)
+            click.echo(message)
             sys.stdout.flush()

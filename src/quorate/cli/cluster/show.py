@@ -81,7 +81,7 @@ def _show_table(view: ClusterView, *, addresses: bool) -> None:
     ]
     rows: list[list[str | Painted]] = []
     for member in view.members:
-        state = Painted(member.words, _COLOURS.get(member.state, "yellow"))
+        state = Painted(member.description, _COLOURS.get(member.state, "yellow"))
         more = (str(member.priority or ""), member.address) if addresses else ()
         rows.append([str(member.node_id), member.role, state, f"{member.match_index:,}", *more])
     print_table(headings, rows, right=("index", "priority"))

@@ -41,8 +41,8 @@ class Member:
     priority: int = 0
 
     @property
-    def words(self) -> str:
-        """Its state in words."""
+    def description(self) -> str:
+        """Its state, for people."""
         if self.state == "catching up":
             return f"catching up: {self.percent} %"
         if self.state == "behind":
@@ -185,7 +185,7 @@ def _notes(page: Page, view: ClusterView) -> list[str]:
             if [member.node_id] not in explained:
                 notes.append(f"node {member.node_id} does not answer ({member.role})")
         elif member.state in ("catching up", "behind"):
-            notes.append(f"node {member.node_id} is {member.words}")
+            notes.append(f"node {member.node_id} is {member.description}")
         elif member.role == "learner" and not view.change:
             notes.append(
                 f"node {member.node_id} is a learner and in step: it can be promoted at any time"

@@ -53,7 +53,7 @@ def wait(tolerates: int | None, timeout_ms: int, admin: str, as_json: bool) -> N
     with 1 on timeout. Prints what it is waiting for.
     """
     cluster = Cluster(admin)
-    deadline, holds_since, said = monotonic() + timeout_ms / 1000, 0.0, [""]
+    deadline, holds_since, printed = monotonic() + timeout_ms / 1000, 0.0, [""]
     while True:
         view, hold_seconds = _poll(cluster)
         missing = why_wait(view, tolerates) if isinstance(view, ClusterView) else [view]
@@ -63,8 +63,8 @@ def wait(tolerates: int | None, timeout_ms: int, admin: str, as_json: bool) -> N
             break
         if now > deadline:
             _give_up(missing, timeout_ms, as_json=as_json)
-        if missing and missing != said and not as_json:
-            said = missing
+        if missing and missing != printed and not as_json:
+            printed = missing
             click.echo(f"waiting: {'; '.join(missing)}")
             sys.stdout.flush()
         sleep(_POLL_SECONDS)
@@ -90,7 +90,7 @@ def why_wait(view: ClusterView, tolerates: int | None) -> list[str]:
     if not view.members:  # the leader could not be asked for them
         return view.notes
     missing = [
-        f"node {member.node_id}: {member.words}"
+        f"node {member.node_id}: {member.description}"
         for member in view.members
         if member.state not in ("leads", "in step")
     ]
@@ -122,11 +122,11 @@ def _hold_seconds(pages: Mapping[str, Page]) -> float:
 
 
 def _give_up(missing: list[str], timeout_ms: int, *, as_json: bool) -> None:
-    words = missing or ["the cluster has not been healthy for long enough"]
+    reasons = missing or ["the cluster has not been healthy for long enough"]
     if as_json:
-        click.echo(json.dumps({"reached": False, "waiting_for": words}, indent=2))
+        click.echo(json.dumps({"reached": False, "waiting_for": reasons}, indent=2))
     else:
         click.echo(
-            f"quorate: timed out after {timeout_ms / 1000:g} s: {'; '.join(words)}", err=True
+            f"quorate: timed out after {timeout_ms / 1000:g} s: {'; '.join(reasons)}", err=True
         )
     raise SystemExit(1)

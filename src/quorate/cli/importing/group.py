@@ -116,16 +116,16 @@ def command(
         raise _user_error(error) from None
     finally:
         if copier.postponed:
-            _say(f"warning: {_still_open(copier)}; run the import again with --merge")
+            _print(f"warning: {_still_open(copier)}; run the import again with --merge")
     if tally.counters_unknown:
-        _say(
+        _print(
             f"warning: {tally.counters_unknown:,} sequence counters may have wrapped at the "
             f"source, such as that of {shown_path(copier.unknown_counter)}. If the long "
             "numbers in its children's names are sequence numbers, create a sequential child "
             "there and import again with --merge"
         )
     if tally.counters_ahead:
-        _say(f"{tally.counters_ahead:,} sequence counters are higher at the target, and stay so")
+        _print(f"{tally.counters_ahead:,} sequence counters are higher at the target, and stay so")
     if as_json:
         click.echo(json.dumps(asdict(tally)))
     else:
@@ -171,7 +171,7 @@ async def _import(copier: Copier, *, once: bool, merge: bool) -> Tally:
             _warn_of_hashes(copier)
         if not once:
             if copier.postponed:
-                _say(f"{_still_open(copier)}; their ACLs are set when the import ends")
+                _print(f"{_still_open(copier)}; their ACLs are set when the import ends")
             await _follow(copier, watch)
         while (await _compare_with_progress(copier, "comparing")).differences:
             pass  # the source may have changed again during this comparison
@@ -182,7 +182,7 @@ async def _import(copier: Copier, *, once: bool, merge: bool) -> Tally:
 def _warn_of_hashes(copier: Copier) -> None:
     for length, path in copier.hash_lengths.items():
         if name := _OTHER_HASHES.get(length):
-            _say(
+            _print(
                 f"warning: the ACL of {shown_path(path)} has a hash as long as {name}; its users "
                 "are locked out unless the target's digest_algorithm equals the source's digestAlg"
             )
@@ -194,7 +194,7 @@ async def _follow(copier: Copier, watch: Watch) -> None:
     loop = asyncio.get_running_loop()
     for number in _STOP_SIGNALS:
         loop.add_signal_handler(number, stop.set)
-    _say("following; stop the writers, then press Ctrl-C")
+    _print("following; stop the writers, then press Ctrl-C")
     following = asyncio.create_task(_refresh(copier, watch))
     waiting = asyncio.create_task(stop.wait())
     await asyncio.wait({following, waiting}, return_when=asyncio.FIRST_COMPLETED)
@@ -232,12 +232,12 @@ async def _compare_with_progress(copier: Copier, what: str) -> Tally:
             click.echo(f"\r{what}: {copier.tally.seen:,} znodes ", err=True, nl=False)
     tally = comparing.result()
     seconds = time.monotonic() - begin
-    _say(
+    _print(
         f"\r{what}: {tally.seen:,} znodes in {seconds:.1f} s; {tally.created:,} created, "
         f"{tally.changed:,} changed, {tally.deleted:,} deleted"
     )
     return tally
 
 
-def _say(words: str) -> None:
-    click.echo(words if sys.stderr.isatty() else words.lstrip("\r"), err=True)
+def _print(message: str) -> None:
+    click.echo(message if sys.stderr.isatty() else message.lstrip("\r"), err=True)

@@ -195,7 +195,7 @@ def _obstacle(nodes: Nodes, leader: Page, ignored: Collection[int] = ()) -> str:
     for member in view.members:
         counts = member.node_id not in ignored_ids and member.role != "learner"
         if counts and member.state not in ("leads", "in step"):
-            return f"node {member.node_id} at {member.address}: {member.words}"
+            return f"node {member.node_id} at {member.address}: {member.description}"
     if not ignored and view.failures_tolerated == 0:
         return view.verdict
     return ""

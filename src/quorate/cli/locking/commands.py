@@ -15,7 +15,7 @@ import click
 
 from quorate.cli.client_options import auth_option, servers_option
 from quorate.cli.locking.inheritance import refusal
-from quorate.cli.locking.turns import Options, run, say
+from quorate.cli.locking.turns import Options, run, warn
 from quorate.cli.tls_options import tls_options
 from quorate.client.naming import keyed
 from quorate.errors import QuorateError, UsageError
@@ -198,8 +198,8 @@ def _main(options: Options) -> NoReturn:
     # A standby may not get its turn for months, and a machine without the program must not use up
     # a period. A plain lock looks only when it holds: the holder before it may install the program.
     if (options.is_election or options.period_ms) and (number := _obstacle(options.words[0])):
-        words, code = refusal(options.words[0], number)
-        say(words)
+        message, code = refusal(options.words[0], number)
+        warn(message)
         sys.exit(code)
     run(options)
 

@@ -33,7 +33,7 @@ REQUEST_TIMEOUT_MS: Final = 10_000
 GRACE_PARTS_MIN: Final = 5
 """A longer grace than this part of the session timeout would stop commands in normal operation."""
 _TLS_REFUSAL: Final = re.compile(r"\[SSL: (?!UNEXPECTED_EOF)")
-"""OpenSSL's words for a node that answered, but failed the handshake; waiting will not help."""
+"""OpenSSL's messages for a node that answered, but failed the handshake; waiting will not help."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +89,7 @@ def run(options: Options) -> NoReturn:
     except UsageError:
         raise
     except QuorateError as error:
-        say(str(error))
+        warn(str(error))
         code = EXIT_FAILED
     if -code in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         # A shell leaves its loop, and systemd sees a clean stop, only if the signal ends us too.
@@ -99,10 +99,10 @@ def run(options: Options) -> NoReturn:
     sys.exit(code if code >= 0 else 128 - code)
 
 
-def say(words: str) -> None:
+def warn(message: str) -> None:
     """Write one line to standard error. It may quote what other clients wrote."""
     with suppress(OSError):  # the terminal may be gone
-        click.echo(f"quorate: {printable(words)}", err=True)
+        click.echo(f"quorate: {printable(message)}", err=True)
 
 
 class _Turns:
@@ -185,22 +185,22 @@ class _Turns:
     async def _end_turn(self, client: Client, hold: Hold, ending: Ending) -> None:
         if ending.code is None:
             path, reason = self._options.path, hold.lost or "the service did not confirm it in time"
-            say(f"stopped the command, because the hold on {path} is in doubt: {reason}")
+            warn(f"stopped the command, because the hold on {path} is in doubt: {reason}")
         elif count := ending.left_behind:
             may_leave = ending.code >= 0 and not self._options.leave_running
             hint = "; --leave-running spares them" if may_leave else ""
-            say(f"stopped {count} process{'es' * (count > 1)} that the command left behind{hint}")
+            warn(f"stopped {count} process{'es' * (count > 1)} that the command left behind{hint}")
         if self._once:
             try:
                 await self._once.finish(client, ending.code)
             except QuorateError as error:  # the command's exit code matters more
-                say(f"the outcome of the run may not be recorded: {error}")
+                warn(f"the outcome of the run may not be recorded: {error}")
         await hold.release()
 
-    def _report(self, words: str, *, is_news: bool = False) -> None:
+    def _report(self, message: str, *, is_news: bool = False) -> None:
         """Cron mails all output, so what is normal needs ``--verbose``."""
         if is_news or self._options.verbose:
-            say(words)
+            warn(message)
 
 
 async def _despite_signals(work: Coroutine[Any, Any, None]) -> None:

@@ -104,8 +104,8 @@ class _Watchdog:
         def execute() -> int:
             os.close(opener)
             os.read(gate, 1)
-            words, code = refusal(os.fsdecode(command[0]), inheritance.execute(command))
-            os.write(2, os.fsencode(f"quorate: {words}\n"))
+            message, code = refusal(os.fsdecode(command[0]), inheritance.execute(command))
+            os.write(2, os.fsencode(f"quorate: {message}\n"))
             return code
 
         def observe() -> int:

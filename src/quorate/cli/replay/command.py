@@ -126,8 +126,8 @@ def command(
     for release in {
         span[0].header.release for span in spans if span[0].header.code != code_checksum()
     }:
-        words = f"recorded with other sources (quorate {printable(release)}); the replay may differ"
-        click.echo(f"quorate: {words}", err=True)
+        message = f"recorded with other sources (quorate {printable(release)})"
+        click.echo(f"quorate: {message}; the replay may differ", err=True)
     kept = [KeptClasses(path, is_program=False).find for path in data]
     classes = Classes(load_classes(",".join(objects)), kept)
     playback = Playback(spans, ended_us(spans, until_us), classes)
@@ -189,8 +189,8 @@ def _print_table(outcomes: list[Outcome], shows_data: bool) -> None:
     for each in outcomes:
         if each.failure is not None:
             step = f"{each.node_id}:{each.failed_step}"
-            words = describe_failure(each.failure, shows_data=shows_data)
-            click.echo(f"step {step}, at {date(each.ended_us)}: {words}")
+            message = describe_failure(each.failure, shows_data=shows_data)
+            click.echo(f"step {step}, at {date(each.ended_us)}: {message}")
             click.echo(f"    to debug it, add --break-at {step}")
     if all(each.failure is None for each in outcomes):
         click.echo("the replay matches the recording")

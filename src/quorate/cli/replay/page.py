@@ -116,8 +116,8 @@ class PageObserver:
             if isinstance(result, ServerTurn):
                 self._send(node, result.sends)
                 for closed in result.closed_connections:
-                    words = f"Client connection {closed[0]} of node {node} ends: {closed.reason}."
-                    self.writer.event(words, node)
+                    message = f"Client connection {closed[0]} of node {node} ends: {closed.reason}."
+                    self.writer.event(message, node)
                 if result.fatal is not None:
                     self.writer.event(f"Node {node} finds a fatal error; see its log", node)
 

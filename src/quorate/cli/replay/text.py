@@ -34,8 +34,8 @@ def describe_failure(error: Exception, *, shows_data: bool) -> str:
         return printable(str(error))
     frame = traceback.extract_tb(error.__traceback__)[-1]
     place = f"{'/'.join(Path(frame.filename).parts[-2:])}:{frame.lineno}"
-    words = f"{frame.name} ({place}) raised {type(error).__name__}"
-    return printable(f"{words}: {error}") if shows_data else words
+    text = f"{frame.name} ({place}) raised {type(error).__name__}"
+    return printable(f"{text}: {error}") if shows_data else text
 
 
 def describe_step(step: Step, *, shows_data: bool) -> str:
@@ -72,10 +72,10 @@ class Trace:
     def before(self, server: CoordinationServer, step: Step, number: int) -> None:
         if step.time_us >= self._since_us:
             self._prefix = f"{date(step.time_us)[11:]}  {server.node_id}:{number:<7}"
-            words = describe_step(step, shows_data=self._shows_data)
+            text = describe_step(step, shows_data=self._shows_data)
             if step.method == "peer_received":
-                words += f": {_message(server, *step.arguments[1:])}"
-            click.echo(f"{self._prefix} {words}")
+                text += f": {_message(server, *step.arguments[1:])}"
+            click.echo(f"{self._prefix} {text}")
 
     def after(self, server: CoordinationServer, step: Step, result: Any) -> None:
         if step.method == "take" and step.time_us >= self._since_us:

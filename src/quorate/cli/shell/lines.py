@@ -11,7 +11,7 @@ from typing import Final, TextIO
 
 from quorate.errors import UsageError
 
-_PIECE: Final = re.compile(
+_TOKEN: Final = re.compile(
     r"""(?P<gap>[ \t\r\n]+|\#[^\n]*)
       | (?P<plain>[^ \t\r\n\#'"\\]+)
       | '(?P<single>[^']*)'
@@ -47,14 +47,14 @@ def split_words(line: str) -> list[str]:
     words: list[list[str]] = [[]]
     at = 0
     while at < len(line):
-        piece = _PIECE.match(line, at)
-        if piece is None:
+        token = _TOKEN.match(line, at)
+        if token is None:
             lacking = "No escaped character" if line[at] == "\\" else "No closing quotation"
             raise UsageError(f"the line is not complete: {lacking}")
-        kind, at = str(piece.lastgroup), piece.end()
+        kind, at = str(token.lastgroup), token.end()
         if kind == "gap":
             words.append([])
         else:
-            text = piece[kind]
+            text = token[kind]
             words[-1].append(re.sub(r'\\(["\\])', r"\1", text) if kind == "double" else text)
-    return ["".join(pieces) for pieces in words if pieces]
+    return ["".join(parts) for parts in words if parts]

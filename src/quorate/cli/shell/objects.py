@@ -161,4 +161,4 @@ def call(
     if answer[:1] != RESULT:
         raise CallFailed(f"{name}.{method}: {answer[1:].decode(errors='replace')}")
     result = _for_json(untyped(answer[1:]))
-    shell.say("" if result is None else json.dumps(result), path=place, result=result)
+    shell.answer("" if result is None else json.dumps(result), path=place, result=result)

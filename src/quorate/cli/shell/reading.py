@@ -14,7 +14,7 @@ from quorate.printable import printable
 
 DEPTH_MAX = 64
 _UNREADABLE = "no read permission"
-_WORDS = {
+_EVENT_TEXTS = {
     EventKind.CREATED: "created",
     EventKind.DELETED: "deleted",
     EventKind.CHANGED: "changed",
@@ -38,7 +38,7 @@ def ls(shell: Shell, is_long: bool, path: str) -> None:
     place = shell.path(path)
     names = shell.client.children(place)
     if not is_long:
-        shell.say("\n".join(names), path=place, children=names)
+        shell.answer("\n".join(names), path=place, children=names)
         return
     found: dict[str, Stat | None] = {}
     for name in names:
@@ -49,7 +49,7 @@ def ls(shell: Shell, is_long: bool, path: str) -> None:
             found[name] = None
     if shell.as_json:
         stats = {name: stat._asdict() if stat else None for name, stat in found.items()}
-        shell.say("", path=place, children=stats)
+        shell.answer("", path=place, children=stats)
         return
     rows = [_row(name, stat) for name, stat in found.items()]
     shell.table(("name", "bytes", "version", "children", "modified (UTC)"), rows)
@@ -77,7 +77,7 @@ def tree(shell: Shell, depth: int, path: str) -> None:
     found: dict[str, object] = {}
     lines = [place]
     _draw_subtree(shell, place, "", depth, lines, found)
-    shell.say("\n".join(lines), path=place, tree=found)
+    shell.answer("\n".join(lines), path=place, tree=found)
 
 
 def _draw_subtree(
@@ -125,7 +125,7 @@ def stat(shell: Shell, path: str) -> None:
     """Show a znode's versions, times, size and owner."""
     place = shell.path(path)
     found = _known(place, shell.client.exists(place))
-    shell.say(describe(found), path=place, stat=found._asdict())
+    shell.answer(describe(found), path=place, stat=found._asdict())
 
 
 @click.command("watch")
@@ -140,8 +140,8 @@ def watch(shell: Shell, recursive: bool, count: int | None, path: str) -> None:
     with shell.client.watch(place, recursive=recursive) as events:
         try:
             for event in events:
-                shell.say(
-                    f"{event.path} {_WORDS[event.kind]}",
+                shell.answer(
+                    f"{event.path} {_EVENT_TEXTS[event.kind]}",
                     path=event.path,
                     kind=event.kind.value,
                     zxid=event.zxid,
@@ -159,7 +159,7 @@ def acl(shell: Shell, path: str) -> None:
     """Show a znode's access control list; `chacl` changes it."""
     place = shell.path(path)
     entries = [format_entry(entry) for entry in shell.client.get_acl(place).entries]
-    shell.say("\n".join(map(printable, entries)), path=place, acl=entries)
+    shell.answer("\n".join(map(printable, entries)), path=place, acl=entries)
 
 
 @click.command("cd")
@@ -187,4 +187,4 @@ def whoami(shell: Shell) -> None:
     known = [f"{scheme}:{name}" for scheme, name in shell.client.whoami()]
     session, server = shell.client.session, shell.client.server
     lines = [*known, f"session {session.id:#x} on {server}, timeout {session.timeout_ms} ms"]
-    shell.say("\n".join(lines), identities=known, session=session.id, server=server)
+    shell.answer("\n".join(lines), identities=known, session=session.id, server=server)

@@ -55,19 +55,19 @@ class Shell:
         found = normpath(join(self.place, path))
         return found.replace("//", "/") if found.startswith("//") else found
 
-    def say(self, words: str, **fields: Any) -> None:
-        """Print ``words``, or ``fields`` with ``--json``."""
+    def answer(self, text: str, **fields: Any) -> None:
+        """Print ``text``, or ``fields`` with ``--json``."""
         if self.as_json:
             click.echo(json.dumps(fields))
-        elif words:
-            click.echo(words if self.is_exact else printable_lines(words))
+        elif text:
+            click.echo(text if self.is_exact else printable_lines(text))
 
     def print_data(
         self, path: str, data: bytes, stat: Stat, shown: dict[str, Any], *, with_stat: bool
     ) -> None:
         """Print a znode's data or the object ``shown``, and its Stat if requested."""
         if self.as_json:
-            self.say("", path=path, **_as_json(data), **shown, stat=stat._asdict())
+            self.answer("", path=path, **_as_json(data), **shown, stat=stat._asdict())
             return
         if shown:
             click.echo(json.dumps(shown["state"], indent=2))

@@ -68,7 +68,7 @@ def create(
         ttl_ms=ttl_ms,
         acl=parse_entries(entries, shell.digest_algorithm) if entries else OPEN_ACL,
     )
-    shell.say(str(created), path=str(created), fence=created.fence, stat=created.stat._asdict())
+    shell.answer(str(created), path=str(created), fence=created.fence, stat=created.stat._asdict())
 
 
 @click.command("set")
@@ -80,7 +80,7 @@ def set_(shell: Shell, version: int | None, path: str, data: str) -> None:
     """Replace a znode's data. DATA is as for create; for an object, JSON as get shows it."""
     place = shell.path(path)
     stat = shell.client.set(place, data_for(shell, place, _data(shell, data)), version=version)
-    shell.say(f"version {stat.version}", path=place, stat=stat._asdict())
+    shell.answer(f"version {stat.version}", path=place, stat=stat._asdict())
 
 
 @click.command("rm")
@@ -93,7 +93,7 @@ def rm(shell: Shell, recursive: bool, version: int | None, paths: tuple[str, ...
     for path in paths:
         place = shell.path(path)
         shell.client.delete(place, version=version, recursive=recursive)
-        shell.say("", path=place)
+        shell.answer("", path=place)
 
 
 _CHACL_HELP = """Replace a znode's access control list.
@@ -120,7 +120,7 @@ def chacl(shell: Shell, version: int | None, path: str, entries: tuple[str, ...]
     stat = shell.client.set_acl(
         place, parse_entries(entries, shell.digest_algorithm), version=version
     )
-    shell.say("", path=place, stat=stat._asdict())
+    shell.answer("", path=place, stat=stat._asdict())
 
 
 @click.command("auth")

@@ -42,7 +42,7 @@ def dated_name(head: BackupHead, now: datetime) -> str:
     return f"quorate-{date}-{head.cluster_id[:8]}{kind}.backup"
 
 
-def create(file: Path, head: BackupHead, pieces: Iterable[bytes]) -> int:
+def create(file: Path, head: BackupHead, chunks: Iterable[bytes]) -> int:
     """Write a new backup; return the bytes of its payload. After an error nothing is left.
 
     Raises:
@@ -54,7 +54,7 @@ def create(file: Path, head: BackupHead, pieces: Iterable[bytes]) -> int:
     part = Path(name)
     try:
         with os.fdopen(descriptor, "wb") as out:
-            size = write_backup(out, head, pieces)
+            size = write_backup(out, head, chunks)
             out.flush()
             sync(descriptor)
         verify(part)
@@ -77,20 +77,20 @@ def verify(file: Path) -> None:
         OSError, BadInput, CorruptData: it is unreadable, or not a whole backup.
     """
     with file.open("rb") as stream:
-        _, pieces = read_backup(stream, str(file))
-        verify_blocks(split_header(with_data(pieces, file))[2])
+        _, chunks = read_backup(stream, str(file))
+        verify_blocks(split_header(with_data(chunks, file))[2])
 
 
-def with_data(pieces: Iterable[bytes], file: Path) -> Iterator[bytes]:
+def with_data(chunks: Iterable[bytes], file: Path) -> Iterator[bytes]:
     """Pass a backup's chunks through, checking that they contain data.
 
     Raises:
         BadInput: a witness saved it.
     """
-    is_withheld, pieces = split_withheld(pieces)
+    is_withheld, chunks = split_withheld(chunks)
     if is_withheld:
         raise BadInput(str(file), 0, "it was saved from a witness, which holds no data")
-    return pieces
+    return chunks
 
 
 def prune(saved: Path, head: BackupHead, keep: int) -> Iterator[str]:

@@ -45,15 +45,15 @@ def command(file: Path, data: Path, node_id: int, cluster: str) -> None:
     new = describe_member(node_id, cluster)
     try:
         with file.open("rb") as checked:  # verify the whole file before writing anything
-            _, pieces = read_backup(checked, str(file))
-            pieces = with_data(pieces, file)
-            incarnation = before_era_after(newest_in_snapshot(pieces))
-            for _ in pieces:
+            _, chunks = read_backup(checked, str(file))
+            chunks = with_data(chunks, file)
+            incarnation = before_era_after(newest_in_snapshot(chunks))
+            for _ in chunks:
                 pass
         with file.open("rb") as stream:
-            head, pieces = read_backup(stream, str(file))
+            head, chunks = read_backup(stream, str(file))
             cluster_id = bytes.fromhex(head.cluster_id)
-            source = Source(cluster_id, head.meta, pieces, incarnation=incarnation)
+            source = Source(cluster_id, head.meta, chunks, incarnation=incarnation)
             index = make_directory(data, new, source)
     except OSError as error:
         raise UsageError(f"cannot read {file}: {error.strerror}") from None

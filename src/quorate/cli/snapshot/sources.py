@@ -85,8 +85,8 @@ class Node:
 
     def download(self, meta: SnapshotMeta, page: dict[str, Any]) -> Iterator[bytes]:
         """The snapshot's plain bytes, so that a backup does not depend on how nodes store it."""
-        pieces = self._pieces(meta, int(page["bytes"]))
-        return unfold(pieces) if page["compressed"] else pieces
+        chunks = self._chunks(meta, int(page["bytes"]))
+        return unfold(chunks) if page["compressed"] else chunks
 
     def report_saved(self) -> None:
         """Tell the node that a fresh backup is complete, for its metrics."""
@@ -94,7 +94,7 @@ class Node:
             with suppress(DidNotHappen):  # the backup is good; an alert errs on the safe side
                 self._ask("POST", "/snapshot?saved=1")
 
-    def _pieces(self, meta: SnapshotMeta, size: int) -> Iterator[bytes]:
+    def _chunks(self, meta: SnapshotMeta, size: int) -> Iterator[bytes]:
         offset = 0
         while offset < size:
             body = self._ask(
@@ -159,10 +159,10 @@ def confirmed_index(pages: Sequence[dict[str, Any]]) -> int:
     )
 
 
-def unfold(pieces: Iterator[bytes]) -> Iterator[bytes]:
+def unfold(chunks: Iterator[bytes]) -> Iterator[bytes]:
     """Decompress a stored snapshot."""
     return decompress(
-        pieces, lambda offset, why: Replaced(f"the snapshot is damaged at byte {offset}: {why}")
+        chunks, lambda offset, why: Replaced(f"the snapshot is damaged at byte {offset}: {why}")
     )
 
 

@@ -59,8 +59,8 @@ def inspect_backup(file: Path) -> dict[str, Any]:
     """
     tree = Tree()
     with file.open("rb") as stream:
-        head, pieces = read_backup(stream, str(file))
-        state, _, rest = split_header(with_data(pieces, file))
+        head, chunks = read_backup(stream, str(file))
+        state, _, rest = split_header(with_data(chunks, file))
         tree.restore(rest)
     last_entry_at = datetime.fromtimestamp(state.date_ms(state.time_ms) // 1000, UTC)
     members = Configuration.decode(head.meta.configuration)

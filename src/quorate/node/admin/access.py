@@ -108,7 +108,7 @@ class Caller:
     @property
     def is_local(self) -> bool:
         """Whether it is a program on this machine."""
-        # Not all of 127/8: a service mesh hands over remote connections from 127.0.0.6.
+        # Not all of 127/8: a service mesh forwards remote connections from 127.0.0.6.
         is_own = self.address == self.dialled and self.address.startswith("127.")
         return (is_own or self.address in ("127.0.0.1", "::1")) and not self.is_proxied
 

@@ -20,7 +20,7 @@ from quorate.node.security.security import Security
 from quorate.node.settings.compared_settings import compared_settings
 from quorate.node.settings.node_settings import NodeSettings
 
-WORDS = "this node waits for other nodes of its cluster; its log says for which"
+WAITING_REASON = "this node waits for other nodes of its cluster; its log says for which"
 _METRICS = "# TYPE quorate_serving gauge\nquorate_serving 0\n"
 
 
@@ -32,7 +32,7 @@ def waiting_status(settings: NodeSettings) -> dict[str, Any]:
         "node_id": settings.node_id,
         "role": "waiting",
         "serving": False,
-        "why_not_serving": WORDS,
+        "why_not_serving": WAITING_REASON,
         "version": __version__,
         "commit": build_info.commit(),
         "settings": compared_settings(settings),
@@ -53,11 +53,11 @@ async def early_pages(settings: NodeSettings, security: Security) -> AsyncIterat
         return
 
     async def refuse(_: Request) -> Request:
-        return {"code": 503, "words": WORDS}
+        return {"code": 503, "words": WAITING_REASON}
 
     pages = AdminPages(
         lambda: waiting_status(settings),
-        lambda: f"no leader is known: {WORDS}",
+        lambda: f"no leader is known: {WAITING_REASON}",
         lambda: _METRICS,
         ClusterPages(refuse),
         gate_of(settings),

@@ -49,7 +49,7 @@ def warnings(status: Status) -> list[str]:
 
 
 def _certificates(status: Status) -> list[str]:
-    # Both ends may find the same fault, and say it differently.
+    # Both ends may find the same fault, and describe it differently.
     reasons: dict[tuple[int, ...], str] = {}
     for link in status.get("links_outliving_certificates", []):
         reasons.setdefault(tuple(sorted(link["nodes"])), link["reason"])

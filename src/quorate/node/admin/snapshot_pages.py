@@ -25,7 +25,7 @@ from quorate.node.admin.request import AdminRequest, Answer
 from quorate.service.server import CoordinationServer
 from quorate.storage.snapshot import SnapshotRange
 
-PIECE_BYTES = 1 << 20
+CHUNK_BYTES = 1 << 20
 BARRIER_SECONDS = 5.0
 _POLL_SECONDS = 0.01
 
@@ -91,7 +91,7 @@ class SnapshotPages:
                 "compressed": is_compressed,
             }
             return _json(200, page)
-        return self._piece(meta, query)
+        return self._chunk(meta, query)
 
     async def _post(self, query: str) -> Answer:
         if query == "saved=1":
@@ -121,7 +121,7 @@ class SnapshotPages:
             await asyncio.sleep(_POLL_SECONDS)
         return True
 
-    def _piece(self, newest: SnapshotMeta, query: str) -> tuple[int, str, bytes]:
+    def _chunk(self, newest: SnapshotMeta, query: str) -> tuple[int, str, bytes]:
         try:
             index, epoch, offset = (
                 int(parse_qs(query)[name][0]) for name in ("index", "epoch", "offset")
@@ -132,7 +132,7 @@ class SnapshotPages:
             return 400, "text/plain", b"offset must not be negative\n"
         meta = SnapshotMeta(index, epoch, newest.configuration)
         try:
-            data = self._store.read_snapshot(meta, offset, PIECE_BYTES).data
+            data = self._store.read_snapshot(meta, offset, CHUNK_BYTES).data
         except CorruptData as error:
             return 500, "text/plain", f"{error}\n".encode()
         if data is None:

@@ -78,7 +78,7 @@ class Watch:
         self._checks = 0
         self._alive_turns = -1
         self._alive_due_seconds = 0.0
-        self._collection_begun = 0.0
+        self._collection_started_seconds = 0.0
 
     def start(self) -> None:
         """Start the periodic checks."""
@@ -128,9 +128,9 @@ class Watch:
 
     def _on_collection(self, phase: str, info: dict[str, int]) -> None:  # noqa: ARG002 - gc's own
         if phase == "start":
-            self._collection_begun = monotonic()
-        elif self._collection_begun:
-            self._measures.gc_pause.observe(monotonic() - self._collection_begun)
+            self._collection_started_seconds = monotonic()
+        elif self._collection_started_seconds:
+            self._measures.gc_pause.observe(monotonic() - self._collection_started_seconds)
 
 
 def describe(health: dict[str, Any]) -> str:

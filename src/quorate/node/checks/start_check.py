@@ -47,12 +47,12 @@ class Finding(NamedTuple):
 
     Attributes:
         subject: what was checked.
-        words: the result, or the problem and its remedy.
+        message: the result, or the problem and its remedy.
         exit_code: the code with which start-up would fail; 0 if it would not.
     """
 
     subject: str
-    words: str
+    message: str
     exit_code: int = 0
 
 
@@ -69,7 +69,7 @@ def check_start(settings: NodeSettings) -> list[Finding]:
         ("addresses", steps.addresses),
     ):
         try:
-            found += [Finding(subject, words) for words in check()]
+            found += [Finding(subject, message) for message in check()]
         except QuorateError as error:
             return [*found, Finding(subject, str(error), exit_code(error))]
     return found

@@ -21,12 +21,12 @@ class DiskWatch:
     def __init__(self, measures: Measures, slow_ms: int) -> None:
         self._measures = measures
         self._slow_seconds = slow_ms / 1000
-        self.begun_seconds = 0.0  # set by the writer; 0: no write is in progress
+        self.started_seconds = 0.0  # set by the writer; 0: no write is in progress
         self._is_logged = False  # the current stall
 
     def record(self, seconds: float) -> None:
         """Record the duration of a write that has succeeded."""
-        self.begun_seconds = 0.0
+        self.started_seconds = 0.0
         self._measures.disk_write.observe(seconds)
         if seconds > self._slow_seconds:
             self._measures.disk_stalls += 1
@@ -35,8 +35,8 @@ class DiskWatch:
     @property
     def busy_seconds(self) -> float:
         """Age of the write in progress; 0 if there is none."""
-        begun = self.begun_seconds
-        return max(0.0, monotonic() - begun) if begun else 0.0
+        started = self.started_seconds
+        return max(0.0, monotonic() - started) if started else 0.0
 
     @property
     def is_stalled(self) -> bool:

@@ -136,7 +136,7 @@ class DiskThread:
         try:
             if not self._is_prepared(steps):  # preallocating would write a thousand times as much
                 return False
-            self._watch.begun_seconds = now
+            self._watch.started_seconds = now
             self._persist(steps)
         except BaseException as error:
             self._is_broken = True
@@ -171,7 +171,7 @@ class DiskThread:
                 is_stuck = not steps
                 if is_stuck:
                     continue
-                begin = self._watch.begun_seconds = monotonic()
+                begin = self._watch.started_seconds = monotonic()
                 self._persist(steps)
                 self._watch.record(monotonic() - begin)
             except BaseException as error:

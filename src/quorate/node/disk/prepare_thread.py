@@ -15,12 +15,12 @@ from quorate.errors import DiskFailed
 
 CHECK_SECONDS = 0.25
 PAUSE_SECONDS = 0.01
-"""After each piece, which leaves the disk to commits most of the time."""
+"""After each chunk, which leaves the disk to commits most of the time."""
 RETRY_SECONDS = 60.0
 
 
 class PrepareThread:
-    """Calls ``prepare`` (``Store.prepare_log``) periodically, and paces its pieces."""
+    """Calls ``prepare`` (``Store.prepare_log``) periodically, and paces its chunks."""
 
     def __init__(self, prepare: Callable[[], Iterator[None]]) -> None:
         self._prepare = prepare

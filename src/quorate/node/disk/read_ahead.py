@@ -5,7 +5,7 @@ with a second core.
 
 Invariants:
     * chunks arrive in order, and the reader's exceptions are raised in the consumer
-    * at most ``PIECES_AHEAD`` chunks are in memory, of at most 1 MiB each
+    * at most ``CHUNKS_AHEAD`` chunks are in memory, of at most 1 MiB each
     * closing the iterator stops the thread
 """
 
@@ -16,23 +16,23 @@ from collections.abc import Iterable, Iterator
 from queue import SimpleQueue
 from typing import Final
 
-PIECES_AHEAD: Final = 3
+CHUNKS_AHEAD: Final = 3
 
 
-def read_ahead(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    """The same pieces, read by another thread."""
+def read_ahead(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """The same chunks, read by another thread."""
     ready: SimpleQueue[bytes | BaseException | None] = SimpleQueue()
-    slots = threading.Semaphore(PIECES_AHEAD)
+    slots = threading.Semaphore(CHUNKS_AHEAD)
     stopped = threading.Event()
 
     def read() -> None:
         end: BaseException | None = None
         try:
-            for piece in pieces:
+            for chunk in chunks:
                 slots.acquire()
                 if stopped.is_set():
                     break
-                ready.put(piece)
+                ready.put(chunk)
         except BaseException as error:
             end = error
         ready.put(end)
@@ -40,10 +40,10 @@ def read_ahead(pieces: Iterable[bytes]) -> Iterator[bytes]:
     thread = threading.Thread(target=read, name="quorate-read-ahead", daemon=True)
     thread.start()
     try:
-        while (piece := ready.get()) is not None:
-            if isinstance(piece, BaseException):
-                raise piece
-            yield piece
+        while (chunk := ready.get()) is not None:
+            if isinstance(chunk, BaseException):
+                raise chunk
+            yield chunk
             slots.release()
     finally:
         stopped.set()

@@ -16,14 +16,14 @@ from quorate.events import DISK_UNREAD
 from quorate.node.disk.log_thread import Post
 
 PAUSE_SECONDS = 0.05
-"""Between two pieces of 256 KiB."""
+"""Between two chunks of 256 KiB."""
 
 
 class ScrubThread:
     """Runs one scrub pass per interval.
 
     Args:
-        scrub: begins a pass: yields None for each good piece, damage when there is some.
+        scrub: begins a pass: yields None for each good chunk, damage when there is some.
         post: ``loop.call_soon_threadsafe``.
         found: called on the loop with the first damage.
         interval_seconds: from the end of one pass to the next; the first begins after one, too.

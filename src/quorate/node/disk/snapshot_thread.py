@@ -32,7 +32,7 @@ from typing import Any, Protocol
 
 from quorate.consensus.engine import LogRead, ReadLog, ReadSnapshot, SnapshotRead, SnapshotSaved
 from quorate.errors import CorruptData, DiskFull
-from quorate.events import SNAPSHOT_BEGUN, SNAPSHOT_GIVEN_UP, SNAPSHOT_TAKEN
+from quorate.events import SNAPSHOT_GIVEN_UP, SNAPSHOT_STARTED, SNAPSHOT_TAKEN
 from quorate.node.admin.measures import Measures
 from quorate.node.disk.floor_guard import lift_floor_guard
 from quorate.node.disk.log_thread import Post
@@ -42,7 +42,7 @@ from quorate.service.server import CoordinationServer
 from quorate.storage.snapshot import SnapshotWriter
 from quorate.storage.store import Store
 
-PIECE_BYTES = 512 << 10
+CHUNK_BYTES = 512 << 10
 REST_FACTOR = 3.0
 BUSY_REST_FACTOR = 7.0
 REST_SECONDS_MAX = 0.25
@@ -57,7 +57,7 @@ class Later(Protocol):
 
 
 class SnapshotThread:
-    """Writes our own snapshots and reads pieces of them for other nodes.
+    """Writes our own snapshots and reads chunks of them for other nodes.
 
     Args:
         store: begins and reads snapshot files.
@@ -82,7 +82,7 @@ class SnapshotThread:
         measures: Measures | None = None,
     ) -> None:
         self._measures = measures or Measures()
-        self._begun_seconds = 0.0
+        self._started_seconds = 0.0
         self._writes = 0  # to the log, as of the last slice
         self._store = store
         self._post = post
@@ -123,8 +123,8 @@ class SnapshotThread:
         self._job = job
         self._is_walking = self._is_walked = False
         self._is_writing = True
-        self._begun_seconds = monotonic()
-        SNAPSHOT_BEGUN.log(index=job.meta.index)
+        self._started_seconds = monotonic()
+        SNAPSHOT_STARTED.log(index=job.meta.index)
         self._queue.put((self._begin, (job,)))
 
     def cancel(self) -> None:
@@ -139,8 +139,8 @@ class SnapshotThread:
         self._queue.put((self._abandon, ()))
 
     def read(self, request: ReadSnapshot) -> None:
-        """Read one piece for another node."""
-        self._queue.put((self._read_piece, (request,)))
+        """Read one chunk for another node."""
+        self._queue.put((self._read_chunk, (request,)))
 
     def read_log(self, request: ReadLog) -> None:
         """Read entries back from the log for another node."""
@@ -171,11 +171,11 @@ class SnapshotThread:
 
     def _go_on(self, job: SnapshotJob, rest_seconds: float) -> None:
         """Queue the gathered data if there is enough; otherwise schedule the next slice."""
-        is_enough = self._is_walked or self._gathered_bytes >= PIECE_BYTES
+        is_enough = self._is_walked or self._gathered_bytes >= CHUNK_BYTES
         if is_enough and not self._is_writing:
-            pieces, self._gathered, self._gathered_bytes = self._gathered, [], 0
+            chunks, self._gathered, self._gathered_bytes = self._gathered, [], 0
             self._is_writing, is_enough = True, False
-            self._queue.put((self._write, (job, pieces, self._is_walked)))
+            self._queue.put((self._write, (job, chunks, self._is_walked)))
         if not is_enough and not self._is_walking and not self._is_walked:
             self._is_walking = True
             self._later(rest_seconds, self._walk, job)
@@ -184,7 +184,7 @@ class SnapshotThread:
         # A snapshot cancelled just now is still valid, but the server has moved past it.
         if self._job is job:
             self._job = None
-            seconds = monotonic() - self._begun_seconds
+            seconds = monotonic() - self._started_seconds
             self._measures.snapshot_write.observe(seconds)
             SNAPSHOT_TAKEN.log(
                 index=job.meta.index, size_bytes=size_bytes, milliseconds=round(seconds * 1000)
@@ -229,12 +229,12 @@ class SnapshotThread:
         else:
             self._post_safely(self._written, job)
 
-    def _write(self, job: SnapshotJob, pieces: list[bytes], is_last: bool) -> None:
+    def _write(self, job: SnapshotJob, chunks: list[bytes], is_last: bool) -> None:
         writer = self._writer
         if writer is None:
             return  # cancelled meanwhile
         try:
-            writer.write(b"".join(pieces))
+            writer.write(b"".join(chunks))
             size_bytes = writer.finish() if is_last else 0
         except DiskFull as error:
             self._abandon()
@@ -252,14 +252,14 @@ class SnapshotThread:
         if writer is not None:
             writer.abandon()
 
-    def _read_piece(self, request: ReadSnapshot) -> None:
+    def _read_chunk(self, request: ReadSnapshot) -> None:
         meta, offset = request.meta, request.offset
         try:
-            piece = self._store.read_snapshot(meta, offset, request.size_bytes)
+            chunk = self._store.read_snapshot(meta, offset, request.size_bytes)
         except CorruptData as damage:
             self._post_safely(self._corrupted, damage)
             return
-        self._post_safely(self._was_read, SnapshotRead(request.peer, meta, offset, *piece))
+        self._post_safely(self._was_read, SnapshotRead(request.peer, meta, offset, *chunk))
 
     def _read_entries(self, request: ReadLog) -> None:
         peer, first, last, size_bytes = request

@@ -16,7 +16,7 @@ from quorate.events import LISTEN_WAITS
 
 BACKLOG = 1024
 _PAUSE_SECONDS = 0.5
-_SAY_AGAIN_SECONDS = 60.0
+_LOG_AGAIN_SECONDS = 60.0
 _EVERY_INTERFACE = ("", "0.0.0.0", "::")
 
 
@@ -35,7 +35,7 @@ async def bind(
         OSError: it cannot be bound, and waiting would not help; the message says what to do.
     """
     loop = asyncio.get_running_loop()
-    say_at_seconds = loop.time()
+    log_at_seconds = loop.time()
     while True:
         try:
             return await loop.create_server(
@@ -45,8 +45,8 @@ async def bind(
             reason = _why_not_yet(error, hosts)
             if not reason:
                 raise cannot_listen(what, error) from None
-        if loop.time() >= say_at_seconds:
-            say_at_seconds += _SAY_AGAIN_SECONDS
+        if loop.time() >= log_at_seconds:
+            log_at_seconds += _LOG_AGAIN_SECONDS
             LISTEN_WAITS.log(what=what, reason=reason)
         await asyncio.sleep(_PAUSE_SECONDS)
 
@@ -65,8 +65,8 @@ async def serve(server: asyncio.Server, what: str) -> None:
 
 def cannot_listen(what: str, error: OSError) -> OSError:
     """Add the address and a remedy to a bind error."""
-    words = error.strerror or error
-    return OSError(f"cannot listen on {what}: {words}; free this port or choose another")
+    reason = error.strerror or error
+    return OSError(f"cannot listen on {what}: {reason}; free this port or choose another")
 
 
 def _why_not_yet(error: OSError, hosts: Sequence[str]) -> str:

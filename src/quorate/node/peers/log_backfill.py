@@ -18,7 +18,7 @@ from quorate.cluster.addresses import AddressBook, Source
 from quorate.consensus.entry import Entry
 from quorate.consensus.membership import Configuration
 from quorate.errors import CorruptData, QuorateError
-from quorate.events import LOG_MENDED, LOG_NOT_MENDED, MENDING_LOG
+from quorate.events import BACKFILL_FAILED, BACKFILL_FINISHED, BACKFILL_STARTED
 from quorate.node.bootstrap import Bootstrap, addresses_of
 from quorate.node.listeners.early import answering
 from quorate.node.peers.link import as_address
@@ -73,16 +73,16 @@ async def backfill_log(
         secrets.randbits(63),
         str(bootstrap.peer_address or ""),
     )
-    MENDING_LOG.log(damage=str(damage).partition("; ")[0], missing=backfill.describe())
+    BACKFILL_STARTED.log(damage=str(damage).partition("; ")[0], missing=backfill.describe())
     server = LogGapServer(own.cluster_id, backfill.entries, _not_now, is_final=False)
     async with answering(own, bootstrap.peer_listen, security, server.answer, _WORDS):
         found, why = await _gather(backfill, own, members, security)
     if found is None:
-        LOG_NOT_MENDED.log(reason=why)
+        BACKFILL_FAILED.log(reason=why)
     elif backfill.fill_gaps(found):
-        LOG_MENDED.log(count=sum(len(entries) for entries in found.values()))
+        BACKFILL_FINISHED.log(count=sum(len(entries) for entries in found.values()))
     else:
-        LOG_NOT_MENDED.log(reason="the peers' entries do not fit, or the damage has grown")
+        BACKFILL_FAILED.log(reason="the peers' entries do not fit, or the damage has grown")
 
 
 def _members(backfill: LogBackfill, node_id: int, bootstrap: Bootstrap) -> dict[int, AddressBook]:

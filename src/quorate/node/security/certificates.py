@@ -135,13 +135,13 @@ def _context(
             "give a key without one, readable by this user alone"
         ) from None
     except ssl.SSLError as error:
-        raise SettingsError(f"{name} {path}: {_file_words(error, files)}") from None
+        raise SettingsError(f"{name} {path}: {_file_problem(error, files)}") from None
     except OSError as error:
         raise SettingsError(f"{name} {path} or its key: {error.strerror or error}") from None
     return context
 
 
-def _file_words(error: ssl.SSLError, files: Files) -> str:
+def _file_problem(error: ssl.SSLError, files: Files) -> str:
     if error.reason == "KEY_VALUES_MISMATCH":
         return f"it does not belong to the key in {files.key}"
     if error.reason in (None, "NO_START_LINE", "BAD_BASE64_DECODE", "NO_CERTIFICATE_OR_CRL_FOUND"):

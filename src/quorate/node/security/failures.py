@@ -51,17 +51,17 @@ _REASONS: dict[str, str] = {
 
 
 def why(error: BaseException, *, serving: bool) -> str:
-    """Say why a handshake or a connection failed.
+    """Explain why a handshake or a connection failed.
 
     Args:
         error: what ``ssl`` raised.
         serving: whether we are the side that was dialled.
     """
     if isinstance(error, ssl.SSLCertVerificationError):
-        words = _CERTIFICATE.get(error.verify_code)
-        if words is None:
+        template = _CERTIFICATE.get(error.verify_code)
+        if template is None:
             return f"its certificate is refused: {error.verify_message}"
-        return words.format(use="client authentication" if serving else "server authentication")
+        return template.format(use="client authentication" if serving else "server authentication")
     reason = getattr(error, "reason", None) or ""
     return _REASONS.get(reason) or f"TLS failed: {reason.lower().replace('_', ' ') or error}"
 

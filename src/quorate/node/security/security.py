@@ -93,7 +93,7 @@ class PeerSecurity:
                 is_serving=False,
                 handshake_seconds=_PEER_HANDSHAKE_SECONDS,
                 on_refusal=lambda _, reason: log(reason),
-                judge=lambda shaken: certificate_error(shaken.getpeercert(), node_id, address.host),
+                check=lambda shaken: certificate_error(shaken.getpeercert(), node_id, address.host),
             ),
         )
 

@@ -37,7 +37,7 @@ _WRITE_BYTES = 256 << 10
 _EARLY_BYTES_MAX = 64 << 10
 _LINGER_SECONDS = 0.5
 
-Judge = Callable[[ssl.SSLObject], str | None]
+HandshakeCheck = Callable[[ssl.SSLObject], str | None]
 
 
 class Pacer:
@@ -73,7 +73,7 @@ class TlsOptions(NamedTuple):
         is_serving: whether we were dialled.
         handshake_seconds: how long it may take.
         on_refusal: told the other side's host and why it was refused.
-        judge: checks the finished handshake; returns a reason to refuse, or None.
+        check: checks the finished handshake; returns a reason to refuse, or None.
         takes_plaintext: whether the other side may do without TLS.
         pacer: schedules handshake steps; None runs them at once.
     """
@@ -82,7 +82,7 @@ class TlsOptions(NamedTuple):
     is_serving: bool
     handshake_seconds: float
     on_refusal: Callable[[str, str], None]
-    judge: Judge | None = None
+    check: HandshakeCheck | None = None
     takes_plaintext: bool = False
     pacer: Pacer | None = None
 
@@ -244,7 +244,7 @@ class TlsProtocol(asyncio.Protocol):
             self._flush()  # the alert that tells the other side
             self._refuse(why(error, serving=self._options.is_serving))
             return
-        reason = self._options.judge(self.ssl_object) if self._options.judge is not None else None
+        reason = self._options.check(self.ssl_object) if self._options.check is not None else None
         if reason is not None:
             self._flush()
             self._refuse(reason)

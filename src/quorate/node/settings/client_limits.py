@@ -51,14 +51,14 @@ def parse_words(text: str) -> frozenset[bytes]:
     return found
 
 
-def _size(key: str, default: str, words: str) -> Setting:
+def _size(key: str, default: str, about: str) -> Setting:
     return Setting(
-        key, f"{key.removesuffix('_max')}_bytes_max", parse_size_bytes, default, "SIZE", words
+        key, f"{key.removesuffix('_max')}_bytes_max", parse_size_bytes, default, "SIZE", about
     )
 
 
-def _count(key: str, default: str, words: str) -> Setting:
-    return Setting(key, key, parse_count, default, "N", words)
+def _count(key: str, default: str, about: str) -> Setting:
+    return Setting(key, key, parse_count, default, "N", about)
 
 
 LIMIT_SETTINGS: tuple[Setting, ...] = (

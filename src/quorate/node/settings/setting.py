@@ -58,19 +58,19 @@ class OneOf:
     """A parser for a fixed set of choices.
 
     What is ``on`` or ``off`` may also be written ``true``, ``yes``, ``1`` or ``false``, ``no``,
-    ``0``. Without an ``off`` among the words it is not a switch, and ``true`` would be a guess.
+    ``0``. Without an ``off`` among the choices it is not a switch, and ``true`` would be a guess.
 
     Args:
-        words: in lower case.
+        choices: in lower case.
     """
 
-    def __init__(self, *words: str) -> None:
-        self.words = words
+    def __init__(self, *choices: str) -> None:
+        self.choices = choices
 
     @property
     def is_switch(self) -> bool:
         """Whether it can be switched off."""
-        return "off" in self.words
+        return "off" in self.choices
 
     def __call__(self, text: str) -> str:
         """Return the normalised choice.
@@ -78,11 +78,11 @@ class OneOf:
         Raises:
             SettingsError: it is none of them.
         """
-        word = text.strip().lower()
-        if self.is_switch and word in _OFF:
+        choice = text.strip().lower()
+        if self.is_switch and choice in _OFF:
             return "off"
-        if self.is_switch and word in _ON and "on" in self.words:
+        if self.is_switch and choice in _ON and "on" in self.choices:
             return "on"
-        if word not in self.words:
-            raise SettingsError(f"{text!r} is not known; choose one of {', '.join(self.words)}")
-        return word
+        if choice not in self.choices:
+            raise SettingsError(f"{text!r} is not known; choose one of {', '.join(self.choices)}")
+        return choice

@@ -168,8 +168,8 @@ def _take_environment(gathered: Gathered, environ: Mapping[str, str]) -> None:
             gathered.take(setting, text, variable, f"environment {variable}")
         elif not _is_service_link(variable, environ[name]):
             hint = suggestion(variable, [*BY_VARIABLE, *OTHER_VARIABLES])
-            words = f"environment variable {variable} is not a setting; {hint}"
-            gathered.problems.append(SettingsError(words))
+            message = f"environment variable {variable} is not a setting; {hint}"
+            gathered.problems.append(SettingsError(message))
 
 
 def _bare(text: str) -> str:
