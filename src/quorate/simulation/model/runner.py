@@ -87,7 +87,7 @@ class VirtualRunner:
                 case steps.Random(count):
                     result = self._machine.rng.bytes(count)
                 case steps.Log(event, fields):
-                    event.words.format(**fields)  # raises if one is missing, as in a node
+                    event.message.format(**fields)  # raises if one is missing, as in a node
                     self.on_event(event, fields)
                     result = None
                 case _:
