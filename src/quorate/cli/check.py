@@ -28,6 +28,8 @@ from quorate.checking.pace import LimitReached, Pace
 from quorate.checking.reading import FILE_BYTES_MAX, TOO_LARGE, model_for, read_history
 from quorate.checking.timeline import render_timeline
 from quorate.checking.verdict import Answer, Budget, Verdict
+from quorate.cli.columns import Cell, Painted, print_table
+from quorate.cli.live import Live
 from quorate.errors import BadInput, SettingsError, UsageError
 from quorate.node.settings.units import parse_duration_ms, parse_size_bytes
 from quorate.platforms import IS_POSIX
@@ -41,7 +43,6 @@ _PARAMETERS = (
     "\nsemaphore:N has N permits, 2 by default; register:V, cas-register:V and multi-register:V\n"
     "start with the value V, empty by default; counter:N starts with N."
 )
-_TABLE_WIDTH_MAX = 10_000  # rows never wrap, so that grep finds them
 _UNUSABLE = "unusable"
 _EXIT_CODES: Final = {
     Answer.LINEARIZABLE.value: 0,
@@ -96,7 +97,7 @@ class LimitMonitor:
         self._shown = self._started
         self._memory_due = self._started
         self._memory = self._memory_before = memory_bytes()
-        self._is_terminal = sys.stderr.isatty()
+        self._live = Live()
         self.limit = ""
 
     def is_over(self) -> bool:
@@ -112,17 +113,15 @@ class LimitMonitor:
             self.limit = f"--timeout {limits.timeout_ms / 1000:g}s"
         elif limits.memory_bytes is not None and self._memory > limits.memory_bytes:
             self.limit = f"--memory {limits.memory_bytes / (1 << 20):g}MiB"
-        if self._is_terminal and now - self._shown >= 1:
+        if self._live.is_on and now - self._shown >= 1:
             self._shown = now
             used = memory_bytes() >> 20
-            status = f"checking {self._source}: {now - self._started:.0f} s, {used} MiB"
-            click.echo(f"\r\x1b[K{status}", nl=False, err=True)
+            self._live.show(f"checking {self._source}: {now - self._started:.0f} s, {used} MiB")
         return bool(self.limit)
 
     def close(self) -> None:
         """Erase the progress line."""
-        if self._is_terminal and self._shown != self._started:
-            click.echo("\r\x1b[K", nl=False, err=True)
+        self._live.show()
 
 
 _BLOCK_BYTES: Final = 128
@@ -304,24 +303,15 @@ def _can_draw() -> bool:
 
 
 def _show_many(all_checked: list[Checked]) -> None:
-    from rich.console import Console  # noqa: PLC0415 - not needed for one file or --json
-    from rich.table import Table  # noqa: PLC0415
-    from rich.text import Text  # noqa: PLC0415
-
-    table = Table(box=None, pad_edge=False)
-    for heading in ("file", "verdict", "model"):
-        table.add_column(heading)
-    for heading in ("operations", "objects", "configurations", "seconds"):
-        table.add_column(heading, justify="right")
+    numbers = ("operations", "objects", "configurations", "seconds")
+    rows = []
     for checked in all_checked:
-        row = [Text(checked.source), Text(checked.answer, style=_STYLES[checked.exit_code])]
-        verdict = checked.verdict
-        if verdict is not None:
-            row += [Text(verdict.model), Text(f"{verdict.operations:,}")]
-            row += [Text(f"{verdict.partitions:,}"), Text(f"{verdict.configurations:,}")]
-            row += [Text(f"{checked.seconds:.2f}")]
-        table.add_row(*row)
-    Console(highlight=False, width=_TABLE_WIDTH_MAX).print(table, soft_wrap=True)
+        row: list[Cell] = [checked.source, Painted(checked.answer, _STYLES[checked.exit_code])]
+        if (verdict := checked.verdict) is not None:
+            sizes = (verdict.operations, verdict.partitions, verdict.configurations)
+            row += [verdict.model, *(f"{size:,}" for size in sizes), f"{checked.seconds:.2f}"]
+        rows.append(row)
+    print_table(("file", "verdict", "model", *numbers), rows, right=numbers)
     counts = {answer: sum(it.answer == answer for it in all_checked) for answer in _EXIT_CODES}
     summary = ", ".join(f"{number} {answer}" for answer, number in counts.items() if number)
     click.echo(f"{len(all_checked)} histories: {summary}")

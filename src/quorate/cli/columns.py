@@ -5,7 +5,8 @@ Cells are never truncated or wrapped, so that ``grep`` finds them.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+import os
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 import click
@@ -28,7 +29,14 @@ Cell = str | Painted
 def print_table(
     headings: Sequence[str], rows: Iterable[Sequence[Cell]], right: Collection[str] = ()
 ) -> None:
-    """Print columns under headings.
+    """Print the lines of ``format_table``."""
+    click.echo("\n".join(format_table(headings, rows, right)))
+
+
+def format_table(
+    headings: Sequence[str], rows: Iterable[Sequence[Cell]], right: Collection[str] = ()
+) -> Iterator[str]:
+    """The lines of columns under headings.
 
     Args:
         headings: of all columns.
@@ -45,9 +53,9 @@ def print_table(
         for cell, heading, width in zip(line, headings, widths, strict=False):
             text = cell.text.rjust(width) if heading in right else cell.text.ljust(width)
             cells.append(click.style(text, fg=cell.colour) if cell.colour else text)
-        click.echo(_GAP.join(cells).rstrip())
+        yield _GAP.join(cells).rstrip()
 
 
 def _painted(cell: Cell) -> Painted:
     text, colour = cell if isinstance(cell, Painted) else (cell, "")
-    return Painted(printable(text), colour)
+    return Painted(printable(text), "" if os.environ.get("NO_COLOR") else colour)

@@ -1,23 +1,23 @@
 """``quorate up``: a local cluster until Ctrl-C.
 
-Starts the nodes, polls their admin pages a few times a second, and reports changes: a live table on
-a terminal, lines elsewhere. Dead nodes are not restarted, so that users can observe a failure.
+Starts the nodes, polls their admin pages a few times a second, and reports changes. Dead nodes are
+not restarted, so that users can observe a failure.
 """
 
 from __future__ import annotations
 
 import signal
-import sys
 import threading
 import webbrowser
 from pathlib import Path
 from queue import Empty, SimpleQueue
-from typing import Any, Protocol
+from typing import Any
 
 import click
 
 from quorate.cli.ask import status_page
 from quorate.cli.local_cluster import LocalCluster, LocalNode
+from quorate.cli.up_screen import Screen
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.node.settings.object_settings import check_sources, parse_classes
 
@@ -27,34 +27,6 @@ _ASK_SECONDS = 0.5
 _NODES_MAX = 9
 _POLLS_PATIENT = 12
 """A switch that only waits for a node is not reported sooner: every start has one."""
-
-
-class Screen(Protocol):
-    """The display: a live table or plain lines."""
-
-    def report(self, message: str) -> None:
-        """Report an event."""
-
-    def show(self, cluster: LocalCluster, pages: dict[int, dict[str, Any] | None]) -> None:
-        """Show the nodes' current status."""
-
-    def close(self) -> None:
-        """End the display."""
-
-
-class PlainScreen:
-    """Lines, for logs and pipes."""
-
-    def report(self, message: str) -> None:
-        """Print the line at once."""
-        click.echo(message)
-        sys.stdout.flush()
-
-    def show(self, cluster: LocalCluster, pages: dict[int, dict[str, Any] | None]) -> None:
-        """Only events are shown."""
-
-    def close(self) -> None:
-        """Nothing to undo."""
 
 
 class Watcher:
@@ -217,12 +189,10 @@ def command(
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN:  # by nohup
             signal.signal(number, lambda caught, _: signals.put(caught))
-    screen = _open_screen()
     try:
-        is_alive = _run(cluster, screen, signals, opens_page)
+        is_alive = _run(cluster, Screen(), signals, opens_page)
     finally:
         cluster.stop()
-        screen.close()
     click.echo("stopped" if is_alive else "no node is left")
     raise SystemExit(0 if is_alive else 1)
 
@@ -265,11 +235,3 @@ def _open_page(cluster: LocalCluster, screen: Screen) -> None:
         )
     if not webbrowser.open(cluster.page):
         screen.report(f"found no browser to start; open {cluster.page} yourself")
-
-
-def _open_screen() -> Screen:
-    if not sys.stdout.isatty():
-        return PlainScreen()
-    from quorate.cli.table import TableScreen  # noqa: PLC0415 - rich, only on a terminal
-
-    return TableScreen()

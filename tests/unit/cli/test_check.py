@@ -253,6 +253,7 @@ def test_long_runs_show_progress_on_a_terminal_only(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """A line that is wiped at the end, on stderr; nothing where nobody looks."""
+    monkeypatch.setenv("TERM", "xterm")
     for is_terminal in (False, True):
         monkeypatch.setattr(check_command.time, "monotonic", iter([0.0, 0.5, 2.0]).__next__)
         monkeypatch.setattr(check_command.sys.stderr, "isatty", lambda: is_terminal)  # noqa: B023
@@ -262,7 +263,7 @@ def test_long_runs_show_progress_on_a_terminal_only(
         monitor.close()
         output = capsys.readouterr().err
         assert ("checking h.edn: 2 s" in output) is is_terminal
-        assert output.endswith("\r\x1b[K") is is_terminal
+        assert ("\x1b[J" in output.partition("MiB")[2]) is is_terminal
 
 
 @pytest.mark.parametrize(("seen", "code"), [(None, 0), (1, 1)])

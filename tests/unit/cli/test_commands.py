@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import click
@@ -16,7 +15,7 @@ from quorate.cli.local_cluster import LocalCluster
 from quorate.cli.main import cli
 from quorate.cli.status import _parse_servers
 from quorate.cli.summary import summarise
-from quorate.cli.table import TableScreen
+from quorate.cli.up_screen import Screen
 from quorate.errors import SettingsError
 from quorate.node.settings.node_settings import SETTINGS
 from quorate.node.settings.sources import BY_VARIABLE, load_settings
@@ -154,9 +153,6 @@ class Lines:
     def show(self, cluster: LocalCluster, pages: dict[int, dict[str, Any] | None]) -> None:
         pass
 
-    def close(self) -> None:
-        pass
-
 
 class FakeProcess:
     """A process that lives until told otherwise."""
@@ -242,32 +238,23 @@ def test_up_shows_the_end_of_a_dead_nodes_log(
     assert "node 2 died (exit code 2)" in screen.lines[1]
 
 
-def test_the_table_draws_every_state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Leader, silence and death all have a row; the line below says how to connect."""
-    watcher, cluster, _, pages = watch(tmp_path, monkeypatch)
-    drawn: list[Any] = []
-    screen = TableScreen.__new__(TableScreen)
-    screen._events = ["an event"]  # type: ignore[assignment]
-    screen._live = SimpleNamespace(update=lambda group, refresh: drawn.append(group))  # type: ignore[assignment]
+def test_the_table_draws_every_state(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Leader, silence and death all have a row; the table returns below each event."""
+    _, cluster, _, pages = watch(tmp_path, monkeypatch)
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    monkeypatch.setenv("TERM", "xterm")
+    screen = Screen()
     assert cluster.nodes[2].process is not None
     cluster.nodes[2].process.returncode = -9
     pages[1] = page(1, "leader")
     screen.show(cluster, pages)
-    text = _render(drawn[0])
+    screen.report("an event")
+    text = capsys.readouterr().out.partition("an event")[2]
     for message in ("leader", "serving", "0x11", "no answer", "dead (killed by SIGKILL)"):
         assert message in text
     assert "1 of 3 nodes serve" in text
-    assert "an event" in text
-    assert watcher.is_ready is False
-
-
-def _render(group: Any) -> str:
-    from rich.console import Console
-
-    console = Console(width=200)
-    with console.capture() as capture:
-        console.print(group)
-    return capture.get()
 
 
 def test_ports_follow_from_the_base_port(tmp_path: Path) -> None:

@@ -11,7 +11,6 @@ from click.testing import CliRunner, Result
 from quorate import __version__
 from quorate.cli.main import cli
 from quorate.cli.simulate import report
-from quorate.cli.simulate.progress import Bar, Line
 from quorate.errors import UsageError
 from quorate.replication import outbox
 from quorate.simulation.faults.actions import ACTIONS
@@ -269,37 +268,8 @@ def test_the_commit_is_that_of_the_source_tree(
     assert report.commit() == ""
 
 
-class Terminal:
-    """Standard error, as if somebody sat before it."""
-
-    def __init__(self) -> None:
-        self.text = ""
-
-    def isatty(self) -> bool:
-        return True
-
-    def write(self, text: str) -> int:
-        self.text += text
-        return len(text)
-
-    def flush(self) -> None:
-        pass
-
-
-def test_progress_is_for_terminals(monkeypatch: pytest.MonkeyPatch) -> None:
-    """On a terminal the figures run; with --json, or into a file, nothing is shown."""
-    terminal = Terminal()
-    monkeypatch.setattr("sys.stderr", terminal)
-    with Line(quiet=False) as line:
-        line.say("run 1")
-    assert "run 1" in terminal.text
-    terminal.text = ""
+def test_progress_shows_seeds_and_the_time_left() -> None:
+    """The rest of the seeds is assumed to be as fast as the first."""
     tally = report.Tally()
-    with Bar(10, quiet=False) as bar:
-        bar.show(tally)
-    assert "0/10" in terminal.text
-    terminal.text = ""
-    with Bar(10, quiet=True) as bar, Line(quiet=True) as line:
-        bar.show(tally)
-        line.say("run 1")
-    assert terminal.text == ""
+    tally.digests[1] = "digest"
+    assert "1/10, 1:30 left" in report.format_progress(tally, 10, 10.0)

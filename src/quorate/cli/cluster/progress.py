@@ -2,25 +2,24 @@
 
 from __future__ import annotations
 
-import sys
 from time import monotonic, sleep
-from types import TracebackType
-from typing import Any, Self, TypeAlias
+from typing import Any, TypeAlias
 
 import click
 
 from quorate.cli.cluster.api import Cluster, Refused
 from quorate.cli.cluster.view import ClusterView, describe
+from quorate.cli.live import Live, bar
 from quorate.errors import NoQuorum, OutcomeUnknown
 
 _POLL_SECONDS = 0.1
 _SILENCE_SECONDS_MAX = 30.0
 _STEP_PERCENT = 10
 
-EntryRange: TypeAlias = dict[str, Any]
+Change: TypeAlias = dict[str, Any]
 
 
-def watch(cluster: Cluster, wanted: EntryRange, *, quiet: bool) -> ClusterView:
+def watch(cluster: Cluster, wanted: Change, *, quiet: bool) -> ClusterView:
     """Poll until the change ``wanted`` has finished; show progress unless ``quiet``.
 
     Raises:
@@ -28,7 +27,8 @@ def watch(cluster: Cluster, wanted: EntryRange, *, quiet: bool) -> ClusterView:
         OutcomeUnknown: there was no leader for too long; the next one may or may not finish it.
     """
     heard = monotonic()
-    with _Screen(quiet=quiet) as screen:
+    with Live(err=False) as live:
+        screen = _Screen(live)
         while True:
             try:
                 view = describe(cluster.page())
@@ -39,7 +39,8 @@ def watch(cluster: Cluster, wanted: EntryRange, *, quiet: bool) -> ClusterView:
                 heard = monotonic()
                 if not view.change:
                     break
-                screen.show(view)
+                if not quiet:
+                    screen.show(view)
             sleep(_POLL_SECONDS)
     if not is_applied(wanted, view):
         reason = view.change_failed or "another change was made since"
@@ -47,7 +48,7 @@ def watch(cluster: Cluster, wanted: EntryRange, *, quiet: bool) -> ClusterView:
     return view
 
 
-def is_applied(wanted: EntryRange, view: ClusterView) -> bool:
+def is_applied(wanted: Change, view: ClusterView) -> bool:
     """Whether the membership reflects the requested change."""
     roles = {member.node_id: member.role for member in view.members}
     priorities = {str(member.node_id): member.priority for member in view.members}
@@ -62,7 +63,7 @@ def is_applied(wanted: EntryRange, view: ClusterView) -> bool:
     )
 
 
-def is_already_requested(wanted: EntryRange, view: ClusterView) -> bool:
+def is_already_requested(wanted: Change, view: ClusterView) -> bool:
     """Whether these new members were already requested, as a joining node does for itself."""
     members = {member.node_id: member for member in view.members}
     new = wanted.get("add", [])
@@ -77,63 +78,25 @@ def is_already_requested(wanted: EntryRange, view: ClusterView) -> bool:
 class _Screen:
     """Where progress is shown."""
 
-    def __init__(self, *, quiet: bool) -> None:
-        self._is_quiet = quiet
+    def __init__(self, live: Live) -> None:
+        self._live = live
         self._printed: dict[int, int] = {}
         self._change = ""
-        self._bars: dict[int, Any] = {}
-        self._progress: Any = None
-        if not quiet and sys.stdout.isatty():
-            from rich import progress  # noqa: PLC0415 - not needed without a terminal
-
-            self._progress = progress.Progress(
-                progress.TextColumn("{task.description}"),
-                progress.BarColumn(bar_width=32),
-                progress.TaskProgressColumn(),
-                transient=True,
-            )
-
-    def __enter__(self) -> Self:
-        if self._progress is not None:
-            self._progress.start()
-        return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
-        if self._progress is not None:
-            self._progress.stop()
 
     def show(self, view: ClusterView) -> None:
         """Show the progress of the current change."""
-        if self._is_quiet:
-            return
         if view.change != self._change:
             self._change = view.change
-            self._print(f"in progress: {view.change}")
+            self._live.show()
+            click.echo(f"in progress: {view.change}")
+        bars = []
         for member in view.members:
-            if member.percent is None:
+            node, percent = member.node_id, member.percent
+            if percent is None:
                 continue
-            if self._progress is not None:
-                self._move_bar(member.node_id, member.percent)
-            elif (
-                member.percent >= self._printed.get(member.node_id, -_STEP_PERCENT) + _STEP_PERCENT
-            ):
-                self._printed[member.node_id] = member.percent
-                self._print(f"node {member.node_id} is {member.description}")
-
-    def _move_bar(self, node: int, percent: int) -> None:
-        if node not in self._bars:
-            message = f"node {node} is catching up"
-            self._bars[node] = self._progress.add_task(message, total=100)
-        self._progress.update(self._bars[node], completed=percent)
-
-    def _print(self, message: str) -> None:
-        if self._progress is not None:
-            self._progress.console.print(message)
-        else:
-            click.echo(message)
-            sys.stdout.flush()
+            if self._live.is_on:
+                bars.append(f"node {node} is catching up {bar(percent, 100)} {percent:3} %")
+            elif percent >= self._printed.get(node, -_STEP_PERCENT) + _STEP_PERCENT:
+                self._printed[node] = percent
+                click.echo(f"node {node} is {member.description}")
+        self._live.show(*bars)

@@ -13,7 +13,7 @@ from pathlib import Path
 import click
 
 from quorate.cli.learn import terminal
-from quorate.cli.simulate.progress import Line
+from quorate.cli.live import Live
 from quorate.compiling.sources import reexec_with_sources
 from quorate.errors import UsageError
 from quorate.learn.catalogue import LESSONS, lesson_named
@@ -66,8 +66,8 @@ def command(
             return
         page = render(real.writer, broken.writer)
     else:
-        with Line(quiet=False) as line:
-            result = lesson.run(line.say)
+        with Live() as line:
+            result = lesson.run(line.show)
         if is_printed:
             terminal.show_result(lesson, result)
             return

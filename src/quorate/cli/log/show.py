@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from typing import Any
 
-from rich.console import Console
-from rich.table import Table
+import click
 
+from quorate.cli.columns import print_table
 from quorate.cluster.incarnations import start_of
 from quorate.consensus.entry import EntryKind
 from quorate.consensus.registry import describe_hard_state
+from quorate.printable import printable_lines
 from quorate.storage.inspection import Inspection, Problem, Verdict
 from quorate.storage.record import Record, RecordKind
 from quorate.storage.recovery import segment_name
@@ -122,76 +124,58 @@ def _kind(record: Record) -> str:
 
 def show(found: Inspection, *, records: bool) -> None:
     """Print identity, files, log range and problems."""
-    console = Console(highlight=False, soft_wrap=True)
     identity = found.identity
     if identity is not None:
-        console.print(
+        click.echo(
             f"node {identity.node_id} of cluster {identity.cluster_id.hex()}, directory "
             f"{identity.directory_id.hex()}, starts: {start_of(identity.incarnation)}"
         )
-        console.print(
+        click.echo(
             f"log: entries {found.first_index} to {found.last_index}, compacted to {found.floor}; "
             f"{describe_hard_state(found.hard_state)}"
         )
     if found.segments:
-        console.print(_segments(found))
+        _print(("file", "bytes", "groups", "records", "entries", "note"), _segments(found))
     if found.snapshots:
-        console.print(_snapshots(found))
+        _print(("file", "bytes", "index", "epoch", "note"), _snapshots(found))
     if records:
-        console.print(_records(found))
-    _print_problems(console, found)
+        _print(("file", "group", "kind", "epoch", "index", "bytes"), _records(found))
+    show_problems(found)
 
 
-def _table(*headings: str) -> Table:
-    table = Table(box=None, pad_edge=False)
-    for heading in headings:
-        is_words = heading in ("file", "kind", "note")
-        table.add_column(heading, justify="left" if is_words else "right")
-    return table
+def _print(headings: tuple[str, ...], rows: Iterator[Sequence[object]]) -> None:
+    numbers = set(headings) - {"file", "kind", "note"}
+    print_table(headings, ([str(cell) for cell in row] for row in rows), right=numbers)
 
 
-def _segments(found: Inspection) -> Table:
-    table = _table("file", "bytes", "groups", "records", "entries", "note")
+def _segments(found: Inspection) -> Iterator[Sequence[object]]:
     for segment in found.segments:
         row = _segment_dict(segment)
         entries = f"{row['first_index']}-{row['last_index']}" if row["first_index"] else ""
         note = "" if segment.header else "no header of its own: a spare, or damaged"
         if row["wrong_groups"]:
             note = f"{row['wrong_groups']} groups are corrupt"
-        counts = (row["bytes"], row["groups"], row["records"])
-        table.add_row(row["file"], *(str(count) for count in counts), entries, note)
-    return table
+        yield row["file"], row["bytes"], row["groups"], row["records"], entries, note
 
 
-def _snapshots(found: Inspection) -> Table:
-    table = _table("file", "bytes", "index", "epoch", "note")
+def _snapshots(found: Inspection) -> Iterator[Sequence[object]]:
     for snapshot in found.snapshots:
         meta = snapshot.meta
-        index, epoch = (str(meta.index), str(meta.epoch)) if meta else ("", "")
-        note = "" if meta else "fails its checks"
-        table.add_row(snapshot.name, str(snapshot.size), index, epoch, note)
-    return table
+        rest = (meta.index, meta.epoch) if meta else ("", "", "fails its checks")
+        yield snapshot.name, snapshot.size, *rest
 
 
-def _records(found: Inspection) -> Table:
-    table = _table("file", "group", "kind", "epoch", "index", "bytes")
+def _records(found: Inspection) -> Iterator[Sequence[object]]:
     for group, record in found.records():
-        numbers = (str(record[2]), str(record[3]), str(len(record[4])))
-        table.add_row(segment_name(group.segment), str(group.sequence), _kind(record), *numbers)
-    return table
+        numbers = (record[2], record[3], len(record[4]))
+        yield segment_name(group.segment), group.sequence, _kind(record), *numbers
 
 
 def show_problems(found: Inspection) -> None:
     """One paragraph per problem, then the verdict."""
-    _print_problems(Console(highlight=False, soft_wrap=True), found)
-
-
-def _print_problems(console: Console, found: Inspection) -> None:
     for problem in found.problems:
-        console.print(_format_problem(problem), markup=False)
-    console.print(
-        _VERDICTS[found.verdict], style="green" if not found.verdict.value else "bold red"
-    )
+        click.echo(printable_lines(_format_problem(problem)))
+    click.secho(_VERDICTS[found.verdict], fg="red" if found.verdict.value else "green")
 
 
 def _format_problem(problem: Problem) -> str:

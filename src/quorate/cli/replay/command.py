@@ -12,9 +12,9 @@ from pathlib import Path
 import click
 
 from quorate.cli.columns import Painted, print_table
+from quorate.cli.live import Live
 from quorate.cli.replay.page import PageObserver, first_shown_us
 from quorate.cli.replay.text import Trace, date, describe_failure
-from quorate.cli.simulate.progress import Line
 from quorate.compiling import sources
 from quorate.errors import UsageError
 from quorate.node.classes.kept_code import KeptClasses
@@ -148,12 +148,12 @@ def command(
 
 
 def _run(playback: Playback, *, quiet: bool) -> None:
-    with Line(quiet=quiet) as line:
+    with Live(quiet=quiet) as line:
         try:
             for count, time_us in enumerate(playback.run()):
                 if count % _PROGRESS_STEPS == 0:
                     left = (playback.until_us - time_us) / 1e6
-                    line.say(f"{count:,} steps; {left:,.0f} s of the recording are left")
+                    line.show(f"{count:,} steps; {left:,.0f} s of the recording are left")
         except BdbQuit:
             raise click.Abort from None
     node, step = playback.break_at

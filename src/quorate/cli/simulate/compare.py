@@ -6,12 +6,12 @@ import json
 
 import click
 
+from quorate.cli.columns import print_table
+from quorate.cli.live import Live
 from quorate.cli.simulate import options as given
-from quorate.cli.simulate.progress import Line
-from quorate.cli.simulate.report import show_table
 from quorate.learn.comparison import Figures, each_figure
 
-_NUMBERS = "writes messages bytes syncs elections recovery"
+_NUMBERS = ("writes", "messages", "bytes", "syncs", "elections", "recovery")
 
 
 @click.command("compare", short_help="Compare Raft, Multi-Paxos and ZAB under the same faults.")
@@ -33,16 +33,16 @@ def command(first_seed: int, seeds: int, as_json: bool) -> None:
     also counts each kind of message.
     """
     found: list[Figures] = []
-    with Line(quiet=as_json) as line:
+    with Live(quiet=as_json) as line:
         for figures in each_figure(first_seed, seeds):
             found.append(figures)
-            line.say(f"measured {figures.engine}: {figures.situation}")
+            line.show(f"measured {figures.engine}: {figures.situation}")
     if as_json:
         rows = [figures._asdict() for figures in found]
         click.echo(json.dumps({"first_seed": first_seed, "seeds": seeds, "runs": rows}, indent=2))
     else:
-        headings = ("situation", "engine", *_NUMBERS.split())
-        show_table([_row(figures) for figures in found], headings, right=_NUMBERS)
+        headings = ("situation", "engine", *_NUMBERS)
+        print_table(headings, map(_row, found), right=_NUMBERS)
 
 
 def _row(of: Figures) -> tuple[str, ...]:

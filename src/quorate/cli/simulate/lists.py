@@ -9,8 +9,8 @@ from importlib import import_module
 
 import click
 
+from quorate.cli.columns import print_table
 from quorate.cli.simulate import options as given
-from quorate.cli.simulate.report import show_table
 from quorate.simulation.faults.actions import ACTIONS, method_name, usage
 from quorate.simulation.faults.plan import KINDS, PLOT_KINDS
 from quorate.simulation.faults.plots import claim
@@ -45,7 +45,7 @@ def properties(as_json: bool) -> None:
     for kind, words in _KINDS.items():
         click.echo(f"{kind.value.capitalize()}: {words}\n")
         rows = [(one.name, one.claim, one.source) for one in known if one.kind is kind]
-        show_table(rows, ("property", "what must hold", "source"))
+        print_table(("property", "what must hold", "source"), rows)
         click.echo()
 
 

@@ -8,10 +8,10 @@ from typing import Any
 
 import click
 
+from quorate.cli.columns import print_table
+from quorate.cli.live import Live
 from quorate.cli.simulate import options as given
 from quorate.cli.simulate import pages
-from quorate.cli.simulate.progress import Line
-from quorate.cli.simulate.report import show_table
 from quorate.compiling.sources import reexec_with_sources
 from quorate.errors import SettingsError, UsageError
 from quorate.fuzzing.pages import ENDLESS, record
@@ -64,11 +64,11 @@ def command(
     if html is not None and len(chosen) > 1:
         raise UsageError("--html shows the run that catches one mutant: name it with --only")
     effort = CampaignBudget(duration, seeds, first_seed, jobs or 0)
-    with Line(quiet=as_json) as line:
+    with Live(quiet=as_json) as line:
 
         def show(now: CampaignProgress) -> None:
             done = f"{len(now.found)} of {len(chosen)} mutants"
-            line.say(f"{done}, {now.runs} runs, {len(now.survivors)} survived")
+            line.show(f"{done}, {now.runs} runs, {len(now.survivors)} survived")
 
         standing = Campaign(chosen, effort, show).run()
     if as_json:
@@ -125,7 +125,7 @@ def _show(chosen: list[Mutant], standing: CampaignProgress) -> None:
     assert standing.unmutated is not None
     rows = [_row(mutant, standing.found[mutant.name]) for mutant in chosen]
     rows.append(_row(None, standing.unmutated))
-    show_table(rows, ("mutant", "removes", "caught by", "seeds"), right="seeds")
+    print_table(("mutant", "removes", "caught by", "seeds"), rows, right=("seeds",))
     caught = len(chosen) - len(standing.survivors)
     click.echo(f"\n{caught} of {len(chosen)} mutants caught in {standing.runs:,} runs")
     if standing.survivors:

@@ -9,23 +9,20 @@ from __future__ import annotations
 import shlex
 import shutil
 import subprocess
-import sys
-from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 from zlib import crc32
 
-import click
-
 import quorate
+from quorate.cli.columns import print_table
+from quorate.cli.live import bar
 from quorate.fuzzing.trial import Failure, Verdict
 from quorate.simulation.run import Outcome
 from quorate.simulation.scenario import Scenario
 from quorate.simulation.units import format_duration
 
 _GIT_SECONDS = 5.0
-_WIDE = 500  # rows do not wrap in a file or a pipe
 CLUSTER_COUNTERS = {
     "crashes": "processes and machines that died",
     "stops": "nodes stopped by a disk failure",
@@ -184,24 +181,13 @@ def format_speed(tally: Tally, seconds: float) -> str:
     )
 
 
-def show_table(
-    rows: Sequence[tuple[str, ...]], headings: tuple[str, ...], *, right: str = ""
-) -> None:
-    """Print a table; the columns named in ``right`` are numbers."""
-    from rich.console import Console  # noqa: PLC0415 - not needed for --json
-    from rich.table import Table  # noqa: PLC0415
-    from rich.text import Text  # noqa: PLC0415 - cells are not markup
-
-    table = Table(box=None, pad_edge=False)
-    for heading in headings:
-        table.add_column(heading, justify="right" if heading in right.split() else "left")
-    for row in rows:
-        table.add_row(*[Text(cell) for cell in row])
-    console = Console(highlight=False, width=None if sys.stdout.isatty() else _WIDE)
-    with console.capture() as captured:
-        console.print(table)
-    for line in captured.get().splitlines():
-        click.echo(line.rstrip())
+def format_progress(tally: Tally, seeds: int, seconds: float) -> str:
+    """A bar of finished seeds, the time that is left, and the speed."""
+    done = len(tally.digests)
+    minutes, rest = divmod(round(seconds * (seeds - done) / max(done, 1)), 60)
+    violated = f", {len(tally.failures)} violated" if tally.failures else ""
+    head = f"{bar(done, seeds)} {done}/{seeds}{violated}, {minutes}:{rest:02} left"
+    return f"{head}, {format_speed(tally, seconds)}"
 
 
 def show_totals(tally: Tally) -> None:
@@ -210,7 +196,7 @@ def show_totals(tally: Tally) -> None:
     counts += [
         (f"{count:,}", WORKLOAD_COUNTERS.get(name, name)) for name, count in tally.figures().items()
     ]
-    show_table(counts, ("total", "of"), right="total")
+    print_table(("total", "of"), counts, right=("total",))
 
 
 def format_violation(failure: Failure, again: str, file: str = "") -> str:

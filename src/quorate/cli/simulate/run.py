@@ -11,12 +11,13 @@ from typing import Any
 
 import click
 
+from quorate.cli.live import Live
 from quorate.cli.simulate import options as given
 from quorate.cli.simulate import pages
-from quorate.cli.simulate.progress import Bar
 from quorate.cli.simulate.report import (
     Identity,
     Tally,
+    format_progress,
     format_speed,
     format_violation,
     show_totals,
@@ -155,10 +156,10 @@ def command(
     try:
         if seeds > 1 and not as_json:
             click.echo(runs.line())
-        with Bar(seeds, quiet=as_json) as bar:
+        with Live(quiet=as_json or seeds == 1) as line:
             for verdict in verdicts:
                 runs.tally.add(verdict)
-                bar.show(runs.tally)
+                line.show(format_progress(runs.tally, seeds, runs.seconds))
                 if isinstance(verdict, Failure):
                     with_page = html is None and len(notes) < PAGES_MAX
                     notes.append(runs.broken(verdict, out, with_page=with_page))

@@ -8,9 +8,9 @@ from typing import Any
 
 import click
 
+from quorate.cli.live import Live
 from quorate.cli.simulate import options as given
 from quorate.cli.simulate import pages
-from quorate.cli.simulate.progress import Line
 from quorate.cli.simulate.report import (
     Identity,
     Tally,
@@ -153,10 +153,10 @@ def shrink(
     (verdict,) = isolated.verdicts([scenario], 1)
     if not isinstance(verdict, Failure):
         raise UsageError("this scenario does not fail: there is nothing to shrink")
-    with Line(quiet=as_json) as line:
+    with Live(quiet=as_json) as line:
 
         def show(state: shrinking.Shrunk) -> None:
-            line.say(f"run {state.runs}: {counts(state.scenario)}")
+            line.show(f"run {state.runs}: {counts(state.scenario)}")
 
         small, doubt = isolated.minimise(verdict, time_us and time_us / 1e6, runs, show)
     if doubt:
