@@ -46,7 +46,7 @@ class Ensemble(SimulatedEnsemble):
             self.hosts[node].call(partial(_introduce, other=other))
 
     def after_turn(self, host, turn):
-        self.connections.on_turn(host, turn)
+        self.sockets.on_turn(host, turn)
         for request in turn.reconfig_requests:
             self.world.after(200, partial(self.bring, host, host.life, request))
         for answer in turn.membership:
@@ -102,7 +102,7 @@ def _done(core, token, code, version):
 def superuser(ensemble, node):
     client = Client(ensemble, node).ready()
     body = pack(">i", 0) + encode_buffer(b"digest") + encode_buffer(b"super:test")
-    ensemble.send(client.connection, Part(OpCode.AUTH, body).frame(-4))
+    client.connection.send(Part(OpCode.AUTH, body).frame(-4))
     return client
 
 
@@ -168,7 +168,7 @@ def test_a_node_without_a_quorum_is_read_until_the_quorum_is_back(led):
     ensemble.run_until(lambda: core.mode() == "read-only")
     connection = ensemble.connect(survivor)
     hello = pack(">iqiq", 0, 0, 10_000, 0) + encode_buffer(bytes(16)) + b"\1"
-    ensemble.send(connection, encode_buffer(hello) + get(OpCode.GET_DATA, b"/a").frame(1))
+    connection.send(encode_buffer(hello) + get(OpCode.GET_DATA, b"/a").frame(1))
     ensemble.run_until(lambda: b"data" in connection.received)
     ensemble.restart(others[0])
     ensemble.run_until(lambda: connection.closed)

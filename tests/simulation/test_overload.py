@@ -45,7 +45,7 @@ class Watch:
                 silence_us = now_us - self.beats.get((host.node_id, peer), now_us)
                 self.longest_silence_us = max(self.longest_silence_us, silence_us)
                 self.beats[host.node_id, peer] = now_us
-        self.ensemble.connections.on_turn(host, turn)
+        self.ensemble.sockets.on_turn(host, turn)
 
 
 @pytest.fixture

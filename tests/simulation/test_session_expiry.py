@@ -23,7 +23,7 @@ def ensemble():
 def stay_alive(ensemble, client, seconds):
     """Let time pass while the client pings, as a client does."""
     for _ in range(seconds):
-        ensemble.send(client.connection, PING)
+        client.connection.send(PING)
         ensemble.world.run(SECOND)
 
 

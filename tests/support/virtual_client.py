@@ -51,12 +51,12 @@ class Client:
         self.handshaken = False
         body = struct.pack(">iqiq", 0, self.last_zxid, self.timeout_ms, self.session_id)
         body += encode_buffer(self.password) + b"\0"
-        self.ensemble.send(self.connection, struct.pack(">i", len(body)) + body)
+        self.connection.send(struct.pack(">i", len(body)) + body)
 
     def send(self, request):
         """Send one request; return its xid."""
         self.xid += 1
-        self.ensemble.send(self.connection, request.frame(self.xid))
+        self.connection.send(request.frame(self.xid))
         return self.xid
 
     def poll(self):
@@ -126,7 +126,7 @@ class Client:
 
     def ping(self):
         """Say that the session is alive."""
-        self.ensemble.send(self.connection, encode_request(Xid.PING, OpCode.PING))
+        self.connection.send(encode_request(Xid.PING, OpCode.PING))
 
 
 class RoamingClient(Client):
@@ -161,7 +161,7 @@ class RoamingClient(Client):
         self.heard_us = self.ensemble.world.now_us
         if any(self.watched.values()):
             lists = {kind: sorted(paths) for kind, paths in self.watched.items()}
-            self.ensemble.send(self.connection, set_watches(zxid, **lists))
+            self.connection.send(set_watches(zxid, **lists))
 
     def send(self, request):
         """Send one request; return its xid."""
@@ -178,7 +178,7 @@ class RoamingClient(Client):
         """Go to another living node, if there is one; what is under way is lost."""
         living = [node for node, host in self.ensemble.hosts.items() if host.alive]
         if living:
-            self.ensemble.close(self.connection)
+            self.connection.close()
             self.moves += 1
             self.attach(living[self.draw(len(living))])
 

@@ -71,12 +71,12 @@ class VirtualSession:
     def _turn(self):
         effects = self.core.take()
         if effects.hang_up and self.link is not None:
-            self.ensemble.close(self.link)
+            self.link.close()
             self.link = None
         if effects.dial is not None:
             self._dial(effects.dial.port)
         if effects.out and self.link is not None:
-            self.ensemble.send(self.link, effects.out)
+            self.link.send(effects.out)
         self.states += effects.states
         self.answers += effects.finished
         return effects.hang_up or effects.dial is not None or bool(effects.out)

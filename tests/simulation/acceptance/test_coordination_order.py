@@ -262,7 +262,7 @@ def move_to_a_node_that_is_behind(seed: int) -> int:
     cut_off(ensemble, behind)
     for number in range(1, 20):
         assert client.call(set_data(b"/n", b"%d" % number)).error == 0
-    ensemble.close(client.connection)
+    client.connection.close()
     refusals = 0
     for attempt in range(2_000):
         client.attach(behind)
@@ -275,7 +275,7 @@ def move_to_a_node_that_is_behind(seed: int) -> int:
             assert reply.data() == b"19", f"served the past: {reply.data()!r}"
             return refusals
         refusals += client.connection.closed
-        ensemble.close(client.connection)
+        client.connection.close()
         if attempt == 10:
             ensemble.network.heal()
     raise AssertionError("never served, although it has caught up")

@@ -91,7 +91,7 @@ class Tenant(RoamingClient):
             self.move()
         elif rng < 98:
             if self.draw(2):
-                self.ensemble.close(self.connection)
+                self.connection.close()
             self.silent_until_us = now_us + self.draw(2 * TIMEOUT_MS) * 1_000
         elif rng < 100:
             self.is_closing = True
@@ -220,7 +220,7 @@ def test_zk_6_session_that_has_ended_does_nothing_more_on_any_node(seed: int) ->
     for number in range(20):
         tenant.send(set_data(b"/x", b"%d" % number))
     if seed % 2:
-        ensemble.close(tenant.connection)
+        tenant.connection.close()
     for _ in range(3 * TIMEOUT_MS // 10):
         ensemble.world.run(10_000)
         witness.tend()

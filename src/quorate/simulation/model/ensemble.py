@@ -14,8 +14,8 @@ from quorate.consensus.membership import Configuration
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.model.cluster import VirtualCluster
-from quorate.simulation.model.connections import ClientConnections, VirtualConnection
 from quorate.simulation.model.host import Host, MakeEngine
+from quorate.simulation.model.sockets import BufferedConnection, Route, Sockets
 from quorate.simulation.world import World
 from quorate.storage.store import Store
 
@@ -58,12 +58,7 @@ class SimulatedEnsemble:
     """Coordination servers 1 .. ``nodes`` in one World."""
 
     def __init__(
-        self,
-        seed: int,
-        *,
-        nodes: int = 3,
-        settings: ServerSettings | None = None,
-        client_latency_us: tuple[int, int] = (50, 200),
+        self, seed: int, *, nodes: int = 3, settings: ServerSettings | None = None
     ) -> None:
         self.world = World(seed)
         self.checkers = Checkers()
@@ -72,12 +67,13 @@ class SimulatedEnsemble:
         self.cluster = VirtualCluster(
             self.world, self.checkers, nodes=nodes, build=self._build, cluster_id=CLUSTER_ID
         )
-        self.connections = ClientConnections(self.world, self.cluster, client_latency_us)
-        self.cluster.on_down = self.connections.on_down
+        self.sockets = Sockets(self.world, self.cluster.hosts)
+        self._route = Route("127.0.0.1", self.world.rng("clients"), sees_power_loss=True)
+        self.cluster.on_down = self.sockets.on_down
         self.network = self.cluster.network
         self.hosts = self.cluster.hosts
         for host in self.hosts.values():
-            host.on_turn = self.connections.on_turn
+            host.on_turn = self.sockets.on_turn
 
     def _build(
         self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
@@ -122,20 +118,6 @@ class SimulatedEnsemble:
             assert self.world.now_us < end, "the condition did not come true in time"
             self.world.run(1_000)
 
-    # ---- clients -------------------------------------------------------------------------------
-
-    def connect(self, node_id: int) -> VirtualConnection:
-        """Open a connection to a living node."""
-        return self.connections.connect(node_id, _nothing)
-
-    def send(self, connection: VirtualConnection, data: bytes) -> None:
-        """Send bytes; they arrive after the client latency unless the connection closed."""
-        self.connections.send(connection, data)
-
-    def close(self, connection: VirtualConnection) -> None:
-        """Close the client's end."""
-        self.connections.close(connection)
-
-
-def _nothing() -> None:
-    """No callback: the caller polls the connection."""
+    def connect(self, node_id: int) -> BufferedConnection:
+        """Open a client's connection, which the caller polls."""
+        return BufferedConnection(self.sockets, node_id, self._route, lambda: None)

@@ -1,11 +1,12 @@
 """TCP connections between client machines and nodes, with faults in both directions.
 
-Unlike ``connections.py``, this model delays replies too, has addresses, and tells each end how the
-other one closed. Leases and hang-up timeouts depend on all three.
+The model delays requests and replies, has addresses, and tells each end how the other one closed.
+Leases and hang-up timeouts depend on all three.
 
 Invariants:
     * each direction delivers in order, the close last; an outage delays and never drops
-    * a node that loses power closes nothing; once it has restarted, it answers with a reset
+    * a node that loses power closes nothing (but see ``Route.sees_power_loss``); once it has
+      restarted, it answers with a reset
 """
 
 from __future__ import annotations
@@ -31,6 +32,8 @@ class Route:
         address: of the machine.
         rng: draws latencies.
         has_proxy: nodes see a proxy's address instead of the machine's.
+        sees_power_loss: unlike on a real network, a node without power closes its connections, so
+            that the client tries another node at once.
         lag_us: extra latency in each direction, until ``lag_until_us``.
         no_dial_until_us: new connections wait until then.
     """
@@ -38,6 +41,7 @@ class Route:
     address: str
     rng: Rng
     has_proxy: bool = False
+    sees_power_loss: bool = False
     lag_us: int = 0
     lag_until_us: int = 0
     no_dial_until_us: int = 0
@@ -57,11 +61,11 @@ class SocketOwner(Protocol):
 
     heard_us: int
 
-    def on_opened(self, socket: Socket) -> None: ...
+    def on_opened(self, socket: Socket, /) -> None: ...
 
-    def on_data(self, socket: Socket, data: bytes) -> None: ...
+    def on_data(self, socket: Socket, data: bytes, /) -> None: ...
 
-    def on_closed(self, socket: Socket, *, is_reset: bool) -> None: ...
+    def on_closed(self, socket: Socket, /, *, is_reset: bool) -> None: ...
 
 
 class Sockets:
@@ -78,7 +82,7 @@ class Sockets:
         self._count += 1
         return Socket(self, self._count, self.hosts[node], route, owner)
 
-    def on_turn(self, turn: ServerTurn) -> None:
+    def on_turn(self, _: Host, turn: ServerTurn) -> None:
         """Carry what a node's turn wrote, and close what it closed."""
         for number, data in turn.writes:
             if socket := self.accepted.get(number):
@@ -92,7 +96,7 @@ class Sockets:
         """Drop the connections of a node that died."""
         for socket in [each for each in self.accepted.values() if each.host is host]:
             del self.accepted[socket.number]
-            if host.has_power:
+            if socket.is_answered:
                 socket.notify_closed(is_reset=False)
 
 
@@ -113,6 +117,11 @@ class Socket:
         self._to_node_us, self._to_client_us = route.no_dial_until_us, 0  # latest arrivals
         self._is_mute = False  # nothing more leaves the client
         self._to_node(self._accept)
+
+    @property
+    def is_answered(self) -> bool:
+        """Whether the node's kernel answers, even if its process is dead."""
+        return self.host.has_power or self._route.sees_power_loss
 
     def send(self, data: bytes) -> None:
         """Send bytes to the node."""
@@ -154,7 +163,7 @@ class Socket:
         self._world.at(self._to_client_us, arrive)
 
     def _accept(self) -> None:
-        if self._is_mute or not self.host.has_power:
+        if self._is_mute or not self.is_answered:
             return
         if not self.host.alive:
             self.notify_closed(is_reset=True)
@@ -169,7 +178,7 @@ class Socket:
         if self.number in self._accepted:
             self._owner.heard_us = self._world.now_us
             self.host.call(partial(self._read, data))
-        elif self.host.has_power:
+        elif self.is_answered:
             self.notify_closed(is_reset=True)
 
     def _read(self, data: bytes, core: Any) -> None:
@@ -179,3 +188,48 @@ class Socket:
     def _hang_up(self) -> None:
         if self._accepted.pop(self.number, None):
             self.host.call(lambda core: core.client_closed(self.number, by_client=True))
+
+
+class BufferedConnection:
+    """A socket whose input waits in a buffer, for clients that speak the wire protocol themselves.
+
+    Attributes:
+        number: unique in the run.
+        received: bytes that the client has not consumed yet.
+        closed: nothing more will come, and nothing more is sent.
+    """
+
+    heard_us = 0
+
+    def __init__(
+        self, sockets: Sockets, node_id: int, route: Route, on_input: Callable[[], None]
+    ) -> None:
+        self._socket = sockets.dial(node_id, route, self)
+        self._on_input = on_input
+        self.node_id, self.number = node_id, self._socket.number
+        self.received = bytearray()
+        self.closed = False
+
+    def send(self, data: bytes) -> None:
+        """Send bytes to the node."""
+        self._socket.send(data)
+
+    def close(self) -> None:
+        """Close the client's end."""
+        self.closed = True
+        self._socket.close()
+
+    def on_opened(self, _: Socket) -> None:
+        """Nothing waits for this: what is sent earlier arrives behind the opening."""
+
+    def on_data(self, _: Socket, data: bytes) -> None:
+        """Buffer received bytes."""
+        if not self.closed:
+            self.received += data
+            self._on_input()
+
+    def on_closed(self, _: Socket, *, is_reset: bool) -> None:  # noqa: ARG002
+        """Handle a closed connection or a failed attempt."""
+        if not self.closed:
+            self.close()
+            self._on_input()

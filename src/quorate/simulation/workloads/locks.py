@@ -116,7 +116,7 @@ class LocksWorkload:
         """Show the judge a node's tree, then send the node's replies."""
         self._locks.on_tree(host.core.service.tree)
         self._barriers.on_turn()
-        self._sockets.on_turn(turn)
+        self._sockets.on_turn(host, turn)
 
     def on_down(self, host: Host) -> None:
         """Drop a dead node's connections."""

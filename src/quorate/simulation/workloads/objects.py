@@ -108,7 +108,7 @@ class ObjectsWorkload:
     def on_turn(self, host: Host, turn: Any) -> None:
         """Send a node's replies."""
         self._nodes.on_turn(host, turn)
-        self._sockets.on_turn(turn)
+        self._sockets.on_turn(host, turn)
 
     def on_down(self, host: Host) -> None:
         """Drop a dead node's connections."""

@@ -26,9 +26,9 @@ from quorate.service.settings import ServiceSettings
 from quorate.simulation.checks.model_tree import Facts
 from quorate.simulation.checks.sessions import SessionChecker
 from quorate.simulation.checks.tree_log import ObservedServer, TreeLog
-from quorate.simulation.model.connections import ClientConnections
 from quorate.simulation.model.ensemble import build_server
 from quorate.simulation.model.host import Host, MakeEngine
+from quorate.simulation.model.sockets import Sockets
 from quorate.simulation.properties import liveness, safety
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.workloads.node_settings import engine_settings, replica_settings
@@ -81,11 +81,9 @@ class TreeWorkload:
         self.observer = SessionChecker(self.log, is_fresh=self._is_fresh)
         self._undecided = 0
         self._checkers.application.on_first = self.log.take
-        self._connections = ClientConnections(stage.world, stage.cluster)
+        self._sockets = Sockets(stage.world, stage.cluster.hosts)
         self.clients = {
-            number: SimulatedSession(
-                number, stage.world, stage.cluster, self._connections, self.observer
-            )
+            number: SimulatedSession(number, self._sockets, self.observer)
             for number in range(1, scenario.clients + 1)
         }
 
@@ -133,11 +131,11 @@ class TreeWorkload:
 
     def on_turn(self, host: Host, turn: Any) -> None:
         """A node took a turn."""
-        self._connections.on_turn(host, turn)
+        self._sockets.on_turn(host, turn)
 
     def on_down(self, host: Host) -> None:
         """A node is down: its clients see their connections close."""
-        self._connections.on_down(host)
+        self._sockets.on_down(host)
 
     # ---- the end -------------------------------------------------------------------------------
 

@@ -26,10 +26,8 @@ from quorate.protocol.jute import INT, LONG, encode_buffer, encode_strings
 from quorate.protocol.zookeeper import ErrorCode, EventType, OpCode, Xid, encode_request
 from quorate.protocol.zookeeper_client import Reply, decode_reply, once
 from quorate.simulation.checks.model_tree import Changes, Outcome
-from quorate.simulation.model.cluster import VirtualCluster
-from quorate.simulation.model.connections import ClientConnections, VirtualConnection
+from quorate.simulation.model.sockets import BufferedConnection, Route, Sockets
 from quorate.simulation.workloads.tree_steps import Ask, encode, resolve
-from quorate.simulation.world import World
 
 MOVE_US: Final = 20_000
 PATIENCE_US: Final = 4_000_000
@@ -163,9 +161,7 @@ class SimulatedSession:
 
     Args:
         number: of the client; decides where it goes first.
-        world: virtual time and randomness.
-        cluster: the nodes.
-        connections: how it reaches them.
+        sockets: how it reaches the nodes.
         observer: observes all its traffic.
 
     Attributes:
@@ -178,16 +174,9 @@ class SimulatedSession:
         process: counts its lives and its unknown outcomes.
     """
 
-    def __init__(
-        self,
-        number: int,
-        world: World,
-        cluster: VirtualCluster,
-        connections: ClientConnections,
-        observer: SessionObserver,
-    ) -> None:
+    def __init__(self, number: int, sockets: Sockets, observer: SessionObserver) -> None:
         self.number = number
-        self.node = (number - 1) % len(cluster.hosts) + 1
+        self.node = (number - 1) % len(sockets.hosts) + 1
         self.session_id = 0
         self.password = NO_PASSWORD
         self.last_zxid = 0
@@ -195,11 +184,11 @@ class SimulatedSession:
         self.wants = False
         self.process = 0
         self.timeout_us = self.wanted_us = TIMEOUT_US
-        self._world = world
-        self._cluster = cluster
-        self._connections = connections
+        self._world, self._sockets = sockets.world, sockets
+        rng = sockets.world.rng(f"client {number}")
+        self._route = Route(f"10.1.0.{number}", rng, sees_power_loss=True)
         self._observer = observer
-        self._connection: VirtualConnection | None = None
+        self._connection: BufferedConnection | None = None
         self._is_ready = False
         self._is_asleep = False
         self._xid = 0
@@ -235,9 +224,6 @@ class SimulatedSession:
 
     def die(self) -> None:
         """Lose power: forget the session without closing the connection."""
-        connection = self._connection
-        if connection is not None:
-            connection.on_data = _nothing
         self._connection = None
         self._lose_outstanding(for_good=True)
         self._forget_session()
@@ -289,28 +275,27 @@ class SimulatedSession:
     def _connect(self, attempt: int) -> None:
         if attempt != self._attempt or not self.wants:
             return
-        if self._is_asleep or not self._cluster.hosts[self.node].alive:
+        if self._is_asleep or not self._sockets.hosts[self.node].alive:
             if not self._is_asleep:
                 self.node = self._next_node()
             self._world.after(MOVE_US, partial(self._connect, attempt))
             return
         self._heard_us = self._sent_us = self._world.now_us
-        self._connection = self._connections.connect(self.node, self._on_data)
+        self._connection = BufferedConnection(self._sockets, self.node, self._route, self._on_data)
         body = _CONNECT.pack(0, self.last_zxid, self.wanted_us // 1000, self.session_id)
         body += encode_buffer(self.password) + b"\0"
-        self._connections.send(self._connection, INT.pack(len(body)) + body)
+        self._connection.send(INT.pack(len(body)) + body)
         self._set_alarm()
 
     def _next_node(self) -> int:
-        return self.node % len(self._cluster.hosts) + 1
+        return self.node % len(self._sockets.hosts) + 1
 
     def _go_to(self, node: int) -> None:
         """Leave the present connection, if any, and make another."""
         connection, self._connection = self._connection, None
         self._is_ready = False
         if connection is not None:
-            connection.on_data = _nothing
-            self._connections.close(connection)
+            connection.close()
         self._attempt += 1
         self.node = node
         self._lose_outstanding()
@@ -326,7 +311,7 @@ class SimulatedSession:
         if connection.closed and self._connection is connection:
             self._go_to(self._next_node())
 
-    def _take_in(self, connection: VirtualConnection) -> None:
+    def _take_in(self, connection: BufferedConnection) -> None:
         data = bytes(connection.received)
         connection.received.clear()
         at = 0
@@ -372,7 +357,7 @@ class SimulatedSession:
     def _send(self, frame: bytes) -> None:
         assert self._connection is not None
         self._sent_us = self._world.now_us
-        self._connections.send(self._connection, frame)
+        self._connection.send(frame)
 
     def _send_waiting(self) -> None:
         asks, self._waiting = self._waiting, ()
@@ -574,13 +559,8 @@ class SimulatedSession:
         """The session is closed: the node hangs up, and so do we."""
         connection, self._connection = self._connection, None
         assert connection is not None
-        connection.on_data = _nothing
-        self._connections.close(connection)
+        connection.close()
         self._attempt += 1
         self.wants = self._is_ready = False
         self._lose_outstanding(for_good=True)
         self._forget_session()
-
-
-def _nothing() -> None:
-    """Ignore data on an abandoned connection."""
