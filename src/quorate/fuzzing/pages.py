@@ -14,7 +14,7 @@ from quorate.consensus.entry import Recovered
 from quorate.fuzzing.trial import Failure, Verdict, WorkloadOf, attempt
 from quorate.runpage.labels import describe_batch
 from quorate.runpage.writer import RunWriter
-from quorate.simulation.model.host import Host, WrapEngine
+from quorate.simulation.model.host import WrapEngine
 from quorate.simulation.observer import Observer
 from quorate.simulation.properties import Violation
 from quorate.simulation.run import Run
@@ -91,24 +91,21 @@ class Recorder(Observer):
         else:
             self.writer.end("No property was violated.")
 
-    def wrap_engine(self, host: Host, engine: Engine, recovered: Recovered) -> Engine:
-        if host.outsider:
-            self.writer.event(f"Another node {host.node_id} starts: {host.outsider}.")
-            return engine
-        return self.writer.watch(host.node_id, engine, recovered)
+    def wrap_engine(self, node: int, engine: Engine, recovered: Recovered) -> Engine:
+        return self.writer.watch(node, engine, recovered)
 
-    def on_not_up(self, host: Host, why: str) -> None:
-        if not host.outsider:
-            self.writer.down(host.node_id)  # it may have got as far as creating its engine
-            self.writer.event(f"Node {host.node_id} {why}.", host.node_id)
+    def on_outsider(self, node: int, description: str) -> None:
+        self.writer.event(f"Another node {node} starts: {description}.")
 
-    def on_down(self, host: Host) -> None:
-        if not host.outsider:
-            self.writer.down(host.node_id, host.retired or host.stopped or "")
+    def on_not_up(self, node: int, reason: str) -> None:
+        self.writer.down(node)  # it may have got as far as creating its engine
+        self.writer.event(f"Node {node} {reason}.", node)
 
-    def on_pause(self, host: Host) -> None:
-        if not host.outsider:
-            (self.writer.paused if host.paused else self.writer.resumed)(host.node_id)
+    def on_down(self, node: int, reason: str) -> None:
+        self.writer.down(node, reason)
+
+    def on_pause(self, node: int, *, is_paused: bool) -> None:
+        (self.writer.paused if is_paused else self.writer.resumed)(node)
 
     def on_send(self, number: int, sender: int, receiver: int, channel: int, data: bytes) -> None:
         hosts = self._cluster.hosts
@@ -130,8 +127,8 @@ class Recorder(Observer):
         nodes, is_cut = self._cluster.hosts, self._cluster.network.is_cut
         self.writer.cut((a, b) for a in nodes for b in nodes if a != b and is_cut(a, b))
 
-    def on_fault(self, words: str) -> None:
-        self.writer.fault(words)
+    def on_fault(self, description: str) -> None:
+        self.writer.fault(description)
 
     def on_faults_ended(self) -> None:
         self.writer.faults_ended()

@@ -20,7 +20,6 @@ from quorate.consensus.entry import Recovered
 from quorate.consensus.registry import ENGINES
 from quorate.replication.turn import Channel
 from quorate.simulation.faults.actions import parse_action
-from quorate.simulation.model.host import Host
 from quorate.simulation.observer import Observer
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import RunSettings, Scenario, Step
@@ -89,9 +88,9 @@ class _Meter(Observer):
         syncs = sum(host.disk.counts().syncs for host in self._run.cluster.hosts.values())
         self.totals.append((syncs, len(self._run.checkers.engine.leaders)))
 
-    def wrap_engine(self, host: Host, engine: Engine, recovered: Recovered) -> Engine:
+    def wrap_engine(self, node: int, engine: Engine, recovered: Recovered) -> Engine:
         del recovered
-        self._engines[host.node_id] = engine
+        self._engines[node] = engine
         return engine
 
     def on_send(self, number: int, sender: int, receiver: int, channel: int, data: bytes) -> None:

@@ -13,28 +13,30 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from quorate.consensus.engine import Engine
     from quorate.consensus.entry import Recovered
-    from quorate.simulation.model.host import Host
     from quorate.simulation.scenario import Step
 
 
 class Observer:
     """Ignores everything; a subclass overrides what it needs."""
 
-    def wrap_engine(self, host: Host, engine: Engine, recovered: Recovered) -> Engine:  # noqa: ARG002
-        """A node creates its engine. A wrapper sees its effects before the judges do."""
+    def wrap_engine(self, node: int, engine: Engine, recovered: Recovered) -> Engine:  # noqa: ARG002
+        """A node creates its engine. A wrapper sees its effects before the checkers do."""
         return engine
 
-    def on_up(self, host: Host) -> None:
-        """A node has started."""
+    def on_outsider(self, node: int, description: str) -> None:
+        """A node of another history starts with this id. Nothing else is reported of it."""
 
-    def on_not_up(self, host: Host, why: str) -> None:
+    def on_up(self, node: int, life: int) -> None:
+        """A node has started, for the ``life``-th time."""
+
+    def on_not_up(self, node: int, reason: str) -> None:
         """A node's start failed, or waits for other nodes."""
 
-    def on_down(self, host: Host) -> None:
-        """A running node's process has ended."""
+    def on_down(self, node: int, reason: str) -> None:
+        """A running node's process has ended; without a reason, by a crash or a kill."""
 
-    def on_pause(self, host: Host) -> None:
-        """``host.paused`` has changed."""
+    def on_pause(self, node: int, *, is_paused: bool) -> None:
+        """A node's process is suspended, or continues."""
 
     def on_send(self, number: int, sender: int, receiver: int, channel: int, data: bytes) -> None:
         """A message enters the network."""
@@ -45,14 +47,14 @@ class Observer:
     def on_links(self) -> None:
         """Links may have been cut or restored."""
 
-    def on_fault(self, words: str) -> None:
+    def on_fault(self, description: str) -> None:
         """A fault is about to be injected or undone."""
 
     def on_faults_ended(self) -> None:
         """All faults are about to be undone."""
 
     def on_request(self, step: Step) -> None:
-        """A client begins a step."""
+        """A client starts a step."""
 
     def on_command(self, words: tuple[str, ...], command: bytes) -> None:
         """A step is submitted as this command."""

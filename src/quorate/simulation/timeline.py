@@ -12,7 +12,6 @@ from typing import NamedTuple
 from quorate.consensus.engine import Effects, Engine
 from quorate.consensus.entry import Recovered
 from quorate.runpage.writer import watched
-from quorate.simulation.model.host import Host
 from quorate.simulation.observer import Observer
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import Step
@@ -52,35 +51,30 @@ class Timeline(Observer):
     def on_event(self, who: str, what: str) -> None:
         self._tell(TraceLine(self._world.now_us, who, what))
 
-    def _say(self, host: Host, what: str) -> None:
-        if not host.outsider:
-            self.on_event(f"node {host.node_id}", what)
-
-    def on_fault(self, words: str) -> None:
-        self.on_event("fault", words)
+    def on_fault(self, description: str) -> None:
+        self.on_event("fault", description)
 
     def on_faults_ended(self) -> None:
         self.on_fault("none from here on: the cluster must recover")
 
-    def on_up(self, host: Host) -> None:
-        again = "" if host.life == 1 else f" again, for the {_nth(host.life)} time"
-        self._say(host, f"starts{again}")
+    def on_up(self, node: int, life: int) -> None:
+        again = "" if life == 1 else f" again, for the {_nth(life)} time"
+        self.on_event(f"node {node}", f"starts{again}")
 
-    def on_not_up(self, host: Host, why: str) -> None:
-        self._say(host, why)
+    def on_not_up(self, node: int, reason: str) -> None:
+        self.on_event(f"node {node}", reason)
 
-    def on_down(self, host: Host) -> None:
-        why = host.retired or host.stopped
-        self._say(host, f"is down: {why}" if why else "is down")
+    def on_down(self, node: int, reason: str) -> None:
+        self.on_event(f"node {node}", f"is down: {reason}" if reason else "is down")
 
-    def wrap_engine(self, host: Host, engine: Engine, recovered: Recovered) -> Engine:  # noqa: ARG002
-        return watched(engine, lambda: None, partial(self._on_effects, host))
+    def wrap_engine(self, node: int, engine: Engine, recovered: Recovered) -> Engine:  # noqa: ARG002
+        return watched(engine, lambda: None, partial(self._on_effects, node))
 
-    def _on_effects(self, host: Host, effects: Effects) -> None:
+    def _on_effects(self, node: int, effects: Effects) -> None:
         news = effects.leadership
-        if news is not None and news.leader == host.node_id:
+        if news is not None and news.leader == node:
             how = "leads" if news.established else "is elected in"
-            self._say(host, f"{how} epoch {news.epoch}")
+            self.on_event(f"node {node}", f"{how} epoch {news.epoch}")
 
     def on_request(self, step: Step) -> None:
         self.on_event(f"client {step.client}", f"asks: {' '.join(step.words)}")

@@ -56,6 +56,7 @@ from quorate.simulation.model.disk import VirtualDisk
 from quorate.simulation.model.log_backfill import VirtualBackfill
 from quorate.simulation.model.peer_ports import PeerPorts
 from quorate.simulation.model.runner import VirtualRunner
+from quorate.simulation.observer import Observer
 from quorate.simulation.world import World
 from quorate.storage.gaps import EntryRange
 from quorate.storage.identity import Identity, load_identity
@@ -264,12 +265,12 @@ class Host:
             is_ready = begin()
 
         if not self.attempt(go) or not is_ready:
-            for observer in self._world.observers:
-                observer.on_not_up(self, self._why_not_up())
+            for observer in self._observers:
+                observer.on_not_up(self.node_id, self._why_not_up())
             return False
         self.alive = True
-        for observer in self._world.observers:
-            observer.on_up(self)
+        for observer in self._observers:
+            observer.on_up(self.node_id, self.life)
         self._tick(self.life)
         return True
 
@@ -377,7 +378,10 @@ class Host:
             if self._wrap_engine is not None:
                 engine = self._wrap_engine(engine)
             for observer in self._world.observers:
-                engine = observer.wrap_engine(self, engine, recovered)
+                if self.outsider:
+                    observer.on_outsider(self.node_id, self.outsider)
+                else:
+                    engine = observer.wrap_engine(self.node_id, engine, recovered)
             return self._checkers.engine.observe(
                 self.node_id, engine, recovered, self.clock.now_ms, arguments["settings"]
             )
@@ -480,9 +484,13 @@ class Host:
         if self.disk.silent_damage:
             self.retired = "its disk undetectably lost an acknowledged write"
         if was_alive:
-            for observer in self._world.observers:
-                observer.on_down(self)
+            for observer in self._observers:
+                observer.on_down(self.node_id, self.retired or self.stopped or "")
             self.on_down(self)
+
+    @property
+    def _observers(self) -> list[Observer]:
+        return [] if self.outsider else self._world.observers
 
     @property
     def is_being_repaired(self) -> bool:
@@ -546,16 +554,16 @@ class Host:
         """Suspend the process (SIGSTOP, VM migration, a long garbage collection)."""
         if self.alive and not self.paused:
             self.paused = True
-            for observer in self._world.observers:
-                observer.on_pause(self)
+            for observer in self._observers:
+                observer.on_pause(self.node_id, is_paused=True)
 
     def resume(self) -> None:
         """Continue, and handle all queued events."""
         if not self.paused:
             return
         self.paused = False
-        for observer in self._world.observers:
-            observer.on_pause(self)
+        for observer in self._observers:
+            observer.on_pause(self.node_id, is_paused=False)
         self.runner.resume()
         self._catch_up()
         self._tick_once()
