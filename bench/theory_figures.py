@@ -10,8 +10,8 @@ import statistics
 
 from results import quantile
 
-from quorate.learn.theory.adversary import Adversary
-from quorate.learn.theory.stabilisation import stabilise
+from quorate.learn.theory.flp_adversary import Adversary
+from quorate.learn.theory.partial_synchrony import stabilise
 from quorate.learn.theory.valence import BIVALENT, explore
 
 

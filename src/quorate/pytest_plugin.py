@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from quorate.fuzzing.trial import Failure
     from quorate.simulation.run import Outcome
     from quorate.testing import QuorateServer
-    from quorate.testing.machines.isolated import IsolatedRuns
+    from quorate.testing.machines.isolated_runs import IsolatedRuns
     from quorate.testing.machines.workload import MachineTest
 
 SEEDS = 50
@@ -204,7 +204,7 @@ class QuorateCluster:
         __tracebackhide__ = True
         from quorate.fuzzing.trial import Failure  # noqa: PLC0415
         from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario, parse_kinds  # noqa: PLC0415
-        from quorate.testing.machines.isolated import IsolatedRuns  # noqa: PLC0415 - see the module head
+        from quorate.testing.machines.isolated_runs import IsolatedRuns  # noqa: PLC0415 - see the module head
         from quorate.testing.machines.workload import machine_test_of  # noqa: PLC0415
 
         with _usage_errors_are_short():
@@ -247,8 +247,8 @@ class QuorateCluster:
         __tracebackhide__ = True
         from quorate.fuzzing.trial import Failure  # noqa: PLC0415
         from quorate.simulation.scenario import SCENARIO_BYTES_MAX, parse_scenario  # noqa: PLC0415
-        from quorate.testing.machines.isolated import IsolatedRuns  # noqa: PLC0415 - see check
-        from quorate.testing.machines.report import report_replay  # noqa: PLC0415
+        from quorate.testing.machines.failure_report import report_replay  # noqa: PLC0415
+        from quorate.testing.machines.isolated_runs import IsolatedRuns  # noqa: PLC0415 - see check
         from quorate.testing.machines.workload import machine_test_of  # noqa: PLC0415
         from quorate.user_files import read_small  # noqa: PLC0415
 
@@ -271,7 +271,7 @@ class QuorateCluster:
             yield from range(first_seed, first_seed + (self._seeds or seeds))
 
     def _fail(self, runs: IsolatedRuns, failure: Failure, shrink_s: float) -> NoReturn:
-        from quorate.testing.machines.report import report  # noqa: PLC0415 - see check
+        from quorate.testing.machines.failure_report import report  # noqa: PLC0415 - see check
 
         __tracebackhide__ = True
         again = f"pytest {_quoted(self._name)} --quorate-seed {failure.seed}"

@@ -10,9 +10,9 @@ from functools import partial
 
 import pytest
 
-from quorate.fuzzing.forks import in_fork, in_forks
 from quorate.pytest_plugin import QuorateCluster
-from quorate.testing.machines import isolated
+from quorate.testing.machines import isolated_runs
+from quorate.testing.machines.forks import in_fork, in_forks
 from support.planted_machines import Jobs, command
 
 pytestmark = pytest.mark.process
@@ -111,7 +111,7 @@ def test_shrinking_stops_in_the_middle_of_a_run(report):
 
 def test_an_endless_command_is_named(report, monkeypatch):
     """The report has its place in the source."""
-    monkeypatch.setattr(isolated, "STUCK_CPU_S", 0.2)
+    monkeypatch.setattr(isolated_runs, "STUCK_CPU_S", 0.2)
 
     def spin(_):
         while True:

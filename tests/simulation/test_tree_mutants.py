@@ -17,7 +17,7 @@ from quorate.service import (
     watch_requests,
 )
 from quorate.service.batch import FRAMES
-from quorate.simulation.checks.sessions import SessionChecker
+from quorate.simulation.checks.client_guarantees import SessionChecker
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import parse_scenario

@@ -20,7 +20,7 @@ from quorate.simulation.scenario import Scenario, format_scenario, parse_scenari
 from quorate.simulation.units import format_duration
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.simulation.workloads.workload import Workload
-from quorate.testing.machines.processes import Processes
+from quorate.testing.machines.replay_processes import Processes
 from quorate.testing.machines.workload import MachineTest, MachineWorkload
 
 SEEN_LINES_MAX = 40

@@ -7,9 +7,9 @@ from difflib import get_close_matches
 from quorate.errors import UsageError
 from quorate.learn.experiment import Experiment
 from quorate.learn.experiments import (
-    comparison,
-    histories,
-    judges,
+    checkers,
+    engine_comparison,
+    linearizability,
     liveness,
     state_machines,
 )
@@ -35,15 +35,15 @@ EXPERIMENTS = (
     liveness.BIVALENCE,
     liveness.STABILISATION,
     liveness.AVAILABILITY,
-    histories.CHECKER,
-    histories.ANOMALIES,
-    histories.MODELS,
+    linearizability.CHECKER,
+    linearizability.ANOMALIES,
+    linearizability.MODELS,
     state_machines.DETERMINISM,
     state_machines.REPLAY,
-    judges.PROPERTIES,
-    judges.ALWAYS_42,
-    judges.SMALL_RUNS,
-    comparison.ENGINES,
+    checkers.PROPERTIES,
+    checkers.ALWAYS_42,
+    checkers.SMALL_RUNS,
+    engine_comparison.ENGINES,
 )
 LESSONS: tuple[Story | Experiment, ...] = (*STORIES, *EXPERIMENTS)
 

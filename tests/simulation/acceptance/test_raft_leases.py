@@ -34,7 +34,7 @@ from quorate.protocol.zookeeper_client import create, get, set_data
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
-from quorate.simulation.checks.engine import EngineChecker
+from quorate.simulation.checks.consensus import EngineChecker
 from quorate.simulation.model.ensemble import SimulatedEnsemble
 from quorate.simulation.model.links import LinkQuality
 from support.ensemble_stories import cut_off, others, settle

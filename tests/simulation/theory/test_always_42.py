@@ -6,7 +6,7 @@ So the judges of the simulator are put before such a system, and must refuse it.
 
 import pytest
 
-from quorate.learn.experiments.judges import Workload42
+from quorate.learn.experiments.checkers import Workload42
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Kind, Violation
 from quorate.simulation.run import Run

@@ -6,8 +6,9 @@ import pytest
 
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import InvariantBroken
-from quorate.learn.theory.adversary import Adversary
-from quorate.learn.theory.bare import BareCluster
+from quorate.learn.theory.bare_engines import BareCluster
+from quorate.learn.theory.flp_adversary import Adversary
+from quorate.learn.theory.partial_synchrony import stabilise
 from quorate.learn.theory.single_decree import (
     Move,
     apply,
@@ -18,7 +19,6 @@ from quorate.learn.theory.single_decree import (
     moves,
     run,
 )
-from quorate.learn.theory.stabilisation import stabilise
 from quorate.learn.theory.valence import BIVALENT, explore
 
 FAIR_LIMIT_MS = 3_000

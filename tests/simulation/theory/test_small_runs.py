@@ -13,7 +13,7 @@ import random
 import pytest
 
 from quorate.errors import DiskFailed
-from quorate.learn.experiments.judges import SMALL_RUNS
+from quorate.learn.experiments.checkers import SMALL_RUNS
 from quorate.simulation.model.disk import VirtualDisk
 from support.store_story import Node, random_step
 

@@ -14,8 +14,8 @@ from quorate.consensus.entry import (
 )
 from quorate.replication.state_machine import ApplyContext
 from quorate.simulation.checks.checkers import Checkers
-from quorate.simulation.checks.engine import EngineChecker
-from quorate.simulation.checks.logs import ShadowLog
+from quorate.simulation.checks.consensus import EngineChecker
+from quorate.simulation.checks.shadow_log import ShadowLog
 from quorate.simulation.properties import Kind, Violation, catalogue
 
 BATCH, NOOP = EntryKind.BATCH, EntryKind.NOOP

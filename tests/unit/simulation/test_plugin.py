@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 # Imported here so that the inner test runs, which restore sys.modules, import them only once.
-import quorate.testing.machines.report  # noqa: F401
+import quorate.testing.machines.failure_report  # noqa: F401
 from quorate.fuzzing.pages import record
 from quorate.fuzzing.trial import Failure, attempt, workload_of_machine
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario

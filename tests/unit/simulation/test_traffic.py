@@ -8,7 +8,7 @@ import pytest
 from quorate.fuzzing.trial import Failure, attempt
 from quorate.replication.batch import encode_sub_batch
 from quorate.replication.turn import Channel
-from quorate.simulation.checks.traffic import TrafficChecker
+from quorate.simulation.checks.retransmission import TrafficChecker
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.properties import Violation
 from quorate.simulation.scenario import RunSettings, Scenario, parse_scenario

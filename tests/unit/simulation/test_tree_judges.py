@@ -1,8 +1,8 @@
 """The account that answers are held against: a model of the tree, and what nodes heard."""
 
 from quorate.protocol.zookeeper import EventType
-from quorate.simulation.checks.model_tree import ModelTree, place_after
 from quorate.simulation.checks.tree_log import SessionActivity
+from quorate.simulation.checks.tree_model import ModelTree, place_after
 from quorate.simulation.workloads.tree_steps import parse_step
 
 

@@ -1,4 +1,4 @@
-"""``quorate simulate compare``: the engines side by side (``learn/comparison.py``)."""
+"""``quorate simulate compare``: the engines side by side (``learn/engine_costs.py``)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import click
 from quorate.cli.columns import print_table
 from quorate.cli.live import Live
 from quorate.cli.simulate import options as given
-from quorate.learn.comparison import Figures, each_figure
+from quorate.learn.engine_costs import Figures, each_figure
 
 _NUMBERS = ("writes", "messages", "bytes", "syncs", "elections", "recovery")
 

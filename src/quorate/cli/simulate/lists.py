@@ -35,7 +35,7 @@ def claim_of(action: str) -> str:
 @given.as_json
 def properties(as_json: bool) -> None:
     """List the properties that runs are checked against."""
-    import_module("quorate.testing.machines.class_check")  # late, because it loads msgspec
+    import_module("quorate.testing.machines.class_checker")  # late, because it loads msgspec
     known = catalogue()
     if as_json:
         click.echo(

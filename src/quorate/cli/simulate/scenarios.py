@@ -26,7 +26,7 @@ from quorate.fuzzing.trial import Failure, attempt
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import Scenario, format_scenario
 from quorate.simulation.timeline import Timeline, TraceLine
-from quorate.testing.machines.isolated import IsolatedRuns
+from quorate.testing.machines.isolated_runs import IsolatedRuns
 from quorate.testing.machines.workload import load_machine_test
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)

@@ -14,8 +14,8 @@ from quorate.learn.figures import Bar, Bars, Cell, Cycle, Table, Tone
 from quorate.learn.run_state import Request
 from quorate.learn.scripted_run import FIRST_MS, SECOND_MS, ScriptedRun, scenario_for
 from quorate.learn.theory import single_decree as paxos
-from quorate.learn.theory.elections import ElectionTrial, crash_leader
-from quorate.learn.theory.stabilisation import DECIDED_WITHIN, TIMEOUT_MS, stabilise
+from quorate.learn.theory.election_times import ElectionTrial, crash_leader
+from quorate.learn.theory.partial_synchrony import DECIDED_WITHIN, TIMEOUT_MS, stabilise
 from quorate.learn.theory.valence import BIVALENT, NAMES, ValenceGraph, explore
 
 _CRASHES = 15

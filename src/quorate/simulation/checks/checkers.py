@@ -7,9 +7,9 @@ from typing import Any
 from quorate.consensus.engine import Engine
 from quorate.consensus.entry import Damage
 from quorate.replication.state_machine import StateMachine
-from quorate.simulation.checks.application import ApplicationChecker
+from quorate.simulation.checks.apply_order import ApplicationChecker
+from quorate.simulation.checks.consensus import EngineChecker
 from quorate.simulation.checks.durability import DurabilityChecker
-from quorate.simulation.checks.engine import EngineChecker
 from quorate.simulation.checks.identity import IdentityChecker
 from quorate.simulation.checks.membership import MembershipChecker
 from quorate.simulation.properties import liveness, safety

@@ -14,7 +14,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from quorate.consensus.entry import Entry, Persist, Recovered
-from quorate.simulation.checks.logs import ShadowLog
+from quorate.simulation.checks.shadow_log import ShadowLog
 from quorate.simulation.faults.ambush import PROMISED
 from quorate.simulation.properties import safety
 

@@ -18,7 +18,7 @@ from quorate.replication.state_machine import ApplyContext
 from quorate.replication.turn import Channel
 from quorate.service.batch import Attach, Expire, Frames, Open, read_runs
 from quorate.service.server import CoordinationServer, ServerTurn
-from quorate.simulation.checks.model_tree import ModelTree, Outcome
+from quorate.simulation.checks.tree_model import ModelTree, Outcome
 from quorate.simulation.properties import safety
 from quorate.simulation.workloads.tree_sessions import Request
 

@@ -21,7 +21,7 @@ from quorate.consensus.engine import TransferLeadership
 from quorate.consensus.entry import Entry
 from quorate.consensus.membership import Configuration
 from quorate.simulation.checks.checkers import Checkers
-from quorate.simulation.checks.traffic import TrafficChecker
+from quorate.simulation.checks.retransmission import TrafficChecker
 from quorate.simulation.faults.actions import ROT_AT_END
 from quorate.simulation.faults.ambush import ELECTED, Ambush, Ambushes
 from quorate.simulation.model.dialled_links import DialledLinks

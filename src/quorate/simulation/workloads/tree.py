@@ -1,8 +1,8 @@
 """The ``tree`` workload: complete servers, and clients that speak ZooKeeper's wire protocol.
 
 Servers and codecs are the production code. Clients contend for a few znodes, set watches, hold
-ephemerals, sleep, die and change nodes. ``judges/sessions.py`` checks each reply against a model
-that shares no code with the tree (``judges/tree_log.py``).
+ephemerals, sleep, die and change nodes. ``checks/client_guarantees.py`` checks each reply against a model
+that shares no code with the tree (``checks/tree_log.py``).
 
 ``tree_steps.py`` defines the syntax of steps.
 
@@ -23,9 +23,9 @@ from quorate.checking.verdict import Budget
 from quorate.consensus.entry import Recovered
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.service.settings import ServiceSettings
-from quorate.simulation.checks.model_tree import Facts
-from quorate.simulation.checks.sessions import SessionChecker
+from quorate.simulation.checks.client_guarantees import SessionChecker
 from quorate.simulation.checks.tree_log import ObservedServer, TreeLog
+from quorate.simulation.checks.tree_model import Facts
 from quorate.simulation.model.ensemble import build_server
 from quorate.simulation.model.host import Host, MakeEngine
 from quorate.simulation.model.sockets import Sockets

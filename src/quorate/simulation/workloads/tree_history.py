@@ -3,7 +3,7 @@
 It holds only what must be linearizable: writes and reads after a sync, or all reads with
 ``fresh_reads``. A multi becomes one concurrent operation per part, which is a weaker check but lets
 each path be searched separately. Paths that were ever ephemeral are left out, because sessions end
-without a call; ``judges/sessions.py`` checks those by zxid.
+without a call; ``checks/client_guarantees.py`` checks those by zxid.
 """
 
 from __future__ import annotations

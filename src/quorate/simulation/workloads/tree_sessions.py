@@ -25,7 +25,7 @@ from typing import Final, Protocol
 from quorate.protocol.jute import INT, LONG, encode_buffer, encode_strings
 from quorate.protocol.zookeeper import ErrorCode, EventType, OpCode, Xid, encode_request
 from quorate.protocol.zookeeper_client import Reply, decode_reply, once
-from quorate.simulation.checks.model_tree import Changes, Outcome
+from quorate.simulation.checks.tree_model import Changes, Outcome
 from quorate.simulation.model.sockets import BufferedConnection, Route, Sockets
 from quorate.simulation.workloads.tree_steps import Ask, encode, resolve
 

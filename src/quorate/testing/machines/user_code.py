@@ -16,7 +16,7 @@ from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
-from quorate.testing.machines.fields import Fields, leaves_of, parts_of
+from quorate.testing.machines.state_text import Fields, leaves_of, parts_of
 
 FRAMES_SHOWN = 3
 PLACES_MAX = 500

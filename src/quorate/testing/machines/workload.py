@@ -9,7 +9,7 @@ What clients can do, as scenario files write it:
 
 A command is written as text when it is plain text of single words, otherwise in hexadecimal.
 
-``judges/machine.py`` makes every call of the user's machine, and checks it.
+``machine_checker.py`` makes every call of the user's machine, and checks it.
 
 Invariant: the user's ``apply`` sees exactly the bytes that ``commands`` drew; the number that
 goes in front of them on the wire is taken off before.
@@ -41,10 +41,10 @@ from quorate.simulation.workloads.replicas import ReplicaWorkload, bursts
 from quorate.simulation.workloads.workload import Stage
 from quorate.simulation.world import Rng
 from quorate.storage.store import Store
-from quorate.testing.machines.check import MachineChecker
-from quorate.testing.machines.fields import clip
-from quorate.testing.machines.processes import Processes
-from quorate.testing.machines.references import import_file
+from quorate.testing.machines.import_references import import_file
+from quorate.testing.machines.machine_checker import MachineChecker
+from quorate.testing.machines.replay_processes import Processes
+from quorate.testing.machines.state_text import clip
 from quorate.testing.machines.user_code import subject_of, where
 
 SHARE_OF_QUESTIONS = 0.3
@@ -150,7 +150,7 @@ def machine_test_of(machine: Any, **test: Any) -> MachineTest:
     try:
         if _is_replicated_class(machine):
             # Imported late because it loads msgspec, and builds on this module.
-            from quorate.testing.machines.classes import class_test  # noqa: PLC0415
+            from quorate.testing.machines.class_machine import class_test  # noqa: PLC0415
 
             return class_test(machine, **test)
         if "commands" not in test:

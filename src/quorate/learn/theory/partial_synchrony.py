@@ -18,7 +18,7 @@ from functools import partial
 from quorate.consensus.engine import Draw, Propose, Tick
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import InvariantBroken
-from quorate.learn.theory.bare import BareCluster, Letter
+from quorate.learn.theory.bare_engines import BareCluster, Letter
 from quorate.simulation.world import World
 
 TIMEOUT_MS = 150

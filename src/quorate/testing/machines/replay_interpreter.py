@@ -1,4 +1,4 @@
-"""The main program of an interpreter with its own hash seed, clocks and ids (``processes.py``).
+"""Main program of an interpreter with its own hash seed, clocks and ids (``replay_processes.py``).
 
 Standard input is a socket on which each request arrives as a new socket. The interpreter imports
 what the request names and answers in a fork, so no request sees what an earlier one changed.
@@ -25,13 +25,13 @@ from collections.abc import Callable
 from functools import lru_cache, partial
 from typing import Any, TypeVar
 
-from quorate.fuzzing.forks import answer_and_exit, in_fork
 from quorate.objects.context import HERE
 from quorate.replication.state_machine import ApplyContext
 from quorate.simulation.properties import Violation
-from quorate.testing.machines.fields import fields_of, text_of
-from quorate.testing.machines.references import resolve
-from quorate.testing.machines.tracing import Tracer, checksum
+from quorate.testing.machines.divergence_lines import Tracer, checksum
+from quorate.testing.machines.forks import answer_and_exit, in_fork
+from quorate.testing.machines.import_references import resolve
+from quorate.testing.machines.state_text import fields_of, text_of
 from quorate.testing.machines.user_code import (
     kept_outside,
     shared_state,

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from quorate.testing.machines.tracing import Suspect, suspects
+from quorate.testing.machines.divergence_lines import Suspect, suspects
 from quorate.testing.machines.user_code import source_line, statement_at
 
 LINES_SHOWN = 2

@@ -16,8 +16,8 @@ from typing import Any, Final
 
 from quorate.protocol.zookeeper import ErrorCode, EventType, Stat
 from quorate.protocol.zookeeper_client import Reply
-from quorate.simulation.checks.model_tree import Facts, place_after
 from quorate.simulation.checks.tree_log import TreeLog
+from quorate.simulation.checks.tree_model import Facts, place_after
 from quorate.simulation.properties import safety
 from quorate.simulation.workloads.tree_sessions import Request, SimulatedSession, Watch
 from quorate.simulation.workloads.tree_steps import READS, SEQUENTIAL, WRITES

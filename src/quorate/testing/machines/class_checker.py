@@ -19,14 +19,14 @@ from quorate.objects.metering import OutOfSteps
 from quorate.objects.running import Unusable
 from quorate.objects.wire import FAILED, NO_CALL, OUT_OF_STEPS, STATE_BYTES_MAX
 from quorate.simulation.properties import safety
-from quorate.testing.machines.fields import (
+from quorate.testing.machines.divergence_lines import EVENTS_MAX
+from quorate.testing.machines.state_text import (
     attributes_of,
     contrast,
     differences,
     fields_of,
     text_of,
 )
-from quorate.testing.machines.tracing import EVENTS_MAX
 from quorate.testing.machines.user_code import source_line, where
 
 _CONTRACT = "the contract of replicated classes"

@@ -26,7 +26,7 @@ from typing import TypeAlias
 
 from quorate.consensus.engine import Draw, Engine, Propose
 from quorate.consensus.settings import EngineSettings
-from quorate.learn.theory.bare import BareCluster, Letter
+from quorate.learn.theory.bare_engines import BareCluster, Letter
 from quorate.simulation.world import World
 
 NextWake: TypeAlias = Callable[[Engine], int]

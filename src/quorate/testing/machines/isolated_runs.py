@@ -19,7 +19,6 @@ from typing import Any, NamedTuple
 
 from quorate.errors import QuorateError, UsageError
 from quorate.fuzzing.farm import SECONDS_MAX, verdict_of
-from quorate.fuzzing.forks import ForkFailed, in_fork, in_forks
 from quorate.fuzzing.pages import ENDLESS
 from quorate.fuzzing.shrink import RUNS_MAX, BudgetSpent, Shrunk, shrink
 from quorate.fuzzing.trial import (
@@ -34,7 +33,8 @@ from quorate.platforms import IS_POSIX
 from quorate.simulation.run import Outcome
 from quorate.simulation.scenario import Scenario, format_scenario, parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
-from quorate.testing.machines.check import MachineChecker
+from quorate.testing.machines.forks import ForkFailed, in_fork, in_forks
+from quorate.testing.machines.machine_checker import MachineChecker
 from quorate.testing.machines.user_code import Stuck
 from quorate.testing.machines.workload import MachineTest
 

@@ -42,8 +42,8 @@ import msgspec
 from quorate.errors import UsageError
 from quorate.objects.interface import Method
 from quorate.simulation.world import Rng
-from quorate.testing.machines.calls import format_call
-from quorate.testing.machines.fields import is_standard
+from quorate.testing.machines.call_syntax import format_call
+from quorate.testing.machines.state_text import is_standard
 
 Draw: TypeAlias = Callable[[Rng], Any]
 EXAMPLES = 50

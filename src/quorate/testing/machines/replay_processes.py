@@ -1,7 +1,7 @@
 """Applies a run's commands again in separate processes, as the nodes of a real cluster would.
 
 Simulated nodes share one hash seed, date and address space. A hash seed is fixed when Python
-starts, so this takes new interpreters (``interpreter.py``). They are compared with each other and
+starts, so this takes new interpreters (``replay_interpreter.py``). They are compared with each other and
 not with the test's process, whose hash seed is random and whose code fixtures may have patched.
 
 Invariants:
@@ -23,9 +23,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from quorate.errors import QuorateError
-from quorate.fuzzing.forks import answer_of
 from quorate.platforms import require_posix
-from quorate.testing.machines.references import refer
+from quorate.testing.machines.forks import answer_of
+from quorate.testing.machines.import_references import refer
 
 INTERPRETERS = 5
 """Five hash seeds give a set of two strings the same order once in 16 times."""
@@ -61,7 +61,7 @@ class _Interpreters:
             }
             with theirs:
                 process = subprocess.Popen(
-                    [sys.executable, "-m", "quorate.testing.machines.interpreter"],
+                    [sys.executable, "-m", "quorate.testing.machines.replay_interpreter"],
                     stdin=theirs.fileno(),
                     stdout=subprocess.DEVNULL,  # the simulated nodes have printed the same
                     stderr=subprocess.DEVNULL,

@@ -11,7 +11,7 @@ from typing import Any
 from quorate.checking.history import History
 from quorate.errors import InvariantBroken
 from quorate.learn.experiment import Experiment, Progress, Result, confirm
-from quorate.learn.experiments.histories import timeline
+from quorate.learn.experiments.linearizability import timeline
 from quorate.learn.figures import Bar, Bars, Cell, Table
 from quorate.mutants.catalogue import mutant_named
 from quorate.mutants.hunt import Caught, hunt

@@ -26,7 +26,7 @@ from quorate.consensus.entry import Entry, Recovered
 from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
-from quorate.simulation.checks.engine import EngineChecker, ObservedEngine
+from quorate.simulation.checks.consensus import EngineChecker, ObservedEngine
 
 
 class Letter(NamedTuple):

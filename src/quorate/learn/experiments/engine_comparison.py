@@ -1,8 +1,8 @@
-"""The three engines side by side: the picture of ``learn/comparison.py``."""
+"""The three engines side by side: the picture of ``learn/engine_costs.py``."""
 
 from __future__ import annotations
 
-from quorate.learn.comparison import Figures, each_figure
+from quorate.learn.engine_costs import Figures, each_figure
 from quorate.learn.experiment import Experiment, Progress, Result, confirm
 from quorate.learn.figures import Cell, Table, Tone
 

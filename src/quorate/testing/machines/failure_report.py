@@ -10,14 +10,14 @@ from functools import partial
 from pathlib import Path
 
 from quorate.errors import QuorateError
-from quorate.fuzzing.forks import in_fork
 from quorate.fuzzing.pages import record_failure
 from quorate.fuzzing.trial import Failure
 from quorate.runpage.page import write_page
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import RunSettings, Scenario, format_scenario
 from quorate.simulation.timeline import Timeline, TraceLine
-from quorate.testing.machines.isolated import IsolatedRuns, prepare_fork
+from quorate.testing.machines.forks import in_fork
+from quorate.testing.machines.isolated_runs import IsolatedRuns, prepare_fork
 
 LINES_MAX = 30
 SEEN_LINES_MAX = 13

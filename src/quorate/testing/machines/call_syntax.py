@@ -23,7 +23,7 @@ from quorate.errors import UsageError
 from quorate.objects.interface import Interface, Method
 from quorate.objects.values.format import COLLECTIONS, MAPPINGS, SCALARS
 from quorate.objects.values.leaves import LEAVES
-from quorate.testing.machines.fields import attributes_of, is_standard
+from quorate.testing.machines.state_text import attributes_of, is_standard
 
 _STANDARD: dict[str, Any] = {
     kind.__name__: kind for kind in (*SCALARS, *COLLECTIONS, *MAPPINGS, *LEAVES, bytearray)

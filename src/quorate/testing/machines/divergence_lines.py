@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from zlib import crc32
 
 from quorate.objects.context import HERE
-from quorate.testing.machines.fields import attributes_of, leaves_of, parts_of
+from quorate.testing.machines.state_text import attributes_of, leaves_of, parts_of
 from quorate.testing.machines.user_code import is_users, statement_at
 
 EVENTS_MAX = 500

@@ -34,14 +34,14 @@ from quorate.consensus.engine import (
 from quorate.consensus.entry import Entry, EntryKind, Persist, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.consensus.settings import EngineSettings
-from quorate.simulation.checks.logs import (
+from quorate.simulation.checks.membership import MembershipChecker
+from quorate.simulation.checks.shadow_log import (
     UNKNOWN_EPOCH,
     Fingerprint,
     ShadowLog,
     fingerprint,
     is_same,
 )
-from quorate.simulation.checks.membership import MembershipChecker
 from quorate.simulation.faults.ambush import ASKS, COMMITS, ELECTED, INSTALLS, PROMISES, SAVES
 from quorate.simulation.properties import Finding, safety
 

@@ -22,11 +22,11 @@ from quorate.objects.wire import FAILED, PARKED, RAISED, pack_call
 from quorate.replication.state_machine import ApplyContext
 from quorate.simulation.model.clocks import WALL_ORIGIN_MS
 from quorate.simulation.world import Rng
-from quorate.testing.machines.arguments import calls_of, is_strategy, source_of
-from quorate.testing.machines.calls import format_call, method_named, parse_call
-from quorate.testing.machines.class_check import ClassChecker
-from quorate.testing.machines.fields import clip
-from quorate.testing.machines.processes import Processes
+from quorate.testing.machines.call_syntax import format_call, method_named, parse_call
+from quorate.testing.machines.class_checker import ClassChecker
+from quorate.testing.machines.draw_arguments import calls_of, is_strategy, source_of
+from quorate.testing.machines.replay_processes import Processes
+from quorate.testing.machines.state_text import clip
 from quorate.testing.machines.user_code import Stuck
 from quorate.testing.machines.workload import MachineTest
 

@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from quorate.consensus.engine import Draw, Propose
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import InvariantBroken
-from quorate.learn.theory.bare import BareCluster, Letter
+from quorate.learn.theory.bare_engines import BareCluster, Letter
 from quorate.simulation.world import Rng
 
 PAYLOAD = b"decided"

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from quorate.replication.state_machine import ApplyContext, StateMachine
 from quorate.simulation.properties import Finding, Violation, safety
-from quorate.testing.machines.causes import after_a_restart, between_processes
-from quorate.testing.machines.fields import Fields, contrast, differences, fields_of, text_of
-from quorate.testing.machines.processes import Processes
+from quorate.testing.machines.divergence_causes import after_a_restart, between_processes
+from quorate.testing.machines.replay_processes import Processes
+from quorate.testing.machines.state_text import Fields, contrast, differences, fields_of, text_of
 from quorate.testing.machines.user_code import (
     Stuck,
     first_use,

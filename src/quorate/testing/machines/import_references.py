@@ -18,7 +18,7 @@ from types import CellType, CodeType, FunctionType, MethodType, ModuleType
 from typing import Any
 
 from quorate.errors import UsageError
-from quorate.testing.machines.fields import attributes_of, is_standard
+from quorate.testing.machines.state_text import attributes_of, is_standard
 from quorate.testing.machines.user_code import codes_in
 
 DEPTH_MAX = 12
