@@ -253,8 +253,8 @@ def answer_out_of_order(monkeypatch):
 
 
 def apply_batches_again(monkeypatch):
-    """Nobody remembers which batches were applied."""
-    monkeypatch.setattr(origins.AppliedBatches, "is_next", lambda *_: True)
+    """Nobody remembers which batches were applied. Node 0 marks a leader's note."""
+    monkeypatch.setattr(origins.AppliedBatches, "is_next", lambda _, node, *__: node != 0)
     monkeypatch.setattr(outbox.Outbox, "applied", _forget_if_pending)
 
 

@@ -209,6 +209,7 @@ def test_pl_12_the_tolerated_failures_fall_with_each_lost_voter(fault: str) -> N
     def tolerated() -> tuple[int, int]:
         ensemble.world.run(2_000_000)  # a silent node is missed after an election timeout
         assert client.ask(set_data(b"/", b"still served")).error == 0
+        ensemble.world.run(300_000)  # a voter counts as lagging while an entry is on its way
         status = ensemble.hosts[ensemble.leader()].core.status()
         return status["failures_tolerated"], status["failures_tolerated_when_whole"]
 

@@ -42,6 +42,7 @@ def test_rf_3_read_appends_nothing_and_sees_every_acknowledged_write(mode: str) 
     ensemble = started(5, settings=with_reads(mode))
     clients = [Client(ensemble, node, timeout_ms=40_000).ready() for node in ensemble.hosts]
     clients[0].call(create(b"/r", b"0"))
+    ensemble.run_until(lambda: ensemble.hosts[1].replica.log_state.level > 0)  # the leader's note
     for value in range(40):
         writer, reader = clients[value % 3], clients[(value + 1) % 3]
         assert writer.call(set_data(b"/r", b"%d" % value)).error == 0

@@ -1,8 +1,8 @@
 """The ``tree`` workload: complete servers, and clients that speak ZooKeeper's wire protocol.
 
 Servers and codecs are the production code. Clients contend for a few znodes, set watches, hold
-ephemerals, sleep, die and change nodes. ``checks/client_guarantees.py`` checks each reply against a model
-that shares no code with the tree (``checks/tree_log.py``).
+ephemerals, sleep, die and change nodes. ``checks/client_guarantees.py`` checks each reply
+against a model that shares no code with the tree (``checks/tree_log.py``).
 
 ``tree_steps.py`` defines the syntax of steps.
 

@@ -1,8 +1,9 @@
 """Applies a run's commands again in separate processes, as the nodes of a real cluster would.
 
 Simulated nodes share one hash seed, date and address space. A hash seed is fixed when Python
-starts, so this takes new interpreters (``replay_interpreter.py``). They are compared with each other and
-not with the test's process, whose hash seed is random and whose code fixtures may have patched.
+starts, so this takes new interpreters (``replay_interpreter.py``). They are compared with
+each other and not with the test's process, whose hash seed is random and whose code fixtures may
+have patched.
 
 Invariants:
     * the seed of a run decides which two interpreters are compared
