@@ -41,6 +41,9 @@ ADDRESSES_MAX = 8
 WORKED_MS_MIN = 10_000
 """How long a link must be up before its address is written to the log."""
 
+BACKOFF_MS_MIN, BACKOFF_MS_MAX = 20, 1_000
+"""The pause between two rounds of dialling doubles from the first to the second."""
+
 _URL = re.compile(r"\s*(?P<scheme>[A-Za-z][\w+.-]*)://(?:[^/?#]*@)?(?P<address>[^/?#\s]*)")
 _PORT_MAX = 65535
 _HOST_BYTES_MAX = 253  # of a name in the DNS
@@ -139,6 +142,7 @@ class AddressBook:
         self._known: dict[Source, tuple[str, ...]] = dict.fromkeys(Source, ())
         self._worked = ""
         self._tried: list[str] = []  # failed since the last pause
+        self._backoff_ms = BACKOFF_MS_MIN
 
     def know(self, source: Source, addresses: Iterable[str]) -> None:
         """Update the addresses from one source."""
@@ -158,8 +162,8 @@ class AddressBook:
     @property
     def addresses(self) -> tuple[str, ...]:
         """All known addresses, in dialling order."""
-        said = [address for source in Source for address in self._known[source]]
-        return tuple(dict.fromkeys([self._worked, *said] if self._worked else said))
+        known = [address for source in Source for address in self._known[source]]
+        return tuple(dict.fromkeys([self._worked, *known] if self._worked else known))
 
     @property
     def vouched(self) -> tuple[str, ...]:
@@ -177,6 +181,16 @@ class AddressBook:
         """Record that the right node answered at this address."""
         self._worked = address
         self._tried.clear()
+        self.reset_backoff()
+
+    def reset_backoff(self) -> None:
+        """Make the next pause the shortest."""
+        self._backoff_ms = BACKOFF_MS_MIN
+
+    def take_backoff_ms(self) -> int:
+        """The pause before the next round; the one after it is longer."""
+        pause_ms, self._backoff_ms = self._backoff_ms, min(2 * self._backoff_ms, BACKOFF_MS_MAX)
+        return pause_ms
 
     def failed(self, address: str) -> bool:
         """Record a failed dial; return True if all addresses have failed, so a pause is due."""

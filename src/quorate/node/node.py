@@ -181,24 +181,24 @@ class Node:
                 self._api.started,
                 server.why_not_level,
             ),
-            addresses=self._members.addresses(),
             listed=bootstrap.listed,
             buffer_bytes_max=settings.peer_buffer_bytes_max,
             wrong_directory=self._wrong_directory,
             answer=LogGapServer(own.cluster_id, store.entries_between, self._answer).answer,
             security=security.peers,
         )
-        self._members.connect(self._peers)
+        self._members.connect(self._peers.table)
+        self._peers.table.set_members(self._members.addresses())
         self._address_updates = AddressUpdates(
             own=own,
             server=server,
-            links=self._peers.members_linked,
+            links=self._peers.table.members_linked,
             logged=self._api.addresses,
             answer=self._api.answer,
             secured=security.peers.asking,
         )
-        self._search = MemberSearch(own, self._peers, security.peers.asking)
-        self._certificates = CertificateCheck(own, security.peers, self._peers.members_linked)
+        self._search = MemberSearch(own, self._peers.table, security.peers.asking)
+        self._certificates = CertificateCheck(own, security.peers, self._peers.table.members_linked)
         driver.connect(
             clients=self._clients,
             peers=self._peers,
@@ -255,7 +255,7 @@ class Node:
         )
 
     def _linked_at(self, node: int) -> Address | None:
-        return self._peers.address_of(node)
+        return self._peers.table.address_of(node)
 
     def _make_watch(self) -> Watch:
         return Watch(
@@ -302,7 +302,7 @@ class Node:
         except OSError:
             self._close()
             raise
-        self._peers.start()
+        self._peers.table.start()
         self._object_watch.start()  # the first turn may replay a call that never returns
         self._driver.start()
         if self._code is not None:
@@ -546,7 +546,7 @@ class Node:
         if request.get("ask") == "found":
             return answer_founded(self._store.identity, request)
         if request.get("ask") == ASKED:
-            return peer_addresses(self._peers.established())
+            return peer_addresses(self._peers.table.established())
         return await self._api.answer(request)
 
     def was_removed(self, words: str) -> None:

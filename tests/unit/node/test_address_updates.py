@@ -51,12 +51,12 @@ class Story:
 
     async def look(self, server: Server, standing_seconds: float = SECONDS) -> AddressUpdates:
         """Look once, as if the link had stood for so long."""
-        (link,) = self.one.network.members_linked()
+        (link,) = self.one.network.table.members_linked()
         link.established_seconds = asyncio.get_running_loop().time() - standing_seconds
         updates = AddressUpdates(
             own=hello(1),
             server=server,
-            links=self.one.network.members_linked,
+            links=self.one.network.table.members_linked,
             logged=lambda: self.logged,
             answer=self.answer,
         )
@@ -72,7 +72,7 @@ async def linked() -> AsyncIterator[Story]:
     """Node 2 began with an address in its log where nobody listens."""
     began_with = fingerprint(str(NOBODY))
     async with started(hello(1)) as one, started(hello(2, began_with=began_with)) as two:
-        one.network.set_members({2: at(two.port)})
+        one.network.table.set_members({2: at(two.port)})
         await eventually(lambda: one.network.linked() == [2])
         yield Story(one, two, NOBODY)
         await settle()
@@ -100,7 +100,7 @@ def test_a_member_that_answers_at_both_addresses_stays_in_the_log_as_it_is() -> 
     async def story() -> None:
         async with linked() as tale:
             tale.logged[2] = Address("localhost", tale.two.port)
-            (link,) = tale.one.network.members_linked()
+            (link,) = tale.one.network.table.members_linked()
             link.hello = link.hello._replace(began_with=fingerprint(str(tale.logged[2])))
             updates = await tale.look(Server())
             assert (tale.asked, tale.status_pages) == ([], 1)

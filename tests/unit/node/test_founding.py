@@ -2,10 +2,9 @@
 
 import asyncio
 
-from quorate.cluster.addresses import Address
+from quorate.cluster.addresses import BACKOFF_MS_MAX, Address
 from quorate.cluster.founding import Founding
 from quorate.node.founding import CALL_SECONDS, _Founder
-from quorate.node.peers import link
 from quorate.node.security.security import PeerSecurity
 from quorate.simulation.model.disk import VirtualDisk
 from quorate.storage.identity import NOT_FOUNDED, Identity
@@ -37,4 +36,4 @@ def test_only_a_founder_that_was_missing_ends_the_pause() -> None:
 
 def test_a_single_founder_listens_longer_than_members_pause_between_dials() -> None:
     """Otherwise a wiped founder can miss its cluster, and found a second one beside it."""
-    assert CALL_SECONDS > link._BACKOFF_SECONDS_MAX
+    assert CALL_SECONDS * 1000 > BACKOFF_MS_MAX

@@ -11,7 +11,7 @@ def answering(host: Host) -> None:
 
     async def answer(request):
         assert request == {"ask": ASKED}
-        return peer_addresses(host.network.established())
+        return peer_addresses(host.network.table.established())
 
     host.network._answer = answer
 
@@ -24,13 +24,13 @@ def test_members_find_each_other_through_one_that_knows_both() -> None:
             listed = {2: at(two.port), 3: at(three.port)}
             async with started(hello(1), listed=listed) as one:
                 answering(one)
-                one.network.set_members({2: NOBODY, 3: NOBODY})
-                two.network.set_members({1: NOBODY, 3: NOBODY})
-                three.network.set_members({1: NOBODY, 2: NOBODY})
+                one.network.table.set_members({2: NOBODY, 3: NOBODY})
+                two.network.table.set_members({1: NOBODY, 3: NOBODY})
+                three.network.table.set_members({1: NOBODY, 2: NOBODY})
                 await eventually(lambda: one.network.linked() == [2, 3])
                 await eventually(lambda: two.network.linked() == three.network.linked() == [1])
-                assert two.network.members_missing() == [3]
-                await MemberSearch(hello(2), two.network).ask_all()
+                assert two.network.table.members_missing() == [3]
+                await MemberSearch(hello(2), two.network.table).ask_all()
                 await eventually(lambda: two.network.linked() == [1, 3])
                 await eventually(lambda: three.network.linked() == [1, 2])
 
@@ -48,10 +48,10 @@ def test_whoever_does_not_know_the_question_is_no_help_and_no_harm() -> None:
                 return answers.pop()
 
             two.network._answer = answer
-            one.network.set_members({2: at(two.port), 3: NOBODY})
+            one.network.table.set_members({2: at(two.port), 3: NOBODY})
             await eventually(lambda: one.network.linked() == [2])
             for _ in range(2):
-                await MemberSearch(hello(1), one.network).ask_all()
+                await MemberSearch(hello(1), one.network.table).ask_all()
             assert not answers
             assert one.network._links[3].book.addresses == (str(NOBODY),)
 

@@ -77,19 +77,16 @@ async def pair(
                 server=server,
                 wake=lambda: None,
                 checks=PeerChecks(own, remembering(memory)),
-                addresses=(
-                    {other: Address("127.0.0.1", ports[1 - i])}
-                    if second_knows_first or i == 0
-                    else {}
-                ),
                 buffer_bytes_max=buffer_bytes_max,
                 wrong_directory=wrong.append,
                 security=security[i],
             )
         )
+        if second_knows_first or i == 0:
+            networks[i].table.set_members({other: at(ports[1 - i])})
         hosts.append(Host(networks[i], server, ports[i], listeners[i], wrong))
     for network in networks:
-        network.start()
+        network.table.start()
     try:
         yield hosts[0], hosts[1]
     finally:
@@ -113,7 +110,6 @@ async def started(
         server=server,
         wake=lambda: None,
         checks=checks,
-        addresses={},
         listed=listed,
         buffer_bytes_max=1 << 20,
         wrong_directory=wrong.append,
@@ -122,7 +118,7 @@ async def started(
     listener = await asyncio.get_running_loop().create_server(network.connect, "127.0.0.1", 0)
     port = listener.sockets[0].getsockname()[1]
     checks.own = own._replace(address=own.address or f"127.0.0.1:{port}")
-    network.start()
+    network.table.start()
     try:
         yield Host(network, server, port, listener, wrong)
     finally:
@@ -143,10 +139,10 @@ def test_a_member_that_moved_is_answered_where_it_says_that_it_is() -> None:
 
     async def story() -> None:
         async with started(hello(1), listed={2: NOBODY}) as one, started(hello(2)) as two:
-            one.network.set_members({2: NOBODY})
-            two.network.set_members({1: at(one.port)})
+            one.network.table.set_members({2: NOBODY})
+            two.network.table.set_members({1: at(one.port)})
             await eventually(lambda: one.network.linked() == [2])
-            assert one.network.address_of(2) == at(two.port)
+            assert one.network.table.address_of(2) == at(two.port)
 
     run(story)
 
@@ -156,8 +152,8 @@ def test_the_settings_of_one_node_are_enough() -> None:
 
     async def story() -> None:
         async with started(hello(2)) as two, started(hello(1), listed={2: at(two.port)}) as one:
-            one.network.set_members({2: NOBODY})
-            two.network.set_members({1: NOBODY})
+            one.network.table.set_members({2: NOBODY})
+            two.network.table.set_members({1: NOBODY})
             await eventually(lambda: one.network.linked() == [2] and two.network.linked() == [1])
 
     run(story)
@@ -176,7 +172,7 @@ def test_where_another_node_answers_the_next_address_is_dialled(
             started(hello(2)) as two,
             started(hello(1), listed={2: at(three.port)}) as one,
         ):
-            one.network.set_members({2: at(two.port)})
+            one.network.table.set_members({2: at(two.port)})
             await eventually(lambda: one.network.linked() == [2])
             assert one.wrong == []
             assert caplog.text.count("the wrong node answers: it is node 3, not 2") == 1
@@ -189,9 +185,9 @@ def test_a_link_outlives_a_search_for_another_node_at_the_same_address() -> None
 
     async def story() -> None:
         async with started(hello(1)) as one, started(hello(2)) as two:
-            one.network.set_members({2: at(two.port)})
+            one.network.table.set_members({2: at(two.port)})
             await eventually(lambda: one.network.linked() == [2] and two.network.linked() == [1])
-            one.network.set_members({2: at(two.port), 3: at(two.port)})
+            one.network.table.set_members({2: at(two.port), 3: at(two.port)})
             await eventually(lambda: one.network._links[3]._backoff_seconds > 0.1)
             assert not one.server.named("LinkClosed")
             assert not two.server.named("LinkClosed")
@@ -204,13 +200,13 @@ def test_a_link_that_stands_outlives_news_of_other_addresses() -> None:
 
     async def story() -> None:
         async with started(hello(1)) as one, started(hello(2)) as two:
-            one.network.set_members({2: at(two.port)})
+            one.network.table.set_members({2: at(two.port)})
             await eventually(lambda: one.network.linked() == [2])
-            one.network.set_members({2: NOBODY})
+            one.network.table.set_members({2: NOBODY})
             for incoming in list(two.network._incoming.values()):
                 incoming.transport.abort()
             await eventually(lambda: len(one.server.named("LinkOpened")) == 2)
-            assert one.network.address_of(2) == at(two.port)
+            assert one.network.table.address_of(2) == at(two.port)
 
     run(story)
 
@@ -320,11 +316,11 @@ def test_a_stray_directory_stops_no_healthy_node() -> None:
             started(hello(2), known={1: b"1" * 16}) as two,
             started(hello(1), known={2: b"2" * 16}) as stray,
         ):
-            two.network.set_members({1: at(stray.port)})
-            stray.network.set_members({2: at(two.port)})
-            await eventually(lambda: stray.network._links[2]._said)
-            await eventually(lambda: two.network._links[1]._said)
-            words = next(iter(two.network._links[1]._said.values()))
+            two.network.table.set_members({1: at(stray.port)})
+            stray.network.table.set_members({2: at(two.port)})
+            await eventually(lambda: stray.network._links[2]._logged)
+            await eventually(lambda: two.network._links[1]._logged)
+            words = next(iter(two.network._links[1]._logged.values()))
             assert words == "the wrong node answers: node 1 lost its disk"
             assert two.wrong == stray.wrong == []
 
@@ -442,15 +438,15 @@ def test_links_follow_the_configuration_and_guests_are_dialled_back() -> None:
         async with pair(second_knows_first=False) as (one, two):
             host, there = "127.0.0.1", Address("127.0.0.1", two.port)
             one.network.checks.own = hello(1, address=f"{host}:{one.port}")
-            one.network.set_members({})
+            one.network.table.set_members({})
             assert one.network.linked() == []
-            one.network.set_members({2: there})
+            one.network.table.set_members({2: there})
             await eventually(lambda: one.network.linked() == [2])
             await eventually(lambda: two.network.linked() == [1])  # its guest: it was never told
             two.network.send([(1, 1, b"answer")])
             await eventually(lambda: one.server.named("peer_received"))
-            two.network.set_members({1: Address(host, one.port)})
-            two.network.set_members({})  # a guest again, on the link that stands
+            two.network.table.set_members({1: Address(host, one.port)})
+            two.network.table.set_members({})  # a guest again, on the link that stands
             assert two.network.linked() == [1]
             two.network.send([(1, 1, b"you were removed")])
             await eventually(lambda: len(one.server.named("peer_received")) == 2)
@@ -469,10 +465,10 @@ def test_guests_are_bounded() -> None:
         async with pair() as (one, _):
             for number in range(10, 60):
                 guest = hello(number, address="127.0.0.1:1")
-                if one.network.judge(guest) is not None:
+                if one.network.table.check_hello(guest) is not None:
                     break
                 one.network._links[number] = one.network._links[2]  # as if it were admitted
-            refusal = one.network.judge(hello(99, address="127.0.0.1:1"))
+            refusal = one.network.table.check_hello(hello(99, address="127.0.0.1:1"))
             assert refusal is not None
             assert "too many non-members" in refusal.reason
             assert not refusal.is_final
@@ -585,7 +581,7 @@ def test_a_member_whose_name_resolves_late_is_linked_then(monkeypatch: pytest.Mo
 
     async def story() -> None:
         async with started(hello(1)) as one, started(hello(2)) as two:
-            one.network.set_members({2: Address("late.invalid", two.port)})
+            one.network.table.set_members({2: Address("late.invalid", two.port)})
             await eventually(lambda: one.network.linked() == [2])
             assert failures < 0
 
@@ -602,10 +598,10 @@ def test_an_address_that_cannot_be_looked_up_is_trouble_of_one_link() -> None:
         nowhere = Address("node..example.com", 2281)
         async with pair() as (one, two):
             await eventually(lambda: one.network.linked() and two.network.linked())
-            one.network.set_members({3: nowhere})
+            one.network.table.set_members({3: nowhere})
             link = one.network._links[3]
             await eventually(lambda: link._retry is not None)
-            assert "cannot be reached" in link._said[nowhere]
+            assert "cannot be reached" in link._logged[nowhere]
         with pytest.raises(NoQuorum, match="cannot be reached"):
             await ask(nowhere, hello(7), {}, PATIENCE_SECONDS)
         gc.collect()

@@ -83,8 +83,8 @@ def test_a_certificate_for_a_host_proves_nothing_elsewhere(authority: DevAuthori
                 started(hello(1), security=secured(first)) as one,
                 started(hello(2, address="127.0.0.2:9"), security=secured(second)) as two,
             ):
-                one.network.set_members({2: at(1)})
-                two.network.set_members({1: at(one.port)})
+                one.network.table.set_members({2: at(1)})
+                two.network.table.set_members({1: at(one.port)})
                 await eventually(lambda one=one: one.server.named("NodeAddresses"))
                 book = one.network._links[2].book
                 assert ("127.0.0.2:9" in book.addresses) == is_believed

@@ -67,7 +67,6 @@ async def answering(
         server=None,
         wake=_nothing,
         checks=_NoLinks(own, words, dialled),
-        addresses={},
         buffer_bytes_max=0,
         wrong_directory=_nothing,
         answer=answer,

@@ -23,6 +23,7 @@ from collections.abc import Callable
 from typing import NamedTuple, cast
 
 from quorate.cluster.addresses import Address, AddressBook
+from quorate.cluster.link_table import UNACKNOWLEDGED_MS_MAX
 from quorate.cluster.peer_checks import (
     CONTROL_CHANNEL,
     REFUSES,
@@ -31,6 +32,7 @@ from quorate.cluster.peer_checks import (
     Refusal,
     decode_verdict,
 )
+from quorate.cluster.steps import CONNECT_SECONDS
 from quorate.errors import RemoteProtocolError
 from quorate.events import LINK_STANDS, LINK_TROUBLE
 from quorate.node.peers.write_now import descriptor_of, write_now
@@ -46,12 +48,8 @@ from quorate.protocol.peer import (
 from quorate.replication.controls import LinkClosed, LinkFailed, LinkOpened
 from quorate.service.server import CoordinationServer
 
-_BACKOFF_SECONDS_MIN = 0.020
-_BACKOFF_SECONDS_MAX = 1.0
-_CONNECT_SECONDS = 2.0
 HANDSHAKE_SECONDS = 2.0
-_UNACKNOWLEDGED_MS_MAX = 10_000
-_SAID_MAX = 32
+_LOGGED_MAX = 32
 
 
 class LinkContext(NamedTuple):
@@ -62,7 +60,7 @@ class LinkContext(NamedTuple):
     checks: PeerChecks
     security: PeerSecurity
     buffer_bytes_max: int
-    judge_answer: Callable[[int, Hello, Refusal | None], tuple[DialOutcome, str]]
+    check_answer: Callable[[int, Hello, Refusal | None], tuple[DialOutcome, str]]
     wrong_directory: Callable[[str], None]
 
 
@@ -91,12 +89,11 @@ class PeerLink:
         self._connection: OutgoingConnection | None = None
         self._retry: asyncio.Handle | None = None
         self._dialling: asyncio.Task[None] | None = None
-        self._backoff_seconds = _BACKOFF_SECONDS_MIN
-        self._said: dict[Address, str] = {}  # last message per address since the link was up
+        self._logged: dict[Address, str] = {}  # last message per address since the link was up
 
     def start(self) -> None:
         """Reset the back-off and dial now, unless connected or already dialling."""
-        self._backoff_seconds = _BACKOFF_SECONDS_MIN
+        self.book.reset_backoff()
         if self._connection is None and self._dialling is None and not self.is_closed:
             self._cancel_retry()
             self._dial()
@@ -143,8 +140,7 @@ class PeerLink:
         self.established_seconds = asyncio.get_running_loop().time()
         self.version = common_version(self.context.checks.own, hello) or 0
         self.book.worked(str(self.address))
-        self._backoff_seconds = _BACKOFF_SECONDS_MIN
-        self._said.clear()
+        self._logged.clear()
         LINK_STANDS.log(peer=self.node_id, address=self.address)
         self.context.server.control(LinkOpened(self.node_id, hello.reports))
         self.context.wake()
@@ -164,13 +160,13 @@ class PeerLink:
         else:
             self._failed()
 
-    def log(self, words: str) -> None:
+    def log(self, message: str) -> None:
         """Log a problem with this peer, unless it repeats the last one for this address."""
-        if words != self._said.get(self.address):
-            if len(self._said) >= _SAID_MAX:
-                self._said.clear()
-            self._said[self.address] = words
-            LINK_TROUBLE.log(peer=self.node_id, address=self.address, words=words)
+        if message != self._logged.get(self.address):
+            if len(self._logged) >= _LOGGED_MAX:
+                self._logged.clear()
+            self._logged[self.address] = message
+            LINK_TROUBLE.log(peer=self.node_id, address=self.address, words=message)
             self.context.server.control(LinkFailed(self.node_id, self._trouble()))
 
     def _trouble(self) -> str:
@@ -178,7 +174,9 @@ class PeerLink:
         if self.is_established:
             return ""
         # Of several addresses, the one where a certificate fails is where the node runs.
-        reason = next(filter(is_about_certificate, self._said.values()), self._said[self.address])
+        reason = next(
+            filter(is_about_certificate, self._logged.values()), self._logged[self.address]
+        )
         own, peer = self.context.checks.own.node_id, self.node_id
         if reason.startswith(REFUSES):  # the rest is the peer's view
             own, peer = peer, own
@@ -198,7 +196,7 @@ class PeerLink:
         loop = asyncio.get_running_loop()
         host, port = self.address
         try:
-            async with asyncio.timeout(_CONNECT_SECONDS):
+            async with asyncio.timeout(CONNECT_SECONDS):
                 await loop.create_connection(self._secured, host, port)
         except (OSError, ValueError) as error:  # a timeout; a name that cannot be looked up
             self.log(f"cannot be reached ({str(error) or 'timeout'}); retrying")
@@ -221,8 +219,7 @@ class PeerLink:
         if self.is_closed or self._retry is not None or self._connection is not None:
             return
         loop = asyncio.get_running_loop()
-        self._retry = loop.call_later(self._backoff_seconds, self._dial)
-        self._backoff_seconds = min(self._backoff_seconds * 2, _BACKOFF_SECONDS_MAX)
+        self._retry = loop.call_later(self.book.take_backoff_ms() / 1000, self._dial)
 
     def _cancel_retry(self) -> None:
         if self._retry is not None:
@@ -244,7 +241,7 @@ class OutgoingConnection(asyncio.Protocol):
         self.descriptor = -1
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Say hello."""
+        """Send the hello."""
         self.transport = cast("asyncio.Transport", transport)
         self.descriptor = descriptor_of(self.transport)
         self._link.connected(self)
@@ -281,7 +278,7 @@ class OutgoingConnection(asyncio.Protocol):
         if link.is_closed:  # during the handshake
             self.transport.abort()
             return
-        answered, reason = link.context.judge_answer(link.node_id, hello, refusal)
+        answered, reason = link.context.check_answer(link.node_id, hello, refusal)
         self.is_right = answered is not DialOutcome.ANOTHER
         if answered is DialOutcome.LINKED:
             link.establish(hello)
@@ -313,7 +310,7 @@ def enable_keepalive(transport: asyncio.Transport) -> None:
         ("TCP_KEEPIDLE", 5),
         ("TCP_KEEPINTVL", 2),
         ("TCP_KEEPCNT", 3),
-        ("TCP_USER_TIMEOUT", _UNACKNOWLEDGED_MS_MAX),
+        ("TCP_USER_TIMEOUT", UNACKNOWLEDGED_MS_MAX),
     ):
         option = getattr(socket, name, None)  # not every system has all of them
         if option is not None:

@@ -1,7 +1,7 @@
 """The peer network: a node's outgoing links (for sending) and incoming ones (for receiving).
 
-``set_members`` opens and closes links as the configuration changes. Addresses come from the log,
-the settings and the peers' hellos (``cluster/addresses.py``); an established link is kept.
+``table`` (``cluster/link_table.py``) decides which nodes are dialled and let in. Addresses come
+from the log, the settings and the peers' hellos; an established link is kept.
 
 A *guest* is a node of this cluster that connects but is not in the local configuration, because one
 side missed a change. It is dialled back at the addresses in its hello while it stays connected, so
@@ -19,19 +19,17 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from typing import cast
 
-from quorate.cluster.addresses import Address, AddressBook, Source, parse_address
-from quorate.cluster.link_table import LinkTable
+from quorate.cluster.addresses import Address, AddressBook
+from quorate.cluster.link_table import LinkTable, announced
 from quorate.cluster.peer_checks import (
     CONTROL_CHANNEL,
-    DialOutcome,
     PeerChecks,
     Refusal,
     encode_verdict,
 )
-from quorate.errors import RemoteProtocolError, SettingsError
+from quorate.errors import RemoteProtocolError
 from quorate.events import LINK_DROPPED, PEER_REFUSED
 from quorate.node.peers.link import (
     HANDSHAKE_SECONDS,
@@ -57,10 +55,9 @@ class PeerNetwork:
         server: receives link events and messages; None before the node runs.
         wake: schedules a turn.
         checks: validates hellos.
-        addresses: the other members' initial addresses from the log, by node id.
         listed: addresses from the settings, by node id.
         buffer_bytes_max: what a peer may leave unread before its link is dropped.
-        wrong_directory: called with the reason when another node says that this node's data
+        wrong_directory: called with the reason when another node reports that this node's data
             directory is the wrong one.
         answer: handles one-off requests; None refuses them.
         security: TLS of all links; None: none.
@@ -72,7 +69,6 @@ class PeerNetwork:
         server: CoordinationServer | None,
         wake: Callable[[], None],
         checks: PeerChecks,
-        addresses: Mapping[int, Address],
         listed: Mapping[int, Address] | None = None,
         buffer_bytes_max: int,
         wrong_directory: Callable[[str], None],
@@ -85,39 +81,17 @@ class PeerNetwork:
         self.security = security or PeerSecurity()
         self._buffer_bytes_max = buffer_bytes_max
         self._wrong_directory = wrong_directory
-        self.is_closing = False
         self._answer = answer
-        self._is_started = False
         self._incoming: dict[int, IncomingConnection] = {}
         self._unidentified: dict[IncomingConnection, None] = {}
-        own = checks.own.node_id
-        others = {node: str(address) for node, address in (listed or {}).items() if node != own}
-        self._table = LinkTable(self._make_link, others, self._incoming)
-        self._links = self._table.links
-        self.set_members(addresses)
+        self.table = LinkTable(self._make_link, checks, listed or {}, self._incoming)
+        self._links = self.table.links
 
     @property
     def server(self) -> CoordinationServer:
         """The server; a network without one has no members and must refuse every link."""
         assert self._server is not None
         return self._server
-
-    def start(self) -> None:
-        """Dial all members."""
-        self._is_started = True
-        for link in self._links.values():
-            link.start()
-
-    def set_members(self, addresses: Mapping[int, Address]) -> None:
-        """Link to these nodes from now on; the others' links close, or become guests'."""
-        if not self.is_closing:
-            texts = {node: str(address) for node, address in addresses.items()}
-            self._table.set_members(texts, dial=self._is_started)
-
-    def dial_non_members(self, *, is_member: bool) -> None:
-        """Begin or stop dialling nodes that only the settings name."""
-        if not self.is_closing:
-            self._table.dial_non_members(is_member=is_member)
 
     def _make_link(self, node: int) -> PeerLink:
         context = LinkContext(
@@ -126,16 +100,14 @@ class PeerNetwork:
             self.checks,
             self.security,
             self._buffer_bytes_max,
-            self.judge_answer,
+            self.table.check_answer,
             self._wrong_directory,
         )
         return PeerLink(context, node, AddressBook())
 
     def close(self) -> None:
         """Close all links; what is buffered is still sent."""
-        self.is_closing = True
-        for link in self._links.values():
-            link.close()
+        self.table.close()
         for connection in [*self._incoming.values(), *self._unidentified]:
             connection.transport.abort()
 
@@ -167,34 +139,6 @@ class PeerNetwork:
         """Ids of the nodes with an established link."""
         return [node for node, link in self._links.items() if link.is_established]
 
-    def established(self) -> list[PeerLink]:
-        """The established links, including those to non-members."""
-        return self._table.established()
-
-    def members_linked(self) -> list[PeerLink]:
-        """The established links to members."""
-        return [link for link in self.established() if link.node_id in self._table.members]
-
-    def members_missing(self) -> list[int]:
-        """Members without an established link."""
-        return self._table.members_missing()
-
-    def learn_addresses(self, addresses: Mapping[int, str], sender: int) -> None:
-        """Try addresses reported by a peer, unless certificates identify nodes only by host."""
-        incoming = self._incoming.get(sender)
-        if incoming is None or _goes_by_host(incoming.transport):
-            return
-        valid = {}
-        for node in self.members_missing():
-            with suppress(SettingsError):
-                valid[node] = str(parse_address(addresses.get(node, "")))
-        self._table.learn_addresses(valid)
-
-    def address_of(self, node: int) -> Address | None:
-        """The address of the established link to a node, if any."""
-        link = self._links.get(node)
-        return link.address if link is not None and link.is_established else None
-
     def versions(self) -> dict[str, int]:
         """The version of the protocol agreed with each linked node, by node id."""
         return {
@@ -209,7 +153,7 @@ class PeerNetwork:
 
     def greet(self, connection: IncomingConnection) -> bool:
         """Register an unidentified connection; False if over the limit or closing."""
-        if len(self._unidentified) >= _UNIDENTIFIED_MAX or self.is_closing:
+        if len(self._unidentified) >= _UNIDENTIFIED_MAX or self.table.is_closed:
             return False
         self._unidentified[connection] = None
         return True
@@ -219,29 +163,9 @@ class PeerNetwork:
         link = self._links.get(hello.node_id)
         known = [as_address(each) for each in link.book.vouched] if link is not None else []
         # For an unknown node, check the certificate against the addresses in its hello.
-        places: Sequence[Address | None] = known or _addresses_of(hello) or [None]
+        places: Sequence[Address | None] = known or announced(hello) or [None]
         objections = [self.security.objection(transport, hello.node_id, each) for each in places]
         return Refusal(str(objections[0]), is_final=False) if all(objections) else None
-
-    def judge(self, hello: Hello) -> Refusal | None:
-        """Validate an incoming hello; None accepts the link."""
-        node, standing = hello.node_id, self._incoming.get(hello.node_id)
-        if node not in self._links and node != self.checks.own.node_id:
-            if not _addresses_of(hello):
-                return Refusal(f"node {node} is not a member and sent no address", False)
-            if self._table.is_full:
-                return Refusal(
-                    f"node {node} is not a member; too many non-members are linked", False
-                )
-        return self.checks.judge(hello, standing.hello if standing is not None else None)
-
-    def judge_answer(
-        self, node_id: int, hello: Hello, refusal: Refusal | None
-    ) -> tuple[DialOutcome, str]:
-        """Validate the handshake reply on an outgoing link."""
-        standing = self._incoming.get(hello.node_id)
-        linked = standing.hello if standing is not None else None
-        return self.checks.judge_answer(node_id, hello, refusal, linked)
 
     def admit(self, connection: IncomingConnection, node_id: int) -> None:
         """Accept a connection as this node's incoming link, replacing any older one."""
@@ -250,22 +174,15 @@ class PeerNetwork:
         self._incoming[node_id] = connection
         if older is not None:
             older.transport.abort()
-        self._meet(connection, self._table.open(node_id))
+        self.meet(connection)
 
-    def turn_away(self, connection: IncomingConnection, node_id: int) -> None:
-        """Learn the address of a peer that expected another node here; accept no link."""
-        link = self._links.get(node_id)
-        if link is not None:
-            self._meet(connection, link)
-
-    def _meet(self, connection: IncomingConnection, link: PeerLink) -> None:
-        hello, node_id = connection.hello, link.node_id
+    def meet(self, connection: IncomingConnection) -> None:
+        """Learn the addresses of a valid peer, and dial it."""
+        hello = connection.hello
         assert hello is not None
-        if node_id not in self._table.members or not _goes_by_host(connection.transport):
-            link.book.know(Source.HELLO, map(str, _addresses_of(hello)))
-        link.start()
+        self.table.dial_back(hello, is_known_by_host=connection.is_known_by_host)
         if hello.client_address or hello.address:
-            self.server.control(NodeAddresses(node_id, hello.address, hello.client_address))
+            self.server.control(NodeAddresses(hello.node_id, hello.address, hello.client_address))
 
     def asks(self, connection: IncomingConnection) -> AnsweringSide | None:
         """Return the handler for a request connection; None if requests are refused."""
@@ -278,23 +195,8 @@ class PeerNetwork:
         self._unidentified.pop(connection, None)
         if self._incoming.get(node_id) is connection:
             del self._incoming[node_id]
-            if self._table.drop_guest(node_id):
+            if self.table.drop_guest(node_id):
                 self.wake()
-
-
-def _addresses_of(hello: Hello) -> list[Address]:
-    """The dialable addresses in a hello."""
-    found = []
-    for text in (hello.address, *hello.more_addresses):
-        with suppress(SettingsError):
-            found.append(parse_address(text))
-    return [address for address in found if not address.is_wildcard]
-
-
-def _goes_by_host(transport: asyncio.BaseTransport) -> bool:
-    """Whether the peer's certificate names only hosts, not node ids."""
-    certificate = transport.get_extra_info("peercert")
-    return bool(certificate) and not names_nodes(certificate)
 
 
 class IncomingConnection(asyncio.Protocol):
@@ -313,6 +215,12 @@ class IncomingConnection(asyncio.Protocol):
     def hello(self) -> Hello | None:
         """The peer's hello; None until it arrives."""
         return self._receiver.hello
+
+    @property
+    def is_known_by_host(self) -> bool:
+        """Whether the peer's certificate names only hosts, not node ids."""
+        certificate = self.transport.get_extra_info("peercert")
+        return bool(certificate) and not names_nodes(certificate)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Enforce the connection limit and start the handshake timeout."""
@@ -335,7 +243,7 @@ class IncomingConnection(asyncio.Protocol):
             if self._asking is not None or (self.hello is not None and not self.hello.cluster_id):
                 self._receive_asker(frames)
                 return
-            if not self._node_id and self._receiver.hello is not None and not self._judge():
+            if not self._node_id and self._receiver.hello is not None and not self._answer_hello():
                 return
             server, node_id = self._network.server, self._node_id
             for channel, payload in frames:
@@ -372,7 +280,7 @@ class IncomingConnection(asyncio.Protocol):
             return
         self._asking.received(frames)
 
-    def _judge(self) -> bool:
+    def _answer_hello(self) -> bool:
         """Answer a hello; False if the link is refused."""
         hello = self._receiver.hello
         assert hello is not None
@@ -380,12 +288,13 @@ class IncomingConnection(asyncio.Protocol):
             self._timeout.cancel()
         # Check the certificate first: the later checks store what the hello claims.
         network = self._network
-        refusal: Refusal | None = network.object_to(hello, self.transport) or network.judge(hello)
-        own = network.checks.own.node_id
-        is_meant = hello.meant in (0, own)
-        if refusal is None and not is_meant:
-            network.turn_away(self, hello.node_id)
-            refusal = Refusal(f"this is node {own}, not {hello.meant}", is_final=False)
+        table = network.table
+        refusal = network.object_to(hello, self.transport) or table.check_hello(hello)
+        misdialled = table.check_meant(hello)
+        if refusal is None and misdialled is not None:
+            refusal = misdialled
+            if hello.node_id in table.links:
+                network.meet(self)
         self.transport.writelines(
             [
                 *encode_frame(HELLO_CHANNEL, network.checks.own.encode()),
@@ -393,7 +302,7 @@ class IncomingConnection(asyncio.Protocol):
             ]
         )
         if refusal is not None:
-            if is_meant:
+            if misdialled is None:
                 PEER_REFUSED.log(peer=hello.node_id, address=self._host, reason=refusal.reason)
             self.transport.close()
             return False

@@ -18,9 +18,15 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Protocol
 
-from quorate.cluster.addresses import AddressBook, Source, fingerprint
+from quorate.cluster.addresses import (
+    BACKOFF_MS_MIN,
+    Address,
+    AddressBook,
+    fingerprint,
+    parse_address,
+)
 from quorate.cluster.founding import Message, answer_founded
-from quorate.cluster.link_table import LinkTable
+from quorate.cluster.link_table import UNACKNOWLEDGED_MS_MAX, LinkTable
 from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal
 from quorate.cluster.steps import at_once
 from quorate.consensus.change import Change
@@ -33,16 +39,8 @@ from quorate.simulation.model.founder import through_json
 from quorate.simulation.model.host import Host
 from quorate.simulation.model.membership_api import VirtualMembershipApi
 from quorate.simulation.model.network import VirtualNetwork
-from quorate.simulation.model.peer_ports import PeerPorts
+from quorate.simulation.model.peer_ports import CONNECT_US, PeerPorts
 from quorate.simulation.world import World
-
-CONNECT_US = 2_000_000
-"""Connect timeout."""
-
-BACKOFF_US_MIN = 20_000
-BACKOFF_US_MAX = 1_000_000
-UNACKNOWLEDGED_US = 10_000_000
-"""The kernel closes a link after this long without an acknowledgement."""
 
 PROBES_US = (5_000_000, 7_000_000, 9_000_000, 11_000_000)
 """Times of TCP keepalive probes on a silent connection; the last one closes it."""
@@ -127,11 +125,11 @@ class DialledLinks:
             for other in self._processes.values():  # their next message finds no connection
                 self.world.after(self.rng.draw(50_000), partial(other.lose_link_to, process))
         if host.number in self._processes:  # already running: redial
-            self._processes[host.number].start()
+            self._processes[host.number].table.start()
             return
         process = Process(self, host)
         self._processes[host.number] = self.listeners[host.number] = process
-        process.start()
+        process.table.start()
 
     def stopped(self, host: Host) -> None:
         """A node is down."""
@@ -147,7 +145,7 @@ class DialledLinks:
                 self.world.after(self.rng.draw(5_000), partial(self._notice, other, process))
                 continue
             self.noticed_us = self.world.now_us + PROBES_US[-1]
-            self.world.after(UNACKNOWLEDGED_US, partial(other.lose_link_to, process))
+            self.world.after(UNACKNOWLEDGED_MS_MAX * 1_000, partial(other.lose_link_to, process))
             for probe_us in PROBES_US:
                 probe = partial(self._probe, other, process, is_last=probe_us == PROBES_US[-1])
                 self.world.after(probe_us, probe)
@@ -167,7 +165,7 @@ class DialledLinks:
     def healed(self) -> None:
         """The network has healed: all processes redial soon."""
         for process in list(self._processes.values()):
-            self.world.after(self.rng.draw(BACKOFF_US_MIN), process.start)
+            self.world.after(self.rng.draw(BACKOFF_MS_MIN * 1_000), process.table.start)
 
     def set_members(self, host: Host, configuration: Configuration) -> None:
         """Update the members that a node dials."""
@@ -273,12 +271,9 @@ class Process:
     def __init__(self, exchange: DialledLinks, host: Host) -> None:
         self.exchange = exchange
         self.host = host
-        self.is_gone = False
+        self.is_gone = self.is_known_by_host = False
         self.incoming: dict[int, Process] = {}
         self._listed = dict(host.listed)
-        others = {node: address for node, address in host.listed.items() if node != host.node_id}
-        self.table = LinkTable(partial(Link, self), others, self.incoming)
-        self.links = self.table.links
         configuration = host.configuration()
         self.hello = self._hello(configuration)
         logged = newest_in_log(host.recovered.entries) if host.recovered is not None else {}
@@ -291,6 +286,9 @@ class Process:
         self.checks = PeerChecks(
             self.hello, self._check_directory, incarnation_of, self.membership_api.rows.started
         )
+        listed = {node: parse_address(address) for node, address in host.listed.items()}
+        self.table = LinkTable(partial(Link, self), self.checks, listed, self.incoming)
+        self.links = self.table.links
         host.recovered = None
         self.set_members(configuration)
 
@@ -309,17 +307,14 @@ class Process:
             began_with=fingerprint(configuration.address(host.node_id) or ""),
         )
 
-    def start(self) -> None:
-        """Dial every peer whose link is down."""
-        for link in list(self.links.values()):
-            link.start()
-
     def set_members(self, configuration: Configuration) -> None:
         """Open and close links to match the configuration."""
         own = self.host.node_id
         self.membership_api.rows.configured(configuration)
         known = {**self._listed, **dict(configuration.addresses)}
-        addresses = {node: known[node] for node in configuration.members if node in known}
+        addresses = {
+            node: parse_address(known[node]) for node in configuration.members if node in known
+        }
         addresses.pop(own, None)
         self.table.set_members(addresses)
 
@@ -327,13 +322,13 @@ class Process:
 
     def greet(self, caller: Process, hello: Hello) -> tuple[Hello, Refusal | None]:
         """Answer the hello of a process that dialled this one."""
-        refusal, own = self._judge(hello), self.host.node_id
-        if refusal is None and hello.meant != own:
-            refusal = Refusal(f"this is node {own}, not {hello.meant}", is_final=False)
-            if hello.node_id in self.links:
-                self._meet(hello)
-        elif refusal is None:
-            self._admit(caller)
+        refusal = self.table.check_hello(hello)
+        if refusal is None:
+            refusal = self.table.check_meant(hello)
+            if refusal is None:
+                self._admit(caller)
+            if refusal is None or hello.node_id in self.links:
+                self.table.dial_back(hello, is_known_by_host=False)
         return self.hello, refusal
 
     def serve(self, request: Message, then: Callable[[Message | None], None]) -> None:
@@ -346,23 +341,6 @@ class Process:
             return answer_founded(self.host.identity, request)
         return {"code": 400, "words": "an unknown request"}
 
-    def _judge(self, hello: Hello) -> Refusal | None:
-        node = hello.node_id
-        is_unknown = node not in self.links and node != self.host.node_id
-        if is_unknown and self.table.is_full:
-            return Refusal(f"node {node} is not a member; too many non-members are linked", False)
-        return self.checks.judge(hello, self._linked(node))
-
-    def judge_answer(
-        self, node: int, hello: Hello, refusal: Refusal | None
-    ) -> tuple[DialOutcome, str]:
-        """Classify the reply to the hello sent to ``node``."""
-        return self.checks.judge_answer(node, hello, refusal, self._linked(hello.node_id))
-
-    def _linked(self, node: int) -> Hello | None:
-        far = self.incoming.get(node)
-        return far.hello if far is not None else None
-
     def _check_directory(self, node: int, directory_id: bytes) -> None:
         if not self.host.check_peer(node, directory_id):
             raise Gone
@@ -373,14 +351,6 @@ class Process:
         self.incoming[node] = caller
         if older is not None:
             older.lose_link_to(self)
-        self.table.open(node)
-        self._meet(caller.hello)
-
-    def _meet(self, hello: Hello) -> None:
-        """Learn a peer's addresses from its hello, and dial it."""
-        link = self.links[hello.node_id]
-        link.book.know(Source.HELLO, [hello.address, *hello.more_addresses])
-        link.start()
 
     def forget(self, gone: Process) -> None:
         """Drop the incoming connection from this process."""
@@ -405,31 +375,25 @@ class Link:
     """The link that a process dials to one node.
 
     Attributes:
-        book: where to dial.
-        address: where it was dialled last.
         far: the process at the other end, while the link is up.
-        since_us: when the link came up.
     """
 
     def __init__(self, process: Process, node: int) -> None:
-        self.node = node
+        self.node_id = node
         self.book = AddressBook()
-        self.address = ""
+        self.address = Address("", 0)
+        self.hello: Hello | None = None
+        self.is_established = False
+        self.established_seconds = 0.0
         self.far: Process | None = None
-        self.since_us = 0
         self._process = process
         self._exchange = process.exchange
-        self._backoff_us = BACKOFF_US_MIN
         self._attempt = 0  # the current or scheduled attempt
         self._is_dialling = self._is_closed = False
 
-    @property
-    def is_established(self) -> bool:
-        return self.far is not None
-
     def start(self) -> None:
         """Dial now, unless already dialling or connected."""
-        self._backoff_us = BACKOFF_US_MIN
+        self.book.reset_backoff()
         if self.far is None and not self._is_dialling:
             self._dial()
 
@@ -445,16 +409,16 @@ class Link:
         self._dial_later()
 
     def _hang_up(self) -> None:
-        far, self.far = self.far, None
+        far, self.far, self.is_established = self.far, None, False
         assert far is not None
         far.forget(self._process)
-        self._process.call(closed, self.node)
+        self._process.call(closed, self.node_id)
 
     def _dial(self) -> None:
         address = self.book.next
         if self._is_closed or self._process.is_gone or not address:
             return
-        self.address, self._is_dialling = address, True
+        self.address, self._is_dialling = parse_address(address), True
         self._attempt += 1
         answer_us = self._exchange.answer_us(self._process.host, address)
         self._exchange.world.after(answer_us, partial(self._greet, self._attempt))
@@ -463,8 +427,9 @@ class Link:
         if self._is_closed:
             return
         self._attempt += 1
-        self._exchange.world.after(self._backoff_us, partial(self._dial_if, self._attempt))
-        self._backoff_us = min(2 * self._backoff_us, BACKOFF_US_MAX)
+        self._exchange.world.after(
+            self.book.take_backoff_ms() * 1_000, partial(self._dial_if, self._attempt)
+        )
 
     def _dial_if(self, attempt: int) -> None:
         if attempt == self._attempt and self.far is None:
@@ -476,10 +441,10 @@ class Link:
         if attempt != self._attempt or process.is_gone or self._is_closed:
             return
         if process.host.paused:  # the answer waits for it
-            self._exchange.world.after(BACKOFF_US_MIN, partial(self._greet, attempt))
+            self._exchange.world.after(BACKOFF_MS_MIN * 1_000, partial(self._greet, attempt))
             return
         self._is_dialling = False
-        listener = self._exchange.listener_at(process.host, self.address)
+        listener = self._exchange.listener_at(process.host, str(self.address))
         try:
             answered = (
                 self._exchange_hellos(listener) if listener is not None else DialOutcome.ANOTHER
@@ -492,7 +457,7 @@ class Link:
         if self._process.is_gone:
             return
         if answered is DialOutcome.ANOTHER:
-            if self.book.failed(self.address):
+            if self.book.failed(str(self.address)):
                 self._dial_later()
             else:
                 self._dial()
@@ -501,24 +466,24 @@ class Link:
 
     def _exchange_hellos(self, listener: Listener) -> DialOutcome:
         process = self._process
-        hello, refusal = listener.greet(process, process.hello._replace(meant=self.node))
-        answered, reason = process.judge_answer(self.node, hello, refusal)
+        hello, refusal = listener.greet(process, process.hello._replace(meant=self.node_id))
+        answered, reason = process.table.check_answer(self.node_id, hello, refusal)
         if answered is DialOutcome.LINKED:
             assert isinstance(listener, Process)
             one, other = process.host, listener.host
             if not (_may_be_deceived(one, other) or _may_be_deceived(other, one)):
                 self._exchange.judge.outsiders_are_never_linked(
-                    one.node_id, self.node, one.outsider, other.outsider
+                    one.node_id, self.node_id, one.outsider, other.outsider
                 )
-            self.far, self.since_us = listener, self._exchange.world.now_us
-            self.book.worked(self.address)
-            self._backoff_us = BACKOFF_US_MIN
-            process.call(opened, self.node)
+            self.far, self.hello, self.is_established = listener, hello, True
+            self.established_seconds = self._exchange.world.now_us / 1e6
+            self.book.worked(str(self.address))
+            process.call(opened, self.node_id)
             return answered
         if refusal is None and isinstance(listener, Process):
             listener.forget(process)  # it had accepted us
         if answered is DialOutcome.STOP:
-            process.host.obey(f"node {self.node} {reason}")
+            process.host.obey(f"node {self.node_id} {reason}")
         return answered
 
 

@@ -83,9 +83,12 @@ class VirtualMembershipApi:
         process = self._process
         for link in process.table.established() if process.table.members_missing() else ():
             far = link.far
-            if far is not None and process.exchange.listener_at(self._host, link.address) is far:
-                known = {each.node: each.address for each in far.table.established()}
-                process.table.learn_addresses(known)
+            if (
+                far is not None
+                and process.exchange.listener_at(self._host, str(link.address)) is far
+            ):
+                known = {each.node_id: str(each.address) for each in far.table.established()}
+                process.table.learn_addresses(known, link.node_id)
 
     # ---- as a node that joins ------------------------------------------------------------------
 
@@ -166,8 +169,8 @@ class VirtualMembershipApi:
         found = [
             Found(
                 node,
-                link.address,
-                (exchange.world.now_us - link.since_us) // 1_000,
+                str(link.address),
+                int(exchange.world.now_us / 1e3 - link.established_seconds * 1e3),
                 link.far.hello.began_with,
             )
             for node, link in process.links.items()
