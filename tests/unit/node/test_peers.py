@@ -188,7 +188,7 @@ def test_a_link_outlives_a_search_for_another_node_at_the_same_address() -> None
             one.network.table.set_members({2: at(two.port)})
             await eventually(lambda: one.network.linked() == [2] and two.network.linked() == [1])
             one.network.table.set_members({2: at(two.port), 3: at(two.port)})
-            await eventually(lambda: one.network._links[3]._backoff_seconds > 0.1)
+            await eventually(lambda: one.network._links[3].book._backoff_ms > 100)
             assert not one.server.named("LinkClosed")
             assert not two.server.named("LinkClosed")
 
