@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from quorate.node.bootstrap import JOINED
+from quorate.cluster.joining import JOINED
 from quorate.storage.real_disk import RealDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store

@@ -25,7 +25,7 @@ def test_a_founder_whose_volume_is_missing_founds_nothing(nodes):
     run.cluster.world.at(8_900_000, lambda: seen.append(run.cluster.outsiders.at(1).retired))
     seen = []
     run.run()
-    assert "has begun with another data directory of node 1" in seen[0]
+    assert "was founded with another data directory of node 1" in seen[0]
     assert run.cluster.hosts[1].alive
 
 

@@ -9,9 +9,9 @@ from typing import Any
 
 import click
 
+from quorate.cluster.addresses import cluster_text
 from quorate.consensus.membership import Configuration
 from quorate.errors import SettingsError, UsageError
-from quorate.node.settings.node_settings import cluster_text
 from quorate.node.settings.units import parse_cluster
 from quorate.storage.code_folder import CodeFolder
 from quorate.storage.real_disk import RealDisk

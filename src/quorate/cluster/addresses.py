@@ -33,6 +33,7 @@ from ipaddress import ip_address
 from typing import NamedTuple
 from zlib import crc32
 
+from quorate.consensus.membership import Configuration
 from quorate.errors import SettingsError
 
 ADDRESSES_MAX = 8
@@ -111,6 +112,22 @@ def parse_address(text: str) -> Address:
     if not _is_name(host):
         raise SettingsError(f"{text!r:.200}: invalid host name")
     return Address(host, int(port_text))
+
+
+def cluster_text(cluster: Mapping[int, Address | str]) -> str:
+    """``1=HOST:PORT,2=HOST:PORT``, sorted; the inverse of ``parse_cluster``."""
+    return ",".join(f"{node}={cluster[node]}" for node in sorted(cluster))
+
+
+def addresses_of(configuration: Configuration) -> dict[int, Address]:
+    """Parse a configuration's addresses, skipping malformed ones."""
+    found: dict[int, Address] = {}
+    for node, text in configuration.addresses:
+        try:
+            found[node] = parse_address(text)
+        except SettingsError:
+            continue
+    return found
 
 
 def _is_name(host: str) -> bool:

@@ -1,336 +1,255 @@
-"""Cluster bootstrap: the founding nodes agree on a cluster id.
+"""Founding: a node with an empty directory agrees on a cluster id with the other founders.
 
-Every founder has the same list of founders (``--cluster``) and a directory without a cluster id.
-One of them proposes 16 random bytes as the cluster's id; the id is chosen once a quorum of founders
-has accepted it (single-decree Paxos: Lamport, "Paxos Made Simple", 2001, section 2.2). A founder
-that learns the id stores it in its directory; from then on its state is *begun*, permanently.
+``founding_paxos.py`` has the protocol; this module adds disk, requests and timeouts.
 
-The quorum:
-    * **empty directories: all founders.** A founder that has begun answers "begun" and never
-      promises anything again. So while one such founder keeps its directory, the same list cannot
-      found a second cluster, even if all other disks are lost or not mounted.
-    * **directories made from the same source** (``quorate cluster recover``, ``snapshot restore``):
-      a majority. They hold the data already, and the founders that are missing may be the reason
-      for the recovery.
+    several founders    all nodes in ``--cluster`` must answer
+    a single founder    listens briefly first: if a cluster dials this address, the node was a
+                        member of it and has lost its data
 
-Requests and answers are JSON objects (``node/peers/requests.py`` carries them)::
-
-    {"ask": "found", "step": "look" | "prepare" | "accept" | "begun", "node_id": 1,
-     "directory_id": "...", "founders": "1=a:2281,2=b:2281", "source": "", "ballot": [3, 1],
-     "cluster_id": "...", "directories": {"1": "...", "2": "..."}}
-        -> {"code": 200, "state": "promised", "node_id": 2, "directory_id": "...",
-            "ballot": [3, 1], "accepted": [0, 0], "cluster_id": ""}
-        -> {"code": 200, "state": "accepted", ...}    {"code": 200, "state": "new", ...}
-        -> {"code": 200, "state": "begun", "cluster_id": "...", "yours": "...", ...}
-        -> {"code": 409, "words": "..."}
-
-The caller handles I/O, timing and retries.
-
-Invariants:
-    * ``votes`` are durable before anything that a method returned is sent
-    * a chosen id stays chosen: two quorums of one source share a founder, and it remembers
+An initialised node that is its own majority probes the peer addresses in its settings before
+serving: with the wrong volume mounted, it would answer another cluster's clients.
 """
 
 from __future__ import annotations
 
-import struct
-from collections.abc import Mapping
-from dataclasses import dataclass, replace
-from typing import Any, NamedTuple, TypeAlias
+from collections.abc import Iterable, Mapping
 
-from quorate.errors import CorruptData, RemoteProtocolError
-from quorate.storage.identity import Identity
+from quorate.cluster import steps
+from quorate.cluster.founding_paxos import Founding, Votes
+from quorate.cluster.peer_checks import early_hello
+from quorate.cluster.steps import Message, Signal, Task, at_once, log, now
+from quorate.errors import QuorateError, WrongDirectory
+from quorate.events import ALONE_UNCHECKED, FOUNDED, FOUNDING_WAITS
+from quorate.protocol.peer import Hello
+from quorate.storage.disk import Disk
+from quorate.storage.identity import VOTES_NAME, Identity, save_identity
+from quorate.storage.whole_file import read_whole, replace_whole
 
-Message: TypeAlias = dict[str, Any]
-ID_BYTES = 16
-_VOTES = struct.Struct(">8sQIQI16s")
-_MAGIC = b"QUORVOTE"
-_ROUND_MAX = 1 << 40
+_ASK_SECONDS = 2.0
+_PAUSE_SECONDS_MIN = 0.1
+_PAUSE_SECONDS_MAX = 1.0
+_SILENT_SECONDS = 1.5
+"""Delay before logging missing founders, which rarely start at the same instant."""
 
+_TURN_SECONDS = 3.0
+"""Head start in proposing that a founder gives each founder with a lower id."""
 
-class Ballot(NamedTuple):
-    """Number of one attempt to agree; a higher one wins."""
+LISTEN_SECONDS = 1.1
+"""How long a single founder listens; members dial a missing peer at least once a second."""
 
-    round: int = 0
-    node_id: int = 0
-
-
-_NO_BALLOT = Ballot()
-
-
-@dataclass(frozen=True, slots=True)
-class Votes:
-    """A founder's durable Paxos acceptor state, kept until the cluster is founded.
-
-    Attributes:
-        promised: it takes part in no lower ballot than this.
-        accepted: the ballot in which it accepted an id; round 0: it has accepted none.
-        cluster_id: that id.
-    """
-
-    promised: Ballot = _NO_BALLOT
-    accepted: Ballot = _NO_BALLOT
-    cluster_id: bytes = b""
-
-    def encode(self) -> bytes:
-        return _VOTES.pack(_MAGIC, *self.promised, *self.accepted, self.cluster_id)
-
-    @classmethod
-    def decode(cls, data: bytes, name: str) -> Votes:
-        """Inverse of ``encode``.
-
-        Raises:
-            CorruptData: these bytes are not a votes file.
-        """
-        if len(data) != _VOTES.size or not data.startswith(_MAGIC):
-            raise CorruptData(
-                name, 0, "wrong size or magic; recreate this directory, it holds nothing else yet"
-            )
-        _, promised, promised_by, accepted, accepted_by, cluster_id = _VOTES.unpack(data)
-        return cls(
-            Ballot(promised, promised_by),
-            Ballot(accepted, accepted_by),
-            cluster_id if accepted else b"",
-        )
+_PEER_CHECK_SECONDS = 10.0
+EMPTY_DIRECTORY = "starts with an empty data directory"
 
 
-class Founded(NamedTuple):
-    """The result of founding.
-
-    Attributes:
-        cluster_id: 16 bytes.
-        peers: directory ids of the other founders by node id, as far as they are known.
-    """
-
-    cluster_id: bytes
-    peers: Mapping[int, bytes]
-
-
-class Founding:
-    """One founder's proposer, acceptor and learner.
+def found(
+    disk: Disk, identity: Identity, founders: Mapping[int, str], address: str, listen: str
+) -> Task[Identity]:
+    """Found the cluster with the other founders; return the identity with the cluster id.
 
     Args:
-        node_id: this founder.
-        directory_id: of its data directory.
-        founders: addresses by node id, its own among them.
-        source: what the directory was made from (``Identity.files_id``); empty for a fresh one.
-        votes: the last durable votes, if any.
+        disk: the data directory, not yet part of a cluster.
+        identity: its identity, already durable.
+        founders: their peer addresses.
+        address: where others dial this node; may be empty.
+        listen: where it listens for them; empty if it does not.
+
+    Raises:
+        WrongDirectory: this directory must not take part; the message says why.
+        DiskFailed: the directory cannot be written.
+        OSError: the peer address cannot be bound.
     """
+    own = yield from early_hello(identity, address)
+    founder = _Founder(disk, identity, founders, own)
+    if len(founders) > 1:
+        refusal = "waits until its cluster is founded"
+        return (yield from steps.listening(own, founder.answer, refusal, founder.run()))
+    if listen and not identity.is_restored:
+        yield from _listen_for_cluster(own, address or listen)
+    return (yield from founder.run())
+
+
+class _Founder:
+    """Runs the founding protocol for one node and persists its votes."""
 
     def __init__(
-        self,
-        *,
-        node_id: int,
-        directory_id: bytes,
-        founders: Mapping[int, str],
-        source: bytes = b"",
-        votes: Votes | None = None,
+        self, disk: Disk, identity: Identity, founders: Mapping[int, str], own: Hello
     ) -> None:
-        assert node_id in founders
-        self.node_id = node_id
-        self.votes = votes or Votes()
-        self.begun: Founded | None = None
-        self.refusal = ""
-        """Why this directory must not found or join the cluster; empty if it may."""
-        self._directory_id = directory_id
-        self._founders = dict(founders)
-        self._list = ",".join(f"{node}={founders[node]}" for node in sorted(founders))
-        self._source = source
-        self._ballot = _NO_BALLOT
-        self._highest_round = 0
-        self._candidate = b""
-        self._directories: dict[int, bytes] = {}
+        self._disk = disk
+        self._identity = identity
+        self._founders = sorted(founders)
+        self._own = own
+        votes = read_whole(disk, VOTES_NAME)
+        self._founding = Founding(
+            node_id=identity.node_id,
+            directory_id=identity.directory_id,
+            founders=founders,
+            source=identity.files_id if identity.is_restored else b"",
+            votes=Votes.decode(votes, VOTES_NAME) if votes is not None else None,
+        )
+        self._votes = self._founding.votes
+        self._woken = Signal()
+        self._heard: Mapping[int, Message] = {}
 
-    @property
-    def quorum(self) -> int:
-        """How many founders must accept, this one included."""
-        count = len(self._founders)
-        return count // 2 + 1 if self._source else count
+    def run(self) -> Task[Identity]:
+        """Poll the other founders until the cluster is founded."""
+        founding, logged, pause_seconds = self._founding, "", _PAUSE_SECONDS_MIN
+        started_at = yield from now()
+        while True:
+            self._woken.clear()
+            announcement = None
+            if self._may_propose((yield from now()) - started_at):
+                announcement = yield from self._propose()
+            else:
+                self._heard = yield from self._ask(founding.probe())
+                founding.learn(self._heard)
+            if founding.refusal:
+                raise WrongDirectory(founding.refusal)
+            if founding.result is not None:
+                self._save()
+                cluster, names = self._identity.cluster_id.hex(), map(str, self._founders)
+                yield from log(FOUNDED, cluster=cluster[:8], founders=", ".join(names))
+                if announcement is not None:
+                    yield from self._ask(announcement)
+                return self._identity
+            missing = founding.missing(self._heard)
+            if missing not in ("", logged) and (yield from now()) > started_at + _SILENT_SECONDS:
+                logged = missing
+                yield from log(FOUNDING_WAITS, words=missing)
+            if not (yield from steps.wait(self._woken, pause_seconds)):
+                pause_seconds = min(pause_seconds * 2, _PAUSE_SECONDS_MAX)
 
-    @property
-    def others(self) -> dict[int, str]:
-        """Addresses of the other founders."""
-        return {node: self._founders[node] for node in self._founders if node != self.node_id}
+    def answer(self, request: Message) -> Task[Message]:
+        """Answer another founder, after persisting any promise."""
+        if request.get("ask") != "found":
+            return {"code": 503, "words": "the cluster of this node is not founded yet"}
+        try:
+            answer = self._founding.answer(request)
+        except QuorateError as error:
+            return {"code": 400, "words": str(error)}
+        self._save()
+        heard = [node for node, answer in self._heard.items() if "state" in answer]
+        is_news = request.get("step") == "look" and request.get("node_id") not in heard
+        if self._founding.result is not None or is_news:
+            self._woken.set()  # that founder was missing until now
+        return (yield from at_once(answer))
 
-    # ---- proposing -----------------------------------------------------------------------------
-
-    def probe(self) -> Message:
-        """A request that asks the others whether the cluster exists; pass replies to ``learn``."""
-        return self._message("look")
-
-    def prepare(self, new_id: bytes) -> Message:
-        """Start a ballot; return the request to send to all other founders.
-
-        Args:
-            new_id: 16 random bytes, to be proposed if no other id may have been chosen.
-        """
-        assert len(new_id) == ID_BYTES
-        highest = max(self._highest_round, self.votes.promised.round)
-        self._ballot, self._candidate = Ballot(highest + 1, self.node_id), new_id
-        self.votes = replace(self.votes, promised=self._ballot)
-        return self._message("prepare")
-
-    def propose(self, answers: Mapping[int, Message]) -> Message | None:
-        """Process replies to ``prepare``; with a quorum of promises, return the accept request."""
-        self.learn(answers)
-        promises = self._of_this_ballot(answers, "promised")
-        if self.begun or self.refusal or len(promises) + 1 < self.quorum:
-            return None
-        if self.votes.promised != self._ballot:
-            return None  # promised to a higher one meanwhile
-        accepted, cluster_id = self.votes.accepted, self.votes.cluster_id
-        for answer in promises.values():
-            ballot = _ballot(answer.get("accepted"))
-            if ballot > accepted:
-                accepted, cluster_id = ballot, _id(answer.get("cluster_id"))
-        self._candidate = cluster_id or self._candidate
-        self._directories = {node: _id(answer["directory_id"]) for node, answer in promises.items()}
-        self._directories[self.node_id] = self._directory_id
-        self.votes = Votes(self._ballot, self._ballot, self._candidate)
-        return self._message("accept")
-
-    def choose(self, answers: Mapping[int, Message]) -> Message | None:
-        """Process replies to ``propose``; if the id is chosen, return the announcement.
-
-        The caller sends it only after storing ``begun`` in this founder's directory.
-        """
-        self.learn(answers)
-        if self.begun or self.refusal:
-            return None
-        if len(self._of_this_ballot(answers, "accepted")) + 1 < self.quorum:
-            return None
-        self._begin(self._candidate, self._directories)
-        return self._message("begun")
-
-    def learn(self, answers: Mapping[int, Message]) -> None:
-        """Learn from replies whether the cluster exists, and whether it includes this directory."""
-        heard = [node for node, answer in answers.items() if answer.get("node_id") == node]
-        joinable: set[bytes] = set()  # clusters that never met a directory of this node
-        for node, answer in answers.items():
-            if answer.get("state") in ("promised", "behind"):
-                self._highest_round = max(self._highest_round, _ballot(answer.get("ballot")).round)
-            if answer.get("state") != "begun" or answer.get("node_id") != node:
-                continue
-            cluster_id, yours = _id(answer.get("cluster_id")), str(answer.get("yours"))
-            is_same = answer.get("source") == self._source.hex()
-            if is_same and yours == self._directory_id.hex():
-                self._begin(cluster_id, _directories(answer))
-                return
-            if is_same and self._source and not yours:
-                joinable.add(cluster_id)
-                continue
-            what = _ANOTHER_DIRECTORY if is_same and yours else _WITHOUT_THIS_NODE
-            self.refusal = what.format(
-                node=self.node_id, cluster=cluster_id.hex()[:8], other=node, at=self._founders[node]
-            )
-            return
-        # A directory made from the same source may join late, unless a founder has seen another
-        # directory of this node, which could have voted. So every founder must have answered.
-        if len(joinable) == 1 and len(heard) == len(self._founders) - 1:
-            self._begin(min(joinable), {})
-
-    def missing(self, answers: Mapping[int, Message]) -> str:
-        """Describe which founders this one is waiting for, and why."""
-        return "; ".join(
-            f"node {node} at {address}: {answers.get(node, {}).get('words') or 'no answer'}"
-            for node, address in sorted(self.others.items())
-            if answers.get(node, {}).get("state") not in ("promised", "accepted", "new", "begun")
-            or answers[node]["node_id"] != node
+    def _may_propose(self, waited_seconds: float) -> bool:
+        """The lowest id proposes; if not all founders are needed, the lowest reachable one."""
+        before = [node for node in self._founders if node < self._identity.node_id]
+        if not before:
+            return True
+        if self._founding.quorum == len(self._founders):
+            return False  # the lowest one must take part anyway
+        if not self._heard:
+            return False  # not yet known which founders are up
+        return (
+            not any(node in self._heard and "state" in self._heard[node] for node in before)
+            or waited_seconds > len(before) * _TURN_SECONDS
         )
 
-    # ---- answering -----------------------------------------------------------------------------
+    def _propose(self) -> Task[Message | None]:
+        """Run one ballot; return the message to broadcast if it succeeded."""
+        founding = self._founding
+        request: Message | None = founding.prepare((yield from steps.random_bytes(16)))
+        for phase in (founding.propose, founding.choose):
+            assert request is not None
+            self._save()
+            self._heard = yield from self._ask(request)
+            request = phase(self._heard)
+            if request is None:
+                break
+        return request
 
-    def answer(self, request: Message) -> Message:
-        """Answer another founder; this may change ``votes``.
+    def _ask(self, request: Message) -> Task[dict[int, Message]]:
+        """Ask all other founders; return the answer or error of each."""
+        others = self._founding.others
+        answers = yield from ask_founders(others.values(), self._own, request)
+        return dict(zip(others, answers, strict=True))
 
-        Raises:
-            RemoteProtocolError: the request is malformed.
-        """
-        node, step = request.get("node_id"), request.get("step")
-        if request.get("founders") != self._list:
-            return _refused(
-                f"--cluster is {self._list} here and {request.get('founders')} there: give all "
-                "founders the same list"
+    def _save(self) -> None:
+        """Persist the votes, or the cluster id once it is chosen."""
+        votes, result = self._founding.votes, self._founding.result
+        if result is not None and not self._identity.is_founded:
+            self._identity = self._identity.founded(result.cluster_id, result.peers.items())
+            save_identity(self._disk, self._identity)
+            if VOTES_NAME in self._disk.names():
+                self._disk.remove(VOTES_NAME)
+        elif result is None and votes != self._votes:
+            replace_whole(self._disk, VOTES_NAME, "founding.tmp", votes.encode())
+            self._votes = votes
+
+
+def _listen_for_cluster(own: Hello, address: str) -> Task[None]:
+    """Refuse to found a cluster where members of another one expect a member.
+
+    Raises:
+        WrongDirectory: they do.
+    """
+    callers: list[Hello] = []
+    called = Signal()
+
+    def dialled(hello: Hello) -> None:
+        if hello.cluster_id and hello.node_id != own.node_id:
+            callers.append(hello)
+            called.set()
+
+    def answer(_: Message) -> Task[Message]:
+        return at_once({"code": 503, "words": "this node starts"})
+
+    waiting = steps.wait(called, LISTEN_SECONDS)
+    yield from steps.listening(own, answer, EMPTY_DIRECTORY, waiting, dialled)
+    if callers:
+        raise WrongDirectory(
+            f"the data directory is empty, but node {callers[0].node_id} of cluster "
+            f"{callers[0].cluster_id[:8]} looks for a member at {address}: is the volume "
+            "of this node mounted? If its disk was lost, remove the member there (`quorate cluster "
+            "remove`) and let a new node join; to found another cluster beside it give this node "
+            "another --peer-listen"
+        )
+
+
+def check_peer_cluster(identity: Identity, address: str, listed: Iterable[str]) -> Task[None]:
+    """Check the cluster id at the listed peer addresses of a node that is the only voter.
+
+    Raises:
+        WrongDirectory: a node of another cluster answers.
+    """
+    own = yield from early_hello(identity, address)
+    request = {"ask": "found", "step": "look", "node_id": identity.node_id}
+    others = [other for other in listed if other != address]
+    deadline = (yield from now()) + _PEER_CHECK_SECONDS
+    while others:
+        for other in others:
+            answer = yield from _ask_founder(other, own, request)
+            cluster_id = str(answer.get("cluster_id", ""))
+            if answer.get("state") != "begun":
+                continue
+            if cluster_id == own.cluster_id:
+                return
+            raise WrongDirectory(
+                f"this data directory belongs to cluster {own.cluster_id[:8]}, but the node at "
+                f"{other}, which the settings name, to cluster {cluster_id[:8]}: is the right "
+                "volume mounted? Check --data, --cluster and --join"
             )
-        if not isinstance(node, int) or node not in self.others:
-            return _refused(f"two nodes were started as node {self.node_id}: check --id")
-        if request.get("source") != self._source.hex():
-            return _refused(_OTHER_SOURCE)
-        if self.begun is not None:
-            return self._reply("begun", yours=self.begun.peers.get(node, b"").hex())
-        if step == "look":
-            return self._reply("new")
-        if step == "begun":
-            return self._on_chosen(request)
-        ballot = _ballot(request.get("ballot"))
-        if ballot < self.votes.promised:
-            return self._reply("behind", ballot=list(self.votes.promised), words="another ballot")
-        if step == "prepare":
-            self.votes = replace(self.votes, promised=ballot)
-            return self._reply("promised", ballot=list(ballot))
-        if step != "accept":
-            raise RemoteProtocolError("a question about founding that this release does not know")
-        if _directories(request).get(self.node_id, b"") not in (self._directory_id, self._late):
-            return _refused(f"node {self.node_id} has another data directory now")
-        self.votes = Votes(ballot, ballot, _id(request.get("cluster_id")))
-        return self._reply("accepted", ballot=list(ballot))
+        if (yield from now()) > deadline:
+            yield from log(ALONE_UNCHECKED, addresses=", ".join(others))
+            return
+        yield from steps.sleep(_PAUSE_SECONDS_MAX)
 
-    def _on_chosen(self, request: Message) -> Message:
-        """Handle the announcement that the id is chosen."""
-        directories = _directories(request)
-        if directories.get(self.node_id) == self._directory_id:
-            self._begin(_id(request.get("cluster_id")), directories)
-            return self._reply("begun")
-        return _refused("the cluster has begun without this directory")
 
-    @property
-    def _late(self) -> bytes | None:
-        """This directory's id in a proposal made without its promise; None if that is invalid."""
-        return b"" if self._source else None
+def ask_founders(addresses: Iterable[str], own: Hello, request: Message) -> Task[list[Message]]:
+    """Ask all addresses at once; return the answer of each, or its error as an answer."""
+    return steps.gather(_ask_founder(address, own, request) for address in addresses)
 
-    # ---- inside --------------------------------------------------------------------------------
 
-    def _begin(self, cluster_id: bytes, directories: Mapping[int, bytes]) -> None:
-        peers = {node: directories[node] for node in directories if node != self.node_id}
-        self.begun = Founded(cluster_id, peers)
-
-    def _of_this_ballot(self, answers: Mapping[int, Message], state: str) -> dict[int, Message]:
-        return {
-            node: answer
-            for node, answer in answers.items()
-            if answer.get("state") == state
-            and answer.get("node_id") == node
-            and _ballot(answer.get("ballot")) == self._ballot
-        }
-
-    def _message(self, step: str) -> Message:
-        return {
-            "ask": "found",
-            "step": step,
-            "node_id": self.node_id,
-            "directory_id": self._directory_id.hex(),
-            "founders": self._list,
-            "source": self._source.hex(),
-            "ballot": list(self._ballot),
-            "cluster_id": self._candidate.hex(),
-            "directories": {str(node): value.hex() for node, value in self._directories.items()},
-        }
-
-    def _reply(self, state: str, **more: Any) -> Message:
-        begun = self.begun
-        cluster_id = begun.cluster_id if begun is not None else self.votes.cluster_id
-        directories = {} if begun is None else {**begun.peers, self.node_id: self._directory_id}
-        return {
-            "code": 200,
-            "state": state,
-            "node_id": self.node_id,
-            "directory_id": self._directory_id.hex(),
-            "source": self._source.hex(),
-            "accepted": list(self.votes.accepted),
-            "cluster_id": cluster_id.hex(),
-            "directories": {str(node): value.hex() for node, value in directories.items()},
-            **more,
-        }
+def _ask_founder(address: str, own: Hello, request: Message) -> Task[Message]:
+    try:
+        hello, answer = yield from steps.ask(address, own, request, _ASK_SECONDS)
+    except QuorateError as error:
+        return {"words": str(error)}
+    if answer.get("code") == 400 and hello.cluster_id:
+        return {"words": "it runs a release that founds clusters in another way: use one release"}
+    return answer
 
 
 def answer_founded(identity: Identity, request: Message) -> Message:
@@ -349,49 +268,3 @@ def answer_founded(identity: Identity, request: Message) -> Message:
         "yours": yours.hex(),
         "directories": {str(one): known[one].hex() for one in sorted(founders & set(known))},
     }
-
-
-_ANOTHER_DIRECTORY = (
-    "cluster {cluster} has begun with another data directory of node {node} (says node {other} at "
-    "{at}). Is the volume of this node mounted? If its disk was lost, it must not come back under "
-    "its id, because it has forgotten what it promised: run `quorate cluster remove {node}`, then "
-    "let a new node join"
-)
-_WITHOUT_THIS_NODE = (
-    "node {other} at {at} belongs to cluster {cluster}, which began without this data directory: "
-    "start this node with --join {at} to enter that cluster, or give --cluster the addresses of "
-    "new nodes only"
-)
-_OTHER_SOURCE = (
-    "its data directory was made from another source: make the directories of all founders from "
-    "the same backup or surviving directory and with the same release, or start all of them with "
-    "empty ones"
-)
-
-
-def _refused(words: str) -> Message:
-    return {"code": 409, "state": "refused", "words": words}
-
-
-def _ballot(found: object) -> Ballot:
-    match found:
-        case [int(number), int(node)] if 0 <= number < _ROUND_MAX and 0 <= node < 1 << 32:
-            return Ballot(number, node)
-    raise RemoteProtocolError("a malformed ballot")
-
-
-def _id(text: object) -> bytes:
-    try:
-        found = bytes.fromhex(str(text))
-    except ValueError:
-        found = b""
-    if len(found) != ID_BYTES:
-        raise RemoteProtocolError("a malformed id")
-    return found
-
-
-def _directories(message: Message) -> dict[int, bytes]:
-    found = message.get("directories")
-    if not isinstance(found, dict):
-        raise RemoteProtocolError("malformed directory ids")
-    return {int(node): _id(text) for node, text in found.items() if str(node).isdecimal()}

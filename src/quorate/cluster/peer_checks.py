@@ -27,8 +27,10 @@ from typing import NamedTuple
 
 from quorate.cluster.incarnations import are_of_one_directory, start_of
 from quorate.cluster.seats import NO_ID
+from quorate.cluster.steps import Task, random_bytes
 from quorate.errors import DiskFull, RemoteProtocolError, WrongDirectory
 from quorate.protocol.peer import Hello, common_version
+from quorate.storage.identity import Identity
 
 CONTROL_CHANNEL = 255
 _WELCOME, _REFUSED, _WRONG_DIRECTORY = 1, 2, 3
@@ -58,6 +60,18 @@ class DialOutcome(Enum):
     REFUSED = "refused"  # the expected node, but no link is possible now
     ANOTHER = "another"  # not the expected node; try another address
     STOP = "stop"  # this node's data directory is the wrong one
+
+
+def early_hello(identity: Identity, address: str) -> Task[Hello]:
+    """The hello of a node that is starting: enough for requests, not for links."""
+    return Hello(
+        cluster_id=identity.cluster_id.hex() if identity.is_founded else "",
+        node_id=identity.node_id,
+        directory_id=identity.directory_id.hex(),
+        incarnation=identity.incarnation,
+        boot_nonce=int.from_bytes((yield from random_bytes(8))) >> 1,
+        address=address,
+    )
 
 
 def encode_verdict(refusal: Refusal | None) -> bytes:
@@ -123,8 +137,8 @@ class PeerChecks:
             RemoteProtocolError: the hello is malformed.
         """
         refusal = self._judge_who(hello, linked)
-        words = "" if refusal else self._why_not(hello.level, f"node {hello.node_id}")
-        return Refusal(words, is_final=True) if words else refusal
+        reason = "" if refusal else self._why_not(hello.level, f"node {hello.node_id}")
+        return Refusal(reason, is_final=True) if reason else refusal
 
     def _judge_who(self, hello: Hello, linked: Hello | None) -> Refusal | None:
         own = self.own
@@ -189,8 +203,8 @@ class PeerChecks:
             return answered, f"{REFUSES}: {refusal.reason}"
         if objection is not None:
             return DialOutcome.REFUSED, objection.reason
-        if words := self._why_not(hello.level, f"node {node_id}"):
-            return DialOutcome.REFUSED, words
+        if reason := self._why_not(hello.level, f"node {node_id}"):
+            return DialOutcome.REFUSED, reason
         return DialOutcome.LINKED, ""
 
     def _judge_directory(self, hello: Hello) -> Refusal | None:
@@ -205,8 +219,8 @@ class PeerChecks:
         except WrongDirectory as error:
             return Refusal(str(error), is_final=True)
         except DiskFull as error:
-            words = f"node {self.own.node_id} cannot record the directory id of its peer: {error}"
-            return Refusal(words, is_final=False)
+            reason = f"node {self.own.node_id} cannot record the directory id of its peer: {error}"
+            return Refusal(reason, is_final=False)
         return None
 
     def _judge_start(self, hello: Hello, linked: Hello | None) -> Refusal | None:

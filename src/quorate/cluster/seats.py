@@ -21,7 +21,7 @@ from collections.abc import Callable, Collection, Mapping
 from enum import Enum
 from typing import NamedTuple
 
-from quorate.cluster.founding import Message
+from quorate.cluster.steps import Message
 from quorate.consensus.change import NewMember
 from quorate.consensus.membership import Configuration
 
@@ -73,16 +73,18 @@ def choose_step(
         answers: to the founding protocol's ``look``, by address; an error has only ``words``.
         cluster_sign: earlier evidence that a cluster exists; empty if there is none.
     """
-    begun = {at: answer for at, answer in answers.items() if answer.get("state") == "begun"}
-    clusters = {str(answer.get("cluster_id")): at for at, answer in begun.items()}
+    members = {at: answer for at, answer in answers.items() if answer.get("state") == "begun"}
+    clusters = {str(answer.get("cluster_id")): at for at, answer in members.items()}
     if len(clusters) > 1:
         found = ", ".join(f"{at} to {cluster[:8]}" for cluster, at in sorted(clusters.items()))
         return Choice(Step.WAIT, f"the nodes in the settings belong to different clusters: {found}")
     is_founder = address in founders
-    if is_founder and any(answer.get("yours") == directory_id for answer in begun.values()):
-        return Choice(Step.FOUND)  # the others began with this directory, which missed the news
-    if begun:
-        return Choice(Step.JOIN, cluster_id=min(clusters), members=tuple(begun))
+    if is_founder and any(answer.get("yours") == directory_id for answer in members.values()):
+        return Choice(
+            Step.FOUND
+        )  # the others founded it with this directory, which missed the news
+    if members:
+        return Choice(Step.JOIN, cluster_id=min(clusters), members=tuple(members))
     if cluster_sign:
         return Choice(
             Step.WAIT, f"{cluster_sign}, so this node founds none, but no member answers now"

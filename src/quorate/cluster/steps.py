@@ -11,8 +11,8 @@ the functions of this module, always with ``yield from``::
             except QuorateError:
                 yield from sleep(1.0)
 
-Other tasks and the server run only while a task waits: never during ``now``, ``random_bytes`` or
-``log``. A task is cancelled by closing it, so a ``finally`` clause runs but must not yield.
+Other tasks and the server run only while a task waits: never during ``now``, ``random_bytes``,
+``log`` or ``spawn``. A task is cancelled by closing it: a ``finally`` clause must not yield.
 """
 
 from __future__ import annotations
@@ -87,6 +87,13 @@ class Gather:
 
 
 @dataclass(frozen=True, slots=True)
+class Spawn:
+    """The step of ``spawn``."""
+
+    task: Task[None]
+
+
+@dataclass(frozen=True, slots=True)
 class Listen:
     """Runs a task with the peer port open, before the node runs: for requests, not for links.
 
@@ -132,7 +139,7 @@ class Log:
     fields: dict[str, Any]
 
 
-Step: TypeAlias = Ask | Wait | Gather | Listen | InThread | Now | Random | Log
+Step: TypeAlias = Ask | Wait | Gather | Spawn | Listen | InThread | Now | Random | Log
 
 
 def ask(address: str, own: Hello, request: Message, timeout_seconds: float) -> Task[Reply]:
@@ -161,6 +168,11 @@ def gather(tasks: Iterable[Task[_T]]) -> Task[list[_T]]:
     """Run tasks side by side; return their results in order. They must handle their own errors."""
     results: list[_T] = yield Gather(list(tasks))
     return results
+
+
+def spawn(task: Task[None]) -> Task[None]:
+    """Start a task in the background; it ends with the process at the latest."""
+    yield Spawn(task)
 
 
 def listening(

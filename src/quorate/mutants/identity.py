@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from quorate.cluster.addresses import AddressBook, Source
-from quorate.cluster.founding import Founding
+from quorate.cluster.founding_paxos import Founding
 from quorate.cluster.node_ids import Claim
 from quorate.cluster.peer_checks import PeerChecks, Refusal
 from quorate.mutants.mutant import Group, Patches

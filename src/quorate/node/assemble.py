@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from quorate import __version__
 from quorate.cluster.addresses import fingerprint
+from quorate.cluster.joining import JoinSettings
 from quorate.compiling.build_info import short_commit
 from quorate.consensus.entry import Recovered
 from quorate.consensus.registry import DEFAULT_ENGINE
@@ -66,6 +67,12 @@ def make_hello(settings: NodeSettings, store: Store, bootstrap: Bootstrap) -> He
         engine=settings.engine,
         reports=True,
     )
+
+
+def join_settings(settings: NodeSettings) -> JoinSettings:
+    """How this node asks to join."""
+    seeds = tuple(map(str, settings.seeds))
+    return JoinSettings(seeds, settings.join_as, highest_level(os.environ), settings.is_id_auto)
 
 
 def open_store(

@@ -1,8 +1,8 @@
 """Bootstrap: a node's cluster, founders and peer addresses, from settings and data directory.
 
-With an empty directory the settings decide (``founding.py``, ``membership/joining.py``). After that
-the directory decides, because membership changes and settings are edited by hand: a node that took
-the current ``--cluster`` for the initial configuration could found a second cluster inside the
+With an empty directory the settings decide whether the node founds or joins (``cluster/``). After
+that the directory decides, because membership changes and settings are edited by hand: a node that
+took the current ``--cluster`` for the initial configuration could found a second cluster inside the
 first. This module does no I/O.
 
 Invariants:
@@ -17,17 +17,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from quorate.cluster.addresses import Address, parse_address
+from quorate.cluster.addresses import Address, addresses_of, cluster_text
+from quorate.cluster.joining import JOINED
 from quorate.consensus.membership import Configuration
 from quorate.errors import SettingsError, WrongDirectory
 from quorate.node.security.identity import NODE_NAME, names_nodes
 from quorate.node.security.security import Security
-from quorate.node.settings.node_settings import NodeSettings, cluster_text
+from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.settings.units import parse_cluster
 from quorate.storage.identity import Identity
-
-JOINED = "joined"
-"""Founding text of a node that was added to a running cluster."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +54,10 @@ class Bootstrap:
     more_addresses: tuple[Address, ...] = ()
     listed: Mapping[int, Address] = field(default_factory=dict)
     logged: Address | None = None
+
+    def known_addresses(self) -> dict[int, Address]:
+        """The addresses of founders and last known members, which do not depend on the log."""
+        return {**self.founders, **(addresses_of(self.last_known) if self.last_known else {})}
 
     def first_configuration(self) -> Configuration:
         """The configuration in force until the log or a snapshot replaces it."""
@@ -165,17 +167,6 @@ def located_by(bootstrap: Bootstrap, node_id: int, now: Configuration) -> Bootst
     if bootstrap.peer_listen is not None or own is None or now.members == (node_id,):
         return bootstrap
     return replace(bootstrap, peer_listen=own, peer_address=own)
-
-
-def addresses_of(configuration: Configuration) -> dict[int, Address]:
-    """Parse a configuration's addresses, skipping malformed ones."""
-    found: dict[int, Address] = {}
-    for node, text in configuration.addresses:
-        try:
-            found[node] = parse_address(text)
-        except SettingsError:
-            continue
-    return found
 
 
 def _located(

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from quorate import __version__, events
 from quorate.cluster.addresses import Address
+from quorate.cluster.backfill_protocol import LogGapServer
 from quorate.cluster.founding import answer_founded
 from quorate.cluster.incarnations import start_of
 from quorate.cluster.peer_checks import OLD_COPY, PeerChecks
@@ -62,10 +63,10 @@ from quorate.node.membership.members import Members
 from quorate.node.membership.reconfig_relay import ReconfigRelay
 from quorate.node.owner import Owner
 from quorate.node.peers.certificate_check import CertificateCheck
-from quorate.node.peers.log_gaps import LogGapServer
 from quorate.node.peers.network import PeerNetwork
 from quorate.node.peers.requests import Request
 from quorate.node.reloading import Reloader
+from quorate.node.runner import Runner
 from quorate.node.security.security import Security
 from quorate.node.settings.compared_settings import compared_settings
 from quorate.node.settings.node_settings import NodeSettings, describe
@@ -159,12 +160,16 @@ class Node:
         self.hello = own = make_hello(settings, store, bootstrap)
         server.control(NodeAddresses(own.node_id, own.address, own.client_address))
         self._api = self._make_api(own)
+        runner = Runner(security.peers)
+        self._answer_gaps = runner.answer_with(
+            LogGapServer(own.cluster_id, store.entries_between).answer
+        )
         self._members = Members(
             node_id=settings.node_id,
             server=server,
             bootstrap=bootstrap,
             api=self._api,
-            joiner=Joiner(settings, own, self.status, self._not_joined, security.peers.asking),
+            joiner=Joiner(settings, own, self.status, self._not_joined, runner),
             reconfigurations=ReconfigRelay(server, self._api.answer, driver.wake),
             removed=self.was_removed,
             remember=store.note_members,
@@ -184,7 +189,7 @@ class Node:
             listed=bootstrap.listed,
             buffer_bytes_max=settings.peer_buffer_bytes_max,
             wrong_directory=self._wrong_directory,
-            answer=LogGapServer(own.cluster_id, store.entries_between, self._answer).answer,
+            answer=self._answer,
             security=security.peers,
         )
         self._members.connect(self._peers.table)
@@ -545,6 +550,8 @@ class Node:
         """Dispatch a request from the peer port."""
         if request.get("ask") == "found":
             return answer_founded(self._store.identity, request)
+        if request.get("ask") == "entries":
+            return await self._answer_gaps(request)
         if request.get("ask") == ASKED:
             return peer_addresses(self._peers.table.established())
         return await self._api.answer(request)

@@ -11,14 +11,17 @@ import logging
 import os
 import secrets
 import sys
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterator, Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from quorate.cluster.addresses import Address, cluster_text
+from quorate.cluster.steps import Task
 from quorate.errors import (
     CorruptData,
+    DiskFailed,
     QuorateError,
 )
 from quorate.events import DIRECTORY_FOREIGN, NODE_FAILED, PROFILED, SEAT_WAITS, SET_ASIDE
@@ -34,10 +37,17 @@ from quorate.node.data_directory import check_access
 from quorate.node.event_log import configure_logging, set_format
 from quorate.node.exit_codes import EXIT_CLEAN, EXIT_REMOVED, EXIT_SETTINGS, RESTART, exit_code
 from quorate.node.owner import Owner, ProcessOwner
-from quorate.node.removed_directory import REMOVED_WAITS, is_half_moved, is_wanted_again, set_aside
+from quorate.node.removed_directory import (
+    REMOVED_WAITS,
+    has_been_member,
+    is_half_moved,
+    is_wanted_again,
+    save_ticket,
+    set_aside,
+)
 from quorate.node.security.security import Security
 from quorate.node.service_manager import report_while_waiting
-from quorate.node.settings.node_settings import NodeSettings, cluster_text
+from quorate.node.settings.node_settings import NodeSettings
 from quorate.stop_signals import hold_stop
 from quorate.storage.disk import Disk
 from quorate.storage.identity import (
@@ -53,6 +63,7 @@ if TYPE_CHECKING:
     from quorate.node.node import Node
 
 _T = TypeVar("_T")
+_TICKET_RETRY_SECONDS = 3.0
 
 
 def run_node(
@@ -104,7 +115,8 @@ def _find_id(settings: NodeSettings, owner: Owner) -> int:
         QuorateError, OSError: the node could not start.
         _Stopped: by the owner.
     """
-    from quorate.node.seating import take_seat  # noqa: PLC0415 - only with --id auto
+    from quorate.cluster.auto_id import found_or_join  # noqa: PLC0415 - only with --id auto
+    from quorate.node.assemble import join_settings  # noqa: PLC0415
 
     path, ticket = settings.data, settings.rejoin_ticket
     check_access(path)
@@ -123,7 +135,15 @@ def _find_id(settings: NodeSettings, owner: Owner) -> int:
         check_not_retired(disk)
         identity = load_identity(disk)
         if identity is None or not (identity.is_founded or identity.is_restored):
-            work = partial(take_seat, settings, disk, security.peers)
+            check_may_begin(settings, identity)
+            task = found_or_join(
+                disk,
+                str(settings.peer_address),
+                _texts(settings.cluster),
+                join_settings(settings),
+                was_member=has_been_member(path),
+            )
+            work = _work(task, security, settings.peer_listen)
             identity = _run_loop(lambda: _waiting(work, owner, settings, security))
         return identity.node_id
 
@@ -157,9 +177,18 @@ def _run(settings: NodeSettings, owner: Owner, disk: RealDisk, security: Securit
         owner.begin_loading()
 
         def repair(identity: Identity, damage: CorruptData) -> None:
-            from quorate.node.peers.log_backfill import backfill_log  # noqa: PLC0415 - rare
+            from quorate.cluster.backfill import Timeouts, backfill_log  # noqa: PLC0415 - rare
 
-            work = partial(backfill_log, disk, identity, bootstrap, security.peers, damage)
+            task = backfill_log(
+                disk,
+                identity,
+                damage,
+                address=str(bootstrap.peer_address or ""),
+                known=_texts(bootstrap.known_addresses()),
+                listed=_texts(bootstrap.listed),
+                timeouts=Timeouts(),
+            )
+            work = _work(task, security, bootstrap.peer_listen)
             _run_loop(lambda: _unless_stopped(work, owner))
 
         store, recovered = open_store(settings, disk, bootstrap, identity.directory_id, repair)
@@ -168,15 +197,14 @@ def _run(settings: NodeSettings, owner: Owner, disk: RealDisk, security: Securit
     try:
 
         async def work() -> int:
-            from quorate.node.founding import check_peer_cluster  # noqa: PLC0415
+            from quorate.cluster.founding import check_peer_cluster  # noqa: PLC0415
             from quorate.node.node import Node  # noqa: PLC0415 - needs the loop
 
             node = Node(settings, store, recovered, bootstrap, security, owner)
             if others := node.unneeded_addresses():
-                asking = partial(
-                    check_peer_cluster, store.identity, bootstrap, others, security.peers
-                )
-                await _unless_stopped(asking, owner)
+                address = str(bootstrap.peer_address or "")
+                task = check_peer_cluster(store.identity, address, map(str, others))
+                await _unless_stopped(_work(task, security), owner)
             await _unless_stopped(node.listen, owner)
             with owner.serving(node), _confirming(settings, node, disk, security):
                 return await node.run()
@@ -204,22 +232,36 @@ def _begin(
     Raises:
         SettingsError, WrongDirectory, NoQuorum: that failed; the message says why.
     """
-    from quorate.node.founding import found  # noqa: PLC0415 - first start only
-    from quorate.node.membership.joining import ask_permission, begin_as_joiner  # noqa: PLC0415
+    from quorate.cluster.founding import found  # noqa: PLC0415 - first start only
+    from quorate.cluster.joining import ask_permission  # noqa: PLC0415
+    from quorate.node.assemble import join_settings  # noqa: PLC0415
 
-    peers, is_empty = security.peers, identity is None or not identity.is_restored
     check_may_begin(settings, identity)
-    if settings.join and is_empty:
-        check_joiner(settings)
-        directory_id = secrets.token_bytes(16)
-        asking = partial(ask_permission, settings, directory_id, peers.asking)
-        permission = _run_loop(lambda: _waiting(asking, owner, settings, security))
-        return begin_as_joiner(disk, settings.node_id, directory_id, permission)
-    founders = founders_of(settings, identity)
-    text = cluster_text(founders)
-    identity = prepare_founder(disk, identity, settings.node_id, text, secrets.token_bytes)
-    work = partial(found, disk, identity, founders, begin_again(settings, identity), peers)
+    node_id = settings.node_id
+    if settings.join and (identity is None or not identity.is_restored):
+        address = str(check_joiner(settings))
+        work = _work(ask_permission(disk, node_id, address, join_settings(settings)), security)
+    else:
+        founders = _texts(founders_of(settings, identity))
+        text = cluster_text(founders)
+        identity = prepare_founder(disk, identity, node_id, text, secrets.token_bytes(16))
+        bootstrap = begin_again(settings, identity)
+        address, listen = str(bootstrap.peer_address or ""), bootstrap.peer_listen
+        work = _work(found(disk, identity, founders, address, str(listen or "")), security, listen)
     return _run_loop(lambda: _waiting(work, owner, settings, security))
+
+
+def _work(
+    task: Task[_T], security: Security, listen: Address | None = None
+) -> Callable[[], Coroutine[Any, Any, _T]]:
+    """A task of ``cluster/`` as a coroutine function."""
+    from quorate.node.runner import Runner  # noqa: PLC0415 - after logging works
+
+    return partial(Runner(security.peers, listen).run, task)
+
+
+def _texts(addresses: Mapping[int, Address]) -> dict[int, str]:
+    return {node: str(address) for node, address in addresses.items()}
 
 
 async def _waiting(
@@ -271,13 +313,28 @@ def _confirming(
     if not settings.is_id_auto:
         yield
         return
-    from quorate.node.seating import confirm_seat  # noqa: PLC0415
-
-    task = asyncio.ensure_future(confirm_seat(settings, node, disk, node.hello, security.peers))
+    task = asyncio.ensure_future(_confirm(settings, node, disk, security))
     try:
         yield
     finally:
         task.cancel()
+
+
+async def _confirm(settings: NodeSettings, node: Node, disk: Disk, security: Security) -> None:
+    """Stop the node if it was removed; else save the ticket once it serves."""
+    from quorate.cluster.auto_id import confirm_membership  # noqa: PLC0415 - only with --id auto
+    from quorate.node.assemble import join_settings  # noqa: PLC0415
+
+    task = confirm_membership(node.server, node.why_not_ready, node.hello, join_settings(settings))
+    if not await _work(task, security)():
+        node.was_removed(f"node {settings.node_id} was removed from its cluster")
+        return
+    while settings.rejoin_ticket:
+        try:
+            await asyncio.to_thread(save_ticket, disk, settings.rejoin_ticket)
+            break
+        except DiskFailed:  # the node reports a full or failed disk by itself
+            await asyncio.sleep(_TICKET_RETRY_SECONDS)
 
 
 @contextlib.contextmanager

@@ -30,6 +30,7 @@ class Runner:
     def __init__(self, security: PeerSecurity, listen: Address | None = None) -> None:
         self._security = security
         self._listen = listen
+        self._spawned: set[asyncio.Task[None]] = set()  # the loop holds only weak references
 
     def start(self, task: Task[_T]) -> asyncio.Task[_T]:
         """Run a task in the background; the caller keeps the result, and may cancel it."""
@@ -65,10 +66,13 @@ class Runner:
                 return await _wait(signal, timeout_seconds)
             case steps.Gather(tasks):
                 return await asyncio.gather(*map(self.run, tasks))
-            case steps.Listen(own, handler, refusal, dialled, task):
+            case steps.Spawn(task):
+                self._spawned.add(spawned := self.start(task))
+                return spawned.add_done_callback(self._spawned.discard)
+            case steps.Listen(own, handler, refusal, dialled, inner):
                 answer = self.answer_with(handler)
                 async with answering(own, self._listen, self._security, answer, refusal, dialled):
-                    return await self.run(task)
+                    return await self.run(inner)
             case steps.InThread(work):
                 return await asyncio.to_thread(work)
             case steps.Now():

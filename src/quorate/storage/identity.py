@@ -19,7 +19,7 @@ Invariants:
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -96,7 +96,7 @@ class Identity:
         """Whether the directory was made from another one or from a backup."""
         return self.files_id != self.cluster_id
 
-    def begun(self, cluster_id: bytes, peers: Iterable[tuple[int, bytes]]) -> Identity:
+    def founded(self, cluster_id: bytes, peers: Iterable[tuple[int, bytes]]) -> Identity:
         """Return this identity as a member of the newly founded cluster.
 
         Args:
@@ -314,7 +314,7 @@ def forget_founder(disk: Disk) -> None:
 
 
 def prepare_founder(
-    disk: Disk, identity: Identity | None, node_id: int, founders: str, draw: Callable[[int], bytes]
+    disk: Disk, identity: Identity | None, node_id: int, founders: str, new_directory_id: bytes
 ) -> Identity:
     """Give a directory without a cluster its durable identity for this ``--cluster`` list.
 
@@ -332,7 +332,7 @@ def prepare_founder(
             disk.remove(VOTES_NAME)
             disk.sync_directory()
     if identity is None:
-        identity = Identity(NOT_FOUNDED, node_id, draw(16), founding=founders)
+        identity = Identity(NOT_FOUNDED, node_id, new_directory_id, founding=founders)
         save_identity(disk, identity)
     elif identity.founding != founders:
         identity = replace(identity, founding=founders)

@@ -5,15 +5,10 @@ from dataclasses import replace
 import pytest
 
 from quorate.cluster.addresses import Address
+from quorate.cluster.joining import JOINED
 from quorate.consensus.membership import Configuration
 from quorate.errors import SettingsError, WrongDirectory
-from quorate.node.bootstrap import (
-    JOINED,
-    begin_again,
-    check_joiner,
-    founders_of,
-    located_by,
-)
+from quorate.node.bootstrap import begin_again, check_joiner, founders_of, located_by
 from quorate.node.settings.node_settings import NodeSettings
 from quorate.node.settings.sources import load_settings
 from quorate.node.settings.units import parse_cluster

@@ -68,7 +68,7 @@ def open_store(disk: VirtualDisk) -> tuple[Store, object]:
     identity = load_identity(disk)
     assert identity is not None
     assert not identity.is_founded
-    save_identity(disk, identity.begun(CLUSTER, [(1, b"p" * 16)]))
+    save_identity(disk, identity.founded(CLUSTER, [(1, b"p" * 16)]))
     return Store.open(
         disk,
         node_id=2,

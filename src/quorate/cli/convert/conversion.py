@@ -17,9 +17,9 @@ from typing import Final
 from quorate.cli.convert.admin_address import admin_address
 from quorate.cli.convert.counterparts import counterpart
 from quorate.cli.convert.servers import ANY, Server, is_placeholder, likely_host, parse_server
-from quorate.cluster.addresses import Address, parse_address
+from quorate.cluster.addresses import Address, cluster_text, parse_address
 from quorate.errors import SettingsError, UsageError
-from quorate.node.settings.node_settings import BY_KEY, cluster_text
+from quorate.node.settings.node_settings import BY_KEY
 from quorate.node.settings.sources import gather
 from quorate.node.settings.units import parse_duration_ms
 from quorate.printable import printable

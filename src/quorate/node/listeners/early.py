@@ -1,7 +1,7 @@
 """A temporary peer listener for start-up: it answers requests and refuses links.
 
-Used before the store is open, while the node waits for other founders (``founding.py``) or for
-entries missing from a damaged log (``peers/log_backfill.py``).
+Used before the store is open, while the node waits for other founders (``cluster/founding.py``) or
+for entries missing from a damaged log (``cluster/backfill.py``).
 """
 
 from __future__ import annotations
@@ -25,17 +25,17 @@ def _nothing(*_: object) -> None:
 
 
 class _NoLinks(PeerChecks):
-    """Refuses every link, and says why."""
+    """Refuses every link, with a reason."""
 
-    def __init__(self, own: Hello, words: str, dialled: Callable[[Hello], None]) -> None:
+    def __init__(self, own: Hello, reason: str, dialled: Callable[[Hello], None]) -> None:
         super().__init__(own, _nothing)
-        self._words = words
+        self._reason = reason
         self._dialled = dialled
 
     def judge(self, hello: Hello, linked: Hello | None) -> Refusal | None:  # noqa: ARG002
         self._dialled(hello)
         who = "a new node" if self.own.node_id == NO_ID else f"node {self.own.node_id}"
-        return Refusal(f"{who} {self._words}", is_final=False)
+        return Refusal(f"{who} {self._reason}", is_final=False)
 
 
 @asynccontextmanager
@@ -44,7 +44,7 @@ async def answering(
     listen: Address | None,
     security: PeerSecurity,
     answer: Answer,
-    words: str,
+    reason: str,
     dialled: Callable[[Hello], None] = _nothing,
 ) -> AsyncIterator[None]:
     """Answer other nodes' requests for as long as the block runs.
@@ -54,7 +54,7 @@ async def answering(
         listen: the peer address; None: nothing is answered.
         security: TLS between nodes.
         answer: handles requests.
-        words: the reason for refusing links.
+        reason: why links are refused.
         dialled: called with the hello of each refused node.
 
     Raises:
@@ -66,7 +66,7 @@ async def answering(
     network = PeerNetwork(
         server=None,
         wake=_nothing,
-        checks=_NoLinks(own, words, dialled),
+        checks=_NoLinks(own, reason, dialled),
         buffer_bytes_max=0,
         wrong_directory=_nothing,
         answer=answer,

@@ -34,7 +34,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Protocol
 
-from quorate.cluster.addresses import Address, parse_address
+from quorate.cluster.addresses import Address, addresses_of, parse_address
 from quorate.cluster.incarnations import INCARNATION_MAX, era_of, first_incarnation
 from quorate.cluster.node_ids import Claim, MemberRows, is_free, judge_claim
 from quorate.cluster.seats import ANY_ID, NO_ID, Seat, check_seat, fresh_id
@@ -49,7 +49,6 @@ from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import has_fixed_membership
 from quorate.errors import OutcomeUnknown, QuorateError, SettingsError
 from quorate.events import CHANGE_ANSWERED, REPLACING
-from quorate.node.bootstrap import addresses_of
 from quorate.node.membership.audited import audit_line
 from quorate.node.membership.change_json import parse_change
 from quorate.node.membership.reconfig_outcome import read_request

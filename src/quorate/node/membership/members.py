@@ -10,11 +10,12 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Protocol
 
 from quorate.cluster.addresses import Address
+from quorate.cluster.joining import JOINED
 from quorate.cluster.node_ids import settled_members
 from quorate.consensus.engine import ConfigurationInForce, MembershipAnswer
 from quorate.consensus.membership import Configuration
 from quorate.events import MEMBERS_CHANGED, NEVER_ADDED
-from quorate.node.bootstrap import JOINED, Bootstrap
+from quorate.node.bootstrap import Bootstrap
 from quorate.node.membership.api import MembershipApi
 from quorate.node.membership.joining import Joiner
 from quorate.node.membership.reconfig_relay import ReconfigRelay

@@ -615,8 +615,3 @@ def _check_recording(settings: NodeSettings) -> None:
         raise SettingsError("--record-size must be at least 1MiB")
     if settings.record and settings.record.resolve().is_relative_to(settings.data.resolve()):
         raise SettingsError(f"--record {settings.record} is in --data; choose another directory")
-
-
-def cluster_text(cluster: Mapping[int, Address]) -> str:
-    """``1=HOST:PORT,2=HOST:PORT``, sorted; the inverse of ``parse_cluster``."""
-    return ",".join(f"{node}={cluster[node]}" for node in sorted(cluster))

@@ -25,10 +25,10 @@ from quorate.cluster.addresses import (
     fingerprint,
     parse_address,
 )
-from quorate.cluster.founding import Message, answer_founded
+from quorate.cluster.founding import answer_founded
 from quorate.cluster.link_table import UNACKNOWLEDGED_MS_MAX, LinkTable
 from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal
-from quorate.cluster.steps import at_once
+from quorate.cluster.steps import Message, at_once
 from quorate.consensus.change import Change
 from quorate.consensus.membership import Configuration
 from quorate.protocol.peer import Hello

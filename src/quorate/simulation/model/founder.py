@@ -12,8 +12,9 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
-from quorate.cluster.founding import Founding, Message, Votes
+from quorate.cluster.founding_paxos import Founding, Votes
 from quorate.cluster.peer_checks import Refusal
+from quorate.cluster.steps import Message
 from quorate.consensus.membership import Configuration
 from quorate.errors import QuorateError, WrongDirectory
 from quorate.protocol.peer import Hello
@@ -102,7 +103,7 @@ class Founder:
         host, disk = self._host, self._host.disk
         founders = dict(sorted(host.listed.items()))
         text = ",".join(f"{node}={address}" for node, address in founders.items())
-        identity = prepare_founder(disk, identity, host.node_id, text, host.rng.bytes)
+        identity = prepare_founder(disk, identity, host.node_id, text, host.rng.bytes(16))
         votes = read_whole(disk, VOTES_NAME)
         self._identity = identity
         self._founding = Founding(
@@ -167,7 +168,7 @@ class Founder:
         founding = self._founding
         if founding.refusal:
             raise WrongDirectory(founding.refusal)
-        if founding.begun is not None:
+        if founding.result is not None:
             self._save()
             if tell is not None:
                 self._ask(tell, lambda _: self._finish())
@@ -208,13 +209,13 @@ class Founder:
     def _save(self) -> None:
         """Make durable what was promised, and that the cluster has begun."""
         founding, disk = self._founding, self._host.disk
-        if founding.begun is not None and not self._identity.is_founded:
-            peers = founding.begun.peers.items()
-            self._identity = self._identity.begun(founding.begun.cluster_id, peers)
+        if founding.result is not None and not self._identity.is_founded:
+            peers = founding.result.peers.items()
+            self._identity = self._identity.founded(founding.result.cluster_id, peers)
             save_identity(disk, self._identity)
             if VOTES_NAME in disk.names():
                 disk.remove(VOTES_NAME)
-        elif founding.begun is None and founding.votes != self._votes:
+        elif founding.result is None and founding.votes != self._votes:
             replace_whole(disk, VOTES_NAME, "founding.tmp", founding.votes.encode())
             self._votes = founding.votes
 
@@ -249,7 +250,7 @@ class Founder:
             return {"words": "no answer"}
         heard = [node for node, answer in self._heard.items() if "state" in answer]
         is_news = request.get("step") == "look" and request.get("node_id") not in heard
-        if self._founding.begun is not None or is_news:
+        if self._founding.result is not None or is_news:
             self._wake()
         return found
 

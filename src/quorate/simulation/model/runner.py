@@ -90,6 +90,9 @@ class VirtualRunner:
                     event.message.format(**fields)  # raises if one is missing, as in a node
                     self.on_event(event, fields)
                     result = None
+                case steps.Spawn(spawned):
+                    self.start(spawned)
+                    result = None
                 case _:
                     if task in self._tasks:
                         self._begin(step, _once(partial(self._advance, task)))

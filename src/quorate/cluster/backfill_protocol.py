@@ -1,7 +1,7 @@
 """The backfill protocol: fetches and serves entries that fill gaps in a damaged log.
 
-They travel as requests on the peer port (``requests.py``), in pieces of one sequence of bytes.
-An entry's bytes are the same on every node, so it does not matter who sends which piece::
+They travel as requests on the peer port, in chunks of one sequence of bytes.
+An entry's bytes are the same on every node, so it does not matter who sends which chunk::
 
     {"ask": "entries", "cluster_id": "...", "after": [4, 1], "before": [7, 1], "offset": 0}
         -> {"code": 200, "words": "", "size": 312, "data": "..."}      base64
@@ -12,27 +12,26 @@ Every node answers, even a damaged follower. Why any node with both ends has the
 is explained in ``storage/gaps.py``; the requester verifies them.
 
 Invariants:
-    * a piece is checked against the size that was promised, and that against a bound
+    * a chunk is checked against the size that was promised, and that against a bound
     * entries are read in a thread, never on the loop
 """
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import struct
 from collections.abc import Callable, Sequence
+from functools import partial
 
-from quorate.cluster.addresses import Address
+from quorate.cluster.steps import Message, Task, ask, in_thread, sleep, spawn
 from quorate.consensus.entry import Entry
 from quorate.errors import RemoteProtocolError
-from quorate.node.peers.requests import Answer, Request, Secured, ask
 from quorate.protocol.peer import Hello
 from quorate.storage.gaps import EntryRange, Place
 from quorate.storage.store import GAP_BYTES_MAX
 
 ENTRIES_BYTES_MAX = 2 * GAP_BYTES_MAX
-_PIECE_BYTES = 45_000  # as base64 it fits into one answer
+_CHUNK_BYTES = 45_000  # as base64 it fits into one answer
 _KEEP_SECONDS = 10.0
 _KEPT_MAX = 2  # of three nodes two may be damaged, and ask in turn
 _ASK_SECONDS = 10.0
@@ -69,62 +68,64 @@ def decode_entries(data: bytes) -> list[Entry]:
 
 
 class LogGapServer:
-    """Answers requests for entries, and hands all others on.
+    """Answers requests for entries.
 
     Args:
         cluster_id: of this node, in hexadecimal digits.
         read: finds entries; called in a thread.
-        is_final: whether what is not here now never will be.
-        otherwise: answers everything else.
+        is_final: whether what is not here now never will be; False during a backfill.
     """
 
     def __init__(
         self,
         cluster_id: str,
         read: Callable[[EntryRange], Sequence[Entry] | None],
-        otherwise: Answer,
         *,
         is_final: bool = True,
     ) -> None:
         self._cluster_id = cluster_id
         self._read = read
-        self._otherwise = otherwise
         self._is_final = is_final
         self._kept: dict[EntryRange, bytes] = {}  # transfers in progress
-        self._forget: asyncio.TimerHandle | None = None
+        self._chunks_sent = 0
 
-    async def answer(self, request: Request) -> Request:
-        """Handle one request."""
+    def answer(self, request: Message) -> Task[Message]:
+        """Handle one request; those of other kinds come here only during a backfill."""
         if request.get("ask") != "entries":
-            return await self._otherwise(request)
+            return {"code": 503, "words": "this node starts, and is repairing its log"}
         wanted, offset = _parse(request)
         if wanted is None or offset < 0 or request.get("cluster_id") != self._cluster_id:
             return {"code": 400, "words": "a malformed request, or one of another cluster"}
         data = self._kept.get(wanted)
         if data is None:
-            entries = await asyncio.to_thread(self._read, wanted)
+            entries = yield from in_thread(partial(self._read, wanted))
             if entries is None:
                 code = 404 if self._is_final else 503
                 return {"code": code, "words": "these entries are not in this node's log"}
             data = encode_entries(entries)
-        piece = data[offset : offset + _PIECE_BYTES]
-        self._keep(wanted, data, is_last=offset + len(piece) >= len(data))
-        text = base64.b64encode(piece).decode()
+        chunk = data[offset : offset + _CHUNK_BYTES]
+        yield from self._keep(wanted, data, is_last=offset + len(chunk) >= len(data))
+        text = base64.b64encode(chunk).decode()
         return {"code": 200, "words": "", "size": len(data), "data": text}
 
-    def _keep(self, wanted: EntryRange, data: bytes, *, is_last: bool) -> None:
+    def _keep(self, wanted: EntryRange, data: bytes, *, is_last: bool) -> Task[None]:
         """Cache the data of an unfinished transfer for a while."""
-        if self._forget is not None:
-            self._forget.cancel()
+        self._chunks_sent += 1
         self._kept.pop(wanted, None)
         if not is_last:
             if len(self._kept) == _KEPT_MAX:
                 del self._kept[next(iter(self._kept))]
             self._kept[wanted] = data
-        self._forget = asyncio.get_running_loop().call_later(_KEEP_SECONDS, self._kept.clear)
+        if self._kept:
+            yield from spawn(self._forget_if_idle(self._chunks_sent))
+
+    def _forget_if_idle(self, chunks_sent: int) -> Task[None]:
+        yield from sleep(_KEEP_SECONDS)
+        if chunks_sent == self._chunks_sent:
+            self._kept.clear()
 
 
-def _parse(request: Request) -> tuple[EntryRange | None, int]:
+def _parse(request: Message) -> tuple[EntryRange | None, int]:
     """Return the requested range and byte offset; None if malformed."""
     places: list[Place] = []
     for key in ("after", "before"):
@@ -139,9 +140,9 @@ def _parse(request: Request) -> tuple[EntryRange | None, int]:
     return EntryRange(*places), offset
 
 
-async def fetch_entries(
-    address: Address, own: Hello, cluster_id: str, wanted: EntryRange, secured: Secured
-) -> tuple[list[Entry] | None, bool]:
+def fetch_entries(
+    address: str, own: Hello, wanted: EntryRange
+) -> Task[tuple[list[Entry] | None, bool]]:
     """Fetch entries from one node; return them, or None and whether a retry may help.
 
     Raises:
@@ -149,31 +150,31 @@ async def fetch_entries(
         RemoteProtocolError: its answer makes no sense.
     """
     after, before = wanted.after, wanted.before
-    request: Request = {
+    request: Message = {
         "ask": "entries",
-        "cluster_id": cluster_id,
+        "cluster_id": own.cluster_id,
         "after": [after.index, after.epoch],
         "before": [before.index, before.epoch],
     }
     data = bytearray()
     while True:
         request["offset"] = len(data)
-        _, answer = await ask(address, own, request, _ASK_SECONDS, secured)
+        _, answer = yield from ask(address, own, request, _ASK_SECONDS)
         if answer.get("code") == 400:
             raise RemoteProtocolError("the node there is not a member of this cluster")
         if answer.get("code") != 200:
             return None, answer.get("code") == 503
         size = answer.get("size")
         try:
-            piece = base64.b64decode(str(answer.get("data")), validate=True)
+            chunk = base64.b64decode(str(answer.get("data")), validate=True)
         except ValueError:  # no base64, or not even ASCII
             raise RemoteProtocolError("entries that cannot be read") from None
-        data += piece
+        data += chunk
         if not isinstance(size, int) or not len(data) <= size <= ENTRIES_BYTES_MAX:
             raise RemoteProtocolError("more entries than were promised, or too many")
         if len(data) == size:
             break
-        if not piece:
+        if not chunk:
             raise RemoteProtocolError("fewer entries than were promised")
     entries = decode_entries(bytes(data))
     if not wanted.accepts(entries):

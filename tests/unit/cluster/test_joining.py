@@ -1,0 +1,45 @@
+"""What a node that wants to join makes of the members' answers."""
+
+import pytest
+
+from quorate.cluster.incarnations import INCARNATION_MAX
+from quorate.cluster.joining import JoinSettings, ask_permission
+from quorate.errors import NoQuorum, SettingsError
+from quorate.simulation.model.disk import VirtualDisk
+from quorate.storage.identity import load_identity
+from support.tasks import PEER, Script
+
+SETTINGS = JoinSettings(("down:1", "a:1"), "voter", 1)
+
+
+def test_a_new_directory_starts_at_the_incarnation_that_the_leader_names():
+    """Leaders of older releases name none: then it starts at 1, as they expect."""
+    answer, disk = {"code": 200}, VirtualDisk()
+    script = Script({"a:1": lambda _: answer})
+    identity = script.run(ask_permission(disk, 4, "d:4", SETTINGS))
+    assert (identity.incarnation, identity.files_id.hex()) == (0, PEER.cluster_id)
+    assert script.asked[0][1]["incarnation"] == 0
+    answer |= {"first_incarnation": (3 << 40) + 1, "files_id": "f1" * 16}
+    identity = script.run(ask_permission(disk, 4, "d:4", SETTINGS))
+    assert (identity.incarnation, identity.files_id) == (3 << 40, b"\xf1" * 16)
+    assert load_identity(disk) == identity
+
+
+@pytest.mark.parametrize("number", [0, "1", None, INCARNATION_MAX + 1])
+def test_impossible_incarnations_are_refused(number):
+    """The directory stays empty."""
+    script, disk = (
+        Script({"a:1": lambda _: {"code": 200, "first_incarnation": number}}),
+        VirtualDisk(),
+    )
+    with pytest.raises(SettingsError, match="invalid incarnation"):
+        script.run(ask_permission(disk, 4, "d:4", SETTINGS))
+    assert not disk.names()
+
+
+def test_a_node_gives_up_if_no_member_answers():
+    """It logs the reason once."""
+    script = Script()
+    with pytest.raises(NoQuorum, match="nothing happened"):
+        script.run(ask_permission(VirtualDisk(), 4, "d:4", SETTINGS))
+    assert [name for name, _ in script.events] == ["join_waits"]
