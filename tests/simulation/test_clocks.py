@@ -14,8 +14,8 @@ from quorate.replication.log_clock import LogClock
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
 from quorate.simulation.model.clocks import WALL_ORIGIN_MS
-from quorate.simulation.model.ensemble import SimulatedEnsemble
 from quorate.tree.tree import Tree
+from support.ensemble import SimulatedEnsemble
 from support.virtual_client import Client
 
 DAY_MS = 86_400_000

@@ -14,7 +14,7 @@ from quorate.protocol.zookeeper_client import Part, create, get
 from quorate.service.controls import NodeAddresses, ReconfigDone
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
-from quorate.simulation.model.ensemble import SimulatedEnsemble
+from support.ensemble import SimulatedEnsemble
 from support.virtual_client import Client
 
 CONFIG = b"/zookeeper/config"

@@ -8,10 +8,10 @@ from quorate.consensus.change import Change
 from quorate.consensus.engine import ChangeMembership
 from quorate.simulation.faults.actions import Action
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.model.ensemble import SimulatedEnsemble
 from quorate.simulation.properties import Violation
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
+from support.ensemble import SimulatedEnsemble
 
 SECOND = 1_000_000
 SEEDS = 18

@@ -4,7 +4,7 @@ import pytest
 
 from quorate.protocol.zookeeper import OpCode, Xid, encode_request
 from quorate.protocol.zookeeper_client import create
-from quorate.simulation.model.ensemble import SimulatedEnsemble
+from support.ensemble import SimulatedEnsemble
 from support.virtual_client import Client
 
 PING = encode_request(Xid.PING, OpCode.PING)

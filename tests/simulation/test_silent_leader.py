@@ -7,7 +7,7 @@ from quorate.consensus.registry import ENGINES
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get
 from quorate.service.server import ServerSettings
-from quorate.simulation.model.ensemble import SimulatedEnsemble
+from support.ensemble import SimulatedEnsemble
 from support.virtual_client import Client
 
 SECOND = 1_000_000

@@ -10,9 +10,9 @@ from quorate.replication.controls import LinkClosed, LinkFailed, LinkOpened, Not
 from quorate.replication.report import REPORT
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
-from quorate.simulation.faults.tolerance import check_promise, could_promise_more
-from quorate.simulation.model.ensemble import SimulatedEnsemble
 from quorate.simulation.model.network import LinkQuality
+from support.ensemble import SimulatedEnsemble
+from support.tolerance_trials import check_promise, could_promise_more
 
 SOON_US = 100_000
 NOTICED_US = 5_000_000

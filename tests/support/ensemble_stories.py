@@ -7,8 +7,8 @@ from collections.abc import Callable
 from quorate.consensus.settings import EngineSettings
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
-from quorate.simulation.model.ensemble import SimulatedEnsemble
 from quorate.simulation.model.links import LinkQuality
+from support.ensemble import SimulatedEnsemble
 
 BUSY = ServerSettings(replica=ReplicaSettings(resend_ms=20, digest_interval=16))
 """Digests are compared often, and what was lost goes again soon."""

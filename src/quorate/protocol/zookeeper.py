@@ -312,6 +312,12 @@ def encode_event(event_type: int, path: bytes, zxid: int = -1) -> bytes:
     return INT.pack(len(body)) + body
 
 
+def decode_event(frame: bytes) -> tuple[int, bytes, int]:
+    """The type, path and zxid of a whole event frame."""
+    _, zxid, _, event_type, _ = EVENT_STATE.unpack_from(frame, INT.size)
+    return event_type, Reader(frame, INT.size + EVENT_STATE.size).string(), zxid
+
+
 def encode_reply(xid: int, zxid: int, error: int = 0, body: bytes = b"") -> bytes:
     """A reply as a whole frame."""
     return REPLY_HEADER.pack(REPLY_SIZE + len(body), xid, zxid, error) + body

@@ -92,7 +92,7 @@ class Run:
         world: virtual time.
         checkers: the judges.
         cluster: the nodes.
-        workload: overrides the scenario's workload, for a user's state machine.
+        workload: the clients.
     """
 
     def __init__(
@@ -107,11 +107,11 @@ class Run:
         self.checkers = Checkers()
         self.workload = workload_named(scenario.workload) if workload is None else workload
         for step in scenario.steps:
-            wrong = self.workload.check_step(step)
-            if wrong is not None:
-                raise BadInput(
-                    "scenario", 0, f"client {step.client}, {' '.join(step.words)}: {wrong}"
-                )
+            try:
+                self.workload.parse_step(step.words)
+            except ValueError as error:
+                message = f"client {step.client}, {' '.join(step.words)}: {error}"
+                raise BadInput("scenario", 0, message) from None
         self.cluster = VirtualCluster(
             self.world,
             self.checkers,
@@ -184,7 +184,7 @@ class Run:
             self.checkers.conduct.damaged_nodes_are_repaired(
                 host.node_id, is_repaired=not host.is_being_repaired
             )
-        self.workload.judge()
+        self.workload.check()
 
     def _wait_for_leaders(self, links: DialledLinks) -> None:
         """Check that every cluster elects a leader in time, unless a disk was damaged."""

@@ -12,10 +12,10 @@ from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import check, create, delete, get, multi, set_data
 from quorate.replication.origins import AppliedBatches
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.model.ensemble import SimulatedEnsemble
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.tree import multi as tree_multi
+from support.ensemble import SimulatedEnsemble
 from support.fake_engine import Bench
 from support.known_bugs import Mutants, Patch, Scenario, must_notice, sent
 from support.raft_cluster import RaftCluster

@@ -22,10 +22,10 @@ from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get, set_data
 from quorate.service.server import ServerSettings
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.model.ensemble import SimulatedEnsemble
 from quorate.simulation.model.host import WrapEngine
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
+from support.ensemble import SimulatedEnsemble
 from support.ensemble_stories import (
     BUSY,
     SMALL_SNAPSHOTS,

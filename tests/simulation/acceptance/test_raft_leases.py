@@ -35,8 +35,8 @@ from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
 from quorate.simulation.checks.consensus import EngineChecker
-from quorate.simulation.model.ensemble import SimulatedEnsemble
 from quorate.simulation.model.links import LinkQuality
+from support.ensemble import SimulatedEnsemble
 from support.ensemble_stories import cut_off, others, settle
 from support.raft_cluster import Letter, RaftCluster, remove
 from support.virtual_client import Client

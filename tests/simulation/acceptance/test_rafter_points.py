@@ -10,7 +10,7 @@ from quorate.protocol.zookeeper_client import create, get, set_data
 from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
-from quorate.simulation.model.ensemble import SimulatedEnsemble
+from support.ensemble import SimulatedEnsemble
 from support.ensemble_stories import BUSY, cut_off, followers, others, settle, started
 from support.raft_schedule import Schedule
 from support.virtual_client import Client

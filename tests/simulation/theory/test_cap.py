@@ -13,7 +13,7 @@ import pytest
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import Part, create, get, set_data
-from quorate.simulation.model.ensemble import SimulatedEnsemble
+from support.ensemble import SimulatedEnsemble
 from support.virtual_client import Client
 
 SESSION_MS = 15_000

@@ -17,7 +17,6 @@ Invariants:
 
 from __future__ import annotations
 
-import struct
 from functools import partial
 from itertools import chain, count
 from typing import Any, Final
@@ -38,8 +37,7 @@ from quorate.client.values import Session, State
 from quorate.errors import QuorateError
 from quorate.protocol.extensions import OWN_CLIENT, Granted, SocketAddress, is_own_session
 from quorate.protocol.handshake import encode_connect, parse_connected
-from quorate.protocol.jute import Reader
-from quorate.protocol.zookeeper import EVENT_STATE
+from quorate.protocol.zookeeper import decode_event
 
 CLOSE_TIMEOUT_MS: Final = 2_000
 HANGUP_TIMEOUT_MS: Final = 500
@@ -47,10 +45,6 @@ STEADY_MS: Final = 1_000
 """A connection that lasted this long resets the reconnect backoff."""
 
 _NO_ENDS: Final = (("", 0), ("", 0))
-_EVENT: Final = struct.Struct(">iiqiii")
-"""Frame length, xid, zxid, error, type, state."""
-
-assert _EVENT.size == EVENT_STATE.size + 4
 
 
 class SessionCore:
@@ -401,8 +395,8 @@ class SessionCore:
 
     def _take_frame(self, frame: bytes) -> None:
         if frame[4:8] == b"\xff\xff\xff\xff":  # xid -1: an event
-            _, _, zxid, _, event_type, _ = _EVENT.unpack_from(frame)
-            self.watching.on_event(event_type, Reader(frame, _EVENT.size).string(), zxid)
+            event_type, path, zxid = decode_event(frame)
+            self.watching.on_event(event_type, path, zxid)
         else:
             self.traffic.receive(frame, self.now_ms)
 

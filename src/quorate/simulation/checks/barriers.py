@@ -7,24 +7,18 @@ identifies a znode by its first data, so it shares no code with the recipe.
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from types import SimpleNamespace
-from typing import Final
 
 from quorate.client.core.groups import PartyCore
 from quorate.errors import OutcomeUnknown, QuorateError
-from quorate.protocol.jute import Reader
-from quorate.protocol.zookeeper import EventType
+from quorate.protocol.zookeeper import EventType, decode_event
 from quorate.simulation.model.client_process import ClientProcess
 from quorate.simulation.properties import safety
 from quorate.tree.tree import Tree
 from quorate.tree.watches import ClientWatches, Kind
-
-_EVENT: Final = struct.Struct(">iiqiii")
-"""Frame length, xid, zxid, error, type, state."""
 
 
 @dataclass(slots=True, eq=False)
@@ -58,8 +52,7 @@ class _Listener:
         self._listen = listen
 
     def notify(self, frame: bytes) -> None:
-        _, _, zxid, _, event_type, _ = _EVENT.unpack_from(frame)
-        self._listen(event_type, Reader(frame, _EVENT.size).string(), zxid)
+        self._listen(*decode_event(frame))
 
     def refuse_watch(self) -> None:
         raise AssertionError("a node has refused its first watch")

@@ -26,8 +26,8 @@ from quorate.simulation.workloads.replicas import ReplicaWorkload, bursts
 from quorate.simulation.world import Rng
 
 KEYS = "abcdefgh"
-CHUNK = 7
-PIECES = 8
+CHUNK_LINES_MIN = 7
+CHUNKS = 8
 FLOODS = (1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 60)
 """How many commands at once; the last is many entries, so that a leader cut off has a long tail."""
 _SHAPES = {"write": 3, "cas": 4, "read": 2, "local": 2, "flood": 2}
@@ -59,17 +59,17 @@ class Cells:
         return True
 
     def snapshot(self) -> Iterator[bytes]:
-        """Yield the state as of now in a few pieces."""
+        """Yield the state as of now in a few chunks."""
         lines = [f"{self._digest}", *(f"{key} {value}" for key, value in self.values.items())]
         lines += ["", *map(str, self.identities)]
-        chunk = max(CHUNK, len(lines) // PIECES)
+        chunk = max(CHUNK_LINES_MIN, len(lines) // CHUNKS)
         return (
             "".join(f"{line}\n" for line in lines[at : at + chunk]).encode()
             for at in range(0, len(lines), chunk)
         )
 
     def restore(self, chunks: Iterable[bytes]) -> None:
-        """Read the state back, whatever the piece boundaries."""
+        """Read the state back, whatever the chunk boundaries."""
         lines = b"".join(chunks).decode().split("\n")
         self._digest = int(lines[0])
         split = lines.index("", 1)
@@ -108,16 +108,15 @@ class CellsWorkload(ReplicaWorkload):
 
         return bursts(rng, scenario, words)
 
-    def check_step(self, step: Step) -> str | None:
-        """Return an error message if the step is invalid."""
-        name, *rest = step.words
-        if _SHAPES.get(name) != len(step.words):
-            return (
+    def parse_step(self, words: tuple[str, ...]) -> None:
+        """Check a step; it is used as it is."""
+        name, *rest = words
+        if _SHAPES.get(name) != len(words):
+            raise ValueError(
                 "a client can: write KEY VALUE, cas KEY OLD NEW, read KEY, local KEY, flood COUNT"
             )
         if name == "flood" and not (rest[0].isdecimal() and 0 < int(rest[0]) <= 1000):
-            return f"flood {rest[0]}: COUNT is 1 to 1000"
-        return None
+            raise ValueError(f"flood {rest[0]}: COUNT is 1 to 1000")
 
     # ---- the state machine ---------------------------------------------------------------------
 
@@ -173,7 +172,7 @@ class CellsWorkload(ReplicaWorkload):
             call.client.process, function, rest[0], argument, result, call.invoked, returned
         )
 
-    def judge_history(self, history: History) -> None:
+    def check_history(self, history: History) -> None:
         """Check linearizability, with a last read of every key on every node."""
         operations, position = list(history.operations), self._positions
         for host in self._cluster.members():

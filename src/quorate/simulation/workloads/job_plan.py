@@ -15,6 +15,7 @@ from quorate.simulation.faults.draft import MS, SECOND
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.units import parse_duration_us
 from quorate.simulation.workloads import lock_steps
+from quorate.simulation.workloads.lock_plan import StepPlan
 from quorate.simulation.workloads.lock_steps import FAULTS, LockStep
 from quorate.simulation.world import Rng
 
@@ -60,10 +61,9 @@ def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
     return _Plan(rng, scenario).draw() if scenario.clients else []
 
 
-class _Plan:
+class _Plan(StepPlan):
     def __init__(self, rng: Rng, scenario: Scenario) -> None:
-        self._rng, self._scenario = rng, scenario
-        self._steps: list[Step] = []
+        super().__init__(rng, scenario)
         self._periods = rng.some(("100ms", "300ms", "700ms", "2s"), rng.pick((1, 1, 2)))
         self._work = rng.pick(("10ms", "10ms", "200ms", "1s", "5s"))
         self._missed = rng.pick(("", "", "all", "skip"))
@@ -80,15 +80,8 @@ class _Plan:
         rarer = (self._intrusion, self._deposal, self._lapse, self._lost_reply)
         chosen = rng.some((*kinds, *rarer), rng.between(1, 5))
         for _ in range(scenario.duration_us // rng.pick((700 * MS, 1_500 * MS, 3 * SECOND))):
-            rng.pick(chosen)(rng.draw(scenario.duration_us), rng.between(1, scenario.clients))
+            rng.pick(chosen)(rng.draw(scenario.duration_us), self._client())
         return sorted(self._steps, key=lambda step: step.at_us)
-
-    def _add(self, at_us: int, client: int, text: str) -> None:
-        if at_us < self._scenario.duration_us:
-            self._steps.append(Step(at_us, client, tuple(text.split())))
-
-    def _span(self, *limits_ms: int) -> str:
-        return f"{self._rng.draw(self._rng.pick(limits_ms))}ms"
 
     def _target(self) -> str:
         return JOB if self._rng.chance(0.8) else ""

@@ -28,12 +28,11 @@ from quorate.simulation.model.client_process import ClientProcess
 from quorate.simulation.model.clocks import WALL_ORIGIN_MS
 from quorate.simulation.model.host import Host
 from quorate.simulation.properties import liveness
-from quorate.simulation.scenario import Scenario, Step
+from quorate.simulation.scenario import Step
 from quorate.simulation.workloads.job_plan import INTRUSIONS, JOB, draw_steps, parse_step
 from quorate.simulation.workloads.lock_steps import LockStep
 from quorate.simulation.workloads.locks import LocksWorkload
 from quorate.simulation.workloads.workload import Stage
-from quorate.simulation.world import Rng
 
 OPERATOR: Final = 250
 """The number of the operator's client."""
@@ -46,17 +45,8 @@ _YEAR_MS: Final = 365 * 86_400_000
 class JobsWorkload(LocksWorkload):
     """Programs that open a job at their start."""
 
-    def plan(self, rng: Rng, scenario: Scenario) -> list[Step]:
-        """Draw what the clients do."""
-        return draw_steps(rng, scenario)
-
-    def check_step(self, step: Step) -> str | None:
-        """Return an error message if the step is invalid."""
-        try:
-            parse_step(step.words)
-        except ValueError as error:
-            return str(error)
-        return None
+    plan = staticmethod(draw_steps)
+    parse_step = staticmethod(parse_step)
 
     def enter(self, stage: Stage) -> None:
         """Set up the judge."""
@@ -146,11 +136,11 @@ class JobsWorkload(LocksWorkload):
             self._judge.contenders[job.term] = process, job
         while job.remarks:
             self._remarks[job].append(job.remarks.popleft())
-            self._tell(process.name, self._remarks[job][-1])
+            self._report_event(process.name, self._remarks[job][-1])
         claim = job.running
         if claim is not None and not self._judge.has_begun(claim):
             work = Work(process, job, claim, process.core.session.id, self._world.now_us)
-            self._tell(process.name, f"begins {work}")
+            self._report_event(process.name, f"begins {work}")
             self._judge.on_start(work, self._remarks[job])
             self._remarks[job] = []
             duration_us = work_us // 2 + process.route.rng.draw(work_us // 2 + 1)
@@ -159,7 +149,7 @@ class JobsWorkload(LocksWorkload):
     def _end_run(self, work: Work) -> None:
         process, core = work.process, work.process.core
         work.has_failed = process.route.rng.chance(0.1)
-        self._tell(process.name, f"ends {work}")
+        self._report_event(process.name, f"ends {work}")
         work.job.finish("RuntimeError" if work.has_failed else "", self._world.now_ms)
         core.wake(work.job, self._world.now_ms)
 
@@ -191,10 +181,7 @@ class JobsWorkload(LocksWorkload):
             request = requests.set_data(*_RECORD, data, None)
         operator.submit(request, lambda _error: None)
 
-    def _allow(
-        self,
-        operator: ClientProcess,
-    ) -> None:
+    def _allow(self, operator: ClientProcess) -> None:
         def then(error: Exception | None) -> None:
             if isinstance(error, TRANSIENT):
                 operator.after(100 * MS, partial(self._allow, operator))
@@ -229,8 +216,8 @@ class JobsWorkload(LocksWorkload):
         is_closed = not self._open_jobs() and not self._judge.fences
         return self._has_gone_on and is_closed and super().is_settled()
 
-    def judge(self) -> None:
-        """Judge the whole run."""
+    def check(self) -> None:
+        """Check the whole run."""
         if not self._has_gone_on and self._goes_on():  # a node that waits to join kept the run busy
             end_us = self._world.now_us + self._scenario.calm_us
             while not self.is_settled() and self._world.now_us < end_us:

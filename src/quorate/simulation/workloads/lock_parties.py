@@ -33,11 +33,11 @@ class Parties:
         judge: BarrierChecker,
         progress: LockProgressChecker,
         counts: Counter[str],
-        tell: Callable[[str, str], None],
+        report_event: Callable[[str, str], None],
     ) -> None:
         self.active: list[Party] = []
         self._world, self._judge, self._progress = world, judge, progress
-        self._counts, self._tell = counts, tell
+        self._counts, self._report_event = counts, report_event
 
     def wait(self, process: ClientProcess, path: str, size: int, wait_us: int) -> None:
         """Start a party."""
@@ -80,6 +80,6 @@ class Parties:
         else:
             outcome = "in_doubt" if isinstance(party.failure, OutcomeUnknown) else "withdrawn"
         self._counts[f"parties_{outcome}"] += 1
-        self._tell(party.process.name, str(party.failure or f"passes {party.core.parent}"))
+        self._report_event(party.process.name, str(party.failure or f"passes {party.core.parent}"))
         self._judge.parties_pass_all_or_none(party)
         self._progress.only_faults_leave_a_party_in_doubt(party)

@@ -27,10 +27,27 @@ def draw_steps(rng: Rng, scenario: Scenario) -> list[Step]:
     return _Plan(rng, scenario).draw() if scenario.clients else []
 
 
-class _Plan:
+class StepPlan:
+    """Collects steps until the end of the faults; the ``jobs`` workload builds on it too."""
+
     def __init__(self, rng: Rng, scenario: Scenario) -> None:
         self._rng, self._scenario = rng, scenario
         self._steps: list[Step] = []
+
+    def _add(self, at_us: int, client: int, text: str) -> None:
+        if at_us < self._scenario.duration_us:
+            self._steps.append(Step(at_us, client, tuple(text.split())))
+
+    def _client(self) -> int:
+        return self._rng.between(1, self._scenario.clients)
+
+    def _span(self, *limits_ms: int) -> str:
+        return f"{self._rng.draw(self._rng.pick(limits_ms))}ms"
+
+
+class _Plan(StepPlan):
+    def __init__(self, rng: Rng, scenario: Scenario) -> None:
+        super().__init__(rng, scenario)
         self._locks = rng.pick(((LOCK,), (LOCK, LOCK, SEMAPHORE)))
         self._permits = rng.between(2, 3)
         self._shared_share = rng.pick((0.0, 0.0, 0.5))
@@ -61,22 +78,12 @@ class _Plan:
                 self._shutdown(at_us, self._client())
         return sorted(self._steps, key=lambda step: step.at_us)
 
-    def _add(self, at_us: int, client: int, text: str) -> None:
-        if at_us < self._scenario.duration_us:
-            self._steps.append(Step(at_us, client, tuple(text.split())))
-
     def _times(self, gap_us: int) -> list[int]:
         duration_us = self._scenario.duration_us
         return [self._rng.draw(duration_us) for _ in range(duration_us // gap_us)]
 
-    def _client(self) -> int:
-        return self._rng.between(1, self._scenario.clients)
-
     def _path(self) -> str:
         return self._rng.pick((ELECTION, *self._locks))
-
-    def _span(self, *limits_ms: int) -> str:
-        return f"{self._rng.draw(self._rng.pick(limits_ms))}ms"
 
     def _maybe(self, share: float, option: str) -> str:
         return f" {option}" if self._rng.chance(share) else ""

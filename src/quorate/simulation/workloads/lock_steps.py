@@ -28,7 +28,7 @@ _OPTIONS: Final[dict[str, tuple[str, ...]]] = {
 }
 _COUNTS: Final = ("permits", "parties", "place")
 _AT_LEAST: Final = {**dict.fromkeys(_COUNTS, "1"), "timeout": "1ms", "request": "1ms"}
-_PATH: Final = re.compile(r"/(?!zookeeper$)[A-Za-z0-9_-]+")
+PATH: Final = re.compile(r"/(?!zookeeper$)[A-Za-z0-9_-]+")
 
 
 class LockStep(NamedTuple):
@@ -49,7 +49,7 @@ def parse_step(words: Sequence[str]) -> LockStep:
     if verb not in _OPTIONS:
         raise ValueError(f"unknown step {verb!r}; known: {', '.join(_OPTIONS)}")
     path = rest.pop(0) if verb != "settings" and rest and rest[0].startswith("/") else ""
-    if (path or verb not in ("settings", *FAULTS)) and not _PATH.fullmatch(path):
+    if (path or verb not in ("settings", *FAULTS)) and not PATH.fullmatch(path):
         raise ValueError(f"{verb} takes a path directly below the root, such as /lock")
     options = {}
     for word in rest:

@@ -12,7 +12,6 @@ Invariant: when the faults end, holders release at once and every waiter must st
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
@@ -20,31 +19,28 @@ from typing import Any, Final
 from quorate.client.core import requests
 from quorate.client.core.contender import ContenderCore
 from quorate.client.core.effects import SessionSettings
-from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.participant import Stage as ContenderStage
 from quorate.client.errors import NoNode
 from quorate.client.values import OPEN_ACL, State
-from quorate.consensus.entry import Recovered
 from quorate.service.server import CoordinationServer, ServerSettings
-from quorate.service.settings import ServiceSettings
 from quorate.simulation.checks.barriers import BarrierChecker, Party
 from quorate.simulation.checks.lock_progress import SAMPLE_US, LockProgressChecker
 from quorate.simulation.checks.locks import Attempt, LockChecker
 from quorate.simulation.faults.draft import MS, SECOND
 from quorate.simulation.model.client_process import ClientProcess
-from quorate.simulation.model.ensemble import build_server
-from quorate.simulation.model.host import Host, MakeEngine
+from quorate.simulation.model.host import Host
 from quorate.simulation.model.network import LinkQuality
-from quorate.simulation.model.sockets import CLIENT_PORT, Route, Sockets
+from quorate.simulation.model.sockets import Route
 from quorate.simulation.properties import liveness
-from quorate.simulation.scenario import Scenario, Step
+from quorate.simulation.scenario import Step
 from quorate.simulation.workloads.lock_parties import Parties
 from quorate.simulation.workloads.lock_plan import draw_steps
 from quorate.simulation.workloads.lock_steps import FAULTS, LockStep, parse_step
-from quorate.simulation.workloads.node_settings import engine_settings, replica_settings
+from quorate.simulation.workloads.node_settings import (
+    server_settings,
+)
+from quorate.simulation.workloads.servers import ServerWorkload
 from quorate.simulation.workloads.workload import Stage
-from quorate.simulation.world import Rng
-from quorate.storage.store import Store
 
 WORK_US: Final = 600 * MS
 """Longest time between a holder's check and its write."""
@@ -53,74 +49,39 @@ EXIT_US: Final = 100 * MS
 """Longest time from the end of a client to the end of its process."""
 
 
-class LocksWorkload:
+class LocksWorkload(ServerWorkload):
     """Programs that use locks, elections and barriers."""
 
-    def plan(self, rng: Rng, scenario: Scenario) -> list[Step]:
-        """Draw what the clients do."""
-        return draw_steps(rng, scenario)
-
-    def check_step(self, step: Step) -> str | None:
-        """Return an error message if the step is invalid."""
-        try:
-            parse_step(step.words)
-        except ValueError as error:
-            return str(error)
-        return None
+    plan = staticmethod(draw_steps)
+    parse_step = staticmethod(parse_step)
 
     def enter(self, stage: Stage) -> None:
         """Set up the judges. A client's process starts with its first step."""
-        self._scenario, self._world, self._cluster, self._checkers = stage
-        self._sockets = Sockets(stage.world, stage.cluster.hosts)
+        super().enter(stage)
         self._locks = LockChecker(stage.world)
         self._barriers = BarrierChecker()
         self._progress = LockProgressChecker(stage.cluster, self._locks, self._barriers)
         self._options: dict[int, dict[str, int]] = {}  # of each client's next process
         self._processes: dict[int, ClientProcess] = {}
         self._active: dict[Attempt, LockStep] = {}
-        self._counts: Counter[str] = Counter()
         self._parties = Parties(
-            stage.world, self._barriers, self._progress, self._counts, self._tell
+            stage.world, self._barriers, self._progress, self._counts, self._report_event
         )
 
-    def _tell(self, who: str, what: str) -> None:
-        for observer in self._world.observers:
-            observer.on_event(who, what)
-
-    def build(
-        self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
-    ) -> CoordinationServer:
-        """Build a node's server, which soon deletes the path of an unused lock."""
-        settings = self._scenario.settings
-        server = build_server(
-            host,
-            store,
-            recovered,
-            make_engine,
-            configuration=self._cluster.first_configuration(host),
-            settings=ServerSettings(
-                engine=engine_settings(settings, chunk_bytes=2_000, send_bytes_per_second=100_000),
-                replica=replica_settings(settings),
-                service=ServiceSettings(
-                    reap_interval_ms=1_000,
-                    ttl_interval_ms=1_000,
-                    fresh_reads=bool(settings.fresh_reads),
-                ),
-            ),
-            checkers=self._checkers,
+    def _settings(self, host: Host) -> ServerSettings:  # noqa: ARG002
+        # The path of an unused lock is deleted soon.
+        return server_settings(
+            self._scenario.settings, reap_interval_ms=1_000, ttl_interval_ms=1_000
         )
+
+    def _watch(self, host: Host, server: CoordinationServer) -> None:  # noqa: ARG002
         self._barriers.listen_to(server.service.tree, server.service.watches)
-        return server
 
     def on_turn(self, host: Host, turn: Any) -> None:
         """Show the judge a node's tree, then send the node's replies."""
         self._locks.on_tree(host.core.service.tree)
         self._barriers.on_turn()
-        self._sockets.on_turn(host, turn)
-
-    def on_down(self, host: Host) -> None:
-        """Drop a dead node's connections."""
-        self._sockets.on_down(host)
+        super().on_turn(host, turn)
 
     def begin(self, step: Step, done: Callable[[], None]) -> None:
         """Start a step; a dead process skips it."""
@@ -156,7 +117,7 @@ class LocksWorkload:
     def _start(self, client: int, calls: tuple[LockStep, ...] = ()) -> ClientProcess:
         options, name = self._options.get(client, {}), f"client {client}"
         settings = SessionSettings(
-            tuple(Endpoint(str(node), CLIENT_PORT) for node in self._cluster.hosts),
+            self._endpoints(),
             timeout_ms=options.get("timeout", 1_500 * MS) // MS,
             request_timeout_ms=options.get("request", 30 * SECOND) // MS,
             exactly_once=False if "unnumbered" in options else None,
@@ -185,7 +146,7 @@ class LocksWorkload:
         if process.died_us is not None or (verb == "reset" and process.is_paused):
             return
         self._counts["client_faults"] += 1
-        self._tell(process.name, f"fault: {verb}")
+        self._report_event(process.name, f"fault: {verb}")
         route, until_us = process.route, now_us + self._limited(step.options.get("for", 0))
         if verb in ("kill", "crash"):
             self._end(client, until_us, hangs_up=verb == "kill")
@@ -217,9 +178,8 @@ class LocksWorkload:
                 process.after(EXIT_US, exit_if_closed)
 
         if not process.core.is_closing:
-            self._counts["closings_waited"] += any(
-                each.process is process and each.contender.is_at_work for each in self._active
-            )
+            if any(each.process is process and each.contender.is_at_work for each in self._active):
+                self._counts["closings_waited"] += 1
             process.core.close(self._world.now_ms)
             process.after(EXIT_US, exit_if_closed)
 
@@ -256,7 +216,7 @@ class LocksWorkload:
                     self._leave(attempt)
                 else:
                     self._counts["cancels_waited"] += 1
-                    self._tell(process.name, f"cancels its work under {step.path}")
+                    self._report_event(process.name, f"cancels its work under {step.path}")
                     attempt.contender.retire()
         elif step.verb == "delete":
             queue = [each for each in self._locks.queues.get(step.path, ()) if not each.is_marker]
@@ -308,7 +268,7 @@ class LocksWorkload:
             attempt.is_granted, attempt.session_id = True, process.core.session.id
             contender.worker = attempt if "stop" in step.options else None
             self._counts["grants"] += 1
-            self._tell(process.name, f"holds {step.path} with fence {contender.fence}")
+            self._report_event(process.name, f"holds {step.path} with fence {contender.fence}")
             self._locks.on_grant(
                 attempt, self._progress.is_disturbed, are_dates_right=not self._scenario.actions
             )
@@ -323,7 +283,7 @@ class LocksWorkload:
             process.after(stop_us, partial(self._leave, attempt))
         if contender.lost and not attempt.is_over:
             self._counts["lost"] += 1
-            self._tell(process.name, f"has lost {step.path}: {contender.lost}")
+            self._report_event(process.name, f"has lost {step.path}: {contender.lost}")
             self._progress.only_faults_end_a_hold(attempt)
             if step.verb == "lead":  # like a cancelled task; a lock's thread runs on
                 process.after(0, partial(self._finish, attempt))
@@ -346,7 +306,7 @@ class LocksWorkload:
         attempt.stopping_since_us = None
         if is_retired or attempt.is_sure(self._world.now_ms):
             attempt.is_released = True
-            self._tell(attempt.process.name, f"releases {attempt.contender.parent}")
+            self._report_event(attempt.process.name, f"releases {attempt.contender.parent}")
         attempt.process.core.leave(attempt.contender, self._world.now_ms)
 
     def _work(self, attempt: Attempt, step: LockStep) -> None:
@@ -382,18 +342,16 @@ class LocksWorkload:
         """Whether all attempts have ended, their znodes are gone and the replicas are equal."""
         if self._active or self._parties.active or self._znodes():
             return False
-        return len({host.core.service.digest() for host in self._cluster.members()}) == 1
+        return len({server.service.digest() for server in self._cores()}) == 1
 
-    def judge(self) -> None:
-        """Judge the whole run."""
+    def check(self) -> None:
+        """Check the whole run."""
         self.all_queues_drain()
 
     @liveness("Paxos Made Live §5.1")
     def all_queues_drain(self) -> str | None:
         """Once faults stop, every waiter gets its lock, and no contender's znode remains."""
-        if self.is_settled():
-            return None
-        return f"not within the bound after the faults stopped\n{self.describe()}"
+        return None if self.is_settled() else self._describe_overdue()
 
     def describe(self) -> str:
         """Nodes, attempts and znodes, for failure messages."""
@@ -413,7 +371,3 @@ class LocksWorkload:
             "fence_refused": self._locks.refused,
             "strict_seconds": self._progress.strict_us // SECOND,
         }
-
-    def digest(self) -> int:
-        """Digest of the final state."""
-        return next((host.core.service.digest() for host in self._cluster.members()), 0)

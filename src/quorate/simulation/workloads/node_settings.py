@@ -1,12 +1,16 @@
-"""Engine and replica settings derived from a scenario.
+"""Engine, replica and server settings derived from a scenario.
 
 All bounds are small, so that entries, messages, logs and files are cut in many places.
 """
 
 from __future__ import annotations
 
+from typing import Any
+
 from quorate.consensus.settings import EngineSettings
 from quorate.replication.turn import ReplicaSettings
+from quorate.service.server import ServerSettings
+from quorate.service.settings import ServiceSettings
 from quorate.simulation.scenario import RunSettings
 
 
@@ -40,4 +44,21 @@ def replica_settings(settings: RunSettings) -> ReplicaSettings:
         digest_interval=16,
         snapshot_bytes_min=settings.snapshot_bytes_min,
         snapshot_factor=0.5,
+    )
+
+
+def server_settings(
+    settings: RunSettings,
+    *,
+    chunk_bytes: int = 2_000,
+    send_bytes_per_second: int = 100_000,
+    **service: Any,
+) -> ServerSettings:
+    """Server settings; ``service`` has fields of ``ServiceSettings``."""
+    return ServerSettings(
+        engine=engine_settings(
+            settings, chunk_bytes=chunk_bytes, send_bytes_per_second=send_bytes_per_second
+        ),
+        replica=replica_settings(settings),
+        service=ServiceSettings(fresh_reads=bool(settings.fresh_reads), **service),
     )

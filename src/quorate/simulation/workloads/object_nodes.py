@@ -11,29 +11,27 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from quorate.consensus.entry import Recovered
 from quorate.errors import ReleaseTooOld
 from quorate.objects.classes import register
 from quorate.replication.log_state import LEVEL_MAX, LEVEL_WITH_OBJECTS
 from quorate.replication.state_machine import ApplyContext
 from quorate.service.batch import Run
 from quorate.service.server import CoordinationServer, ServerSettings
-from quorate.service.settings import ServiceSettings
 from quorate.simulation.checks.object_copies import CopyChecker
 from quorate.simulation.checks.objects import NAME, Call
 from quorate.simulation.faults.draft import MS
-from quorate.simulation.model.ensemble import build_server
-from quorate.simulation.model.host import Host, MakeEngine
-from quorate.simulation.workloads.node_settings import engine_settings, replica_settings
+from quorate.simulation.model.host import Host
+from quorate.simulation.workloads.node_settings import (
+    server_settings,
+)
 from quorate.simulation.workloads.object_classes import EFFECTS, TEXTS
 from quorate.simulation.workloads.workload import Stage
-from quorate.storage.store import Store
 
 RETRY_US: Final = 200 * MS
 
 
 class ObjectNodes:
-    """Builds the servers, and shows the judge what they do.
+    """Configures the servers, and shows the judge what they do.
 
     Attributes:
         texts: by node, the index in ``TEXTS`` of the code on its machine.
@@ -54,44 +52,28 @@ class ObjectNodes:
         self._next_effects: dict[tuple[int, int], int | str | None] = {}
         self._checkers.application.on_first = self._on_first
 
-    def build(
-        self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine, checkers: Any
-    ) -> CoordinationServer:
-        """Build a node's server; ``checkers`` are not the run's if it has another history."""
-        settings, node = self._scenario.settings, host.node_id
-        is_own = checkers is self._checkers
+    def settings(self, host: Host, *, is_own: bool) -> ServerSettings:
+        """Settings with the code on a node's machine; without ``is_own`` it has another history."""
+        node = host.node_id
         kind = self._kinds[self.texts[node] if is_own else 1]
         kept = self._kept[node] if is_own else set(range(len(TEXTS)))
         kept.add(self._kinds.index(kind))
         kinds = [self._kinds[text] for text in sorted(kept)]
         host.on_class_missing = partial(self._on_class_missing, kinds)
         level = LEVEL_WITH_OBJECTS if is_own and node in self._old else LEVEL_MAX
-        server = build_server(
-            host,
-            store,
-            recovered,
-            make_engine,
-            configuration=self._cluster.first_configuration(host),
-            settings=ServerSettings(
-                engine=engine_settings(settings, chunk_bytes=2_000, send_bytes_per_second=100_000),
-                replica=replace(replica_settings(settings), level_max=level),
-                service=ServiceSettings(
-                    fresh_reads=bool(settings.fresh_reads),
-                    objects=(kind,),
-                    kept_names=(NAME.decode(),),
-                    find_class=lambda _name, number: next(
-                        (each for each in kinds if number in each.fingerprints()), None
-                    ),
-                ),
+        settings = server_settings(
+            self._scenario.settings,
+            objects=(kind,),
+            kept_names=(NAME.decode(),),
+            find_class=lambda _name, number: next(
+                (each for each in kinds if number in each.fingerprints()), None
             ),
-            checkers=checkers,
         )
-        if is_own:
-            self.judge.offered[kind.cls].add(node)
-            self._watch(node, server)
-        return server
+        return replace(settings, replica=replace(settings.replica, level_max=level))
 
-    def _watch(self, node: int, server: CoordinationServer) -> None:
+    def watch(self, node: int, server: CoordinationServer) -> None:
+        """Show the checker what a new server does."""
+        self.judge.offered[self._kinds[self.texts[node]].cls].add(node)
         machine: Any = server.replica.machine
         tree, apply = server.service.tree, machine.apply
 

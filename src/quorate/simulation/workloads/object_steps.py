@@ -7,7 +7,6 @@ Invariant: the same rng and scenario give the same steps.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any, Final
@@ -15,6 +14,7 @@ from typing import Any, Final
 from quorate.simulation.faults.draft import MS, SECOND
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.units import parse_duration_us, parse_whole
+from quorate.simulation.workloads.lock_steps import PATH
 from quorate.simulation.world import Rng
 
 FAULTS: Final = ("kill", "pause", "deafen")
@@ -37,7 +37,6 @@ USAGE: Final = {
 NUMBER_MAX: Final = 100_000
 
 _PATHS: Final = ("/a", "/a", "/b")
-_PATH: Final = re.compile(r"/(?!zookeeper$)[A-Za-z0-9_-]+")
 
 
 def parse_step(words: Sequence[str]) -> tuple[str, list[Any]]:
@@ -56,7 +55,7 @@ def parse_step(words: Sequence[str]) -> tuple[str, list[Any]]:
 
 
 def _argument(name: str, text: str) -> str | int:
-    if name == "PATH" and not _PATH.fullmatch(text):
+    if name == "PATH" and not PATH.fullmatch(text):
         raise ValueError("PATH must be directly below the root, such as /stock")
     if name in CHOICES and text not in CHOICES[name]:
         raise ValueError(f"{name} must be one of {', '.join(CHOICES[name])}")

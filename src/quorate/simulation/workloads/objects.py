@@ -9,38 +9,34 @@ completes an upgrade that has begun, and sets the objects that the nodes cannot 
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final
 
 from quorate.client.core import calls, requests
 from quorate.client.core.effects import SessionSettings
-from quorate.client.core.host_selector import Endpoint
 from quorate.client.core.participant import Stage as CallStage
 from quorate.client.errors import NoAuth
 from quorate.client.values import OPEN_ACL, AclEntry
-from quorate.consensus.entry import Recovered
 from quorate.errors import DidNotHappen
 from quorate.objects import codec
 from quorate.objects.interface import interface_of
 from quorate.objects.wire import FAILED, INACTIVE, OUT_OF_STEPS, PARKED, UNSURE, WITHDRAWN
 from quorate.protocol.zookeeper import Permission
-from quorate.service.server import CoordinationServer
+from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.simulation.checks.object_copies import ending_of
 from quorate.simulation.checks.objects import NAME, Call, set_fields
 from quorate.simulation.faults.draft import MS
 from quorate.simulation.model.client_process import ClientProcess
-from quorate.simulation.model.host import Host, MakeEngine
-from quorate.simulation.model.sockets import CLIENT_PORT, Route, Sockets
+from quorate.simulation.model.host import Host
+from quorate.simulation.model.sockets import Route
 from quorate.simulation.properties import liveness
-from quorate.simulation.scenario import Scenario, Step
+from quorate.simulation.scenario import Step
 from quorate.simulation.workloads.object_classes import TEXTS, Stock
 from quorate.simulation.workloads.object_nodes import RETRY_US, ObjectNodes
 from quorate.simulation.workloads.object_steps import FAULTS, INSTALLS, draw_steps, parse_step
+from quorate.simulation.workloads.servers import ServerWorkload
 from quorate.simulation.workloads.workload import Stage
-from quorate.simulation.world import Rng
-from quorate.storage.store import Store
 
 OPERATOR: Final = 255
 """The number of the operator's client."""
@@ -50,31 +46,19 @@ NEED_LEVEL_2: Final = ("spin", "stare", "shaky", "first", "split")
 OPEN_CALLS_MAX: Final = 50
 
 
-class ObjectsWorkload:
+class ObjectsWorkload(ServerWorkload):
     """Programs that call objects, and an operator who upgrades their class."""
 
+    plan = staticmethod(draw_steps)
+    parse_step = staticmethod(parse_step)
     _entries = 0
-
-    def plan(self, rng: Rng, scenario: Scenario) -> list[Step]:
-        """Draw what the clients and the operator do."""
-        return draw_steps(rng, scenario)
-
-    def check_step(self, step: Step) -> str | None:
-        """Return an error message if the step is invalid."""
-        try:
-            parse_step(step.words)
-        except ValueError as error:
-            return str(error)
-        return None
 
     def enter(self, stage: Stage) -> None:
         """Set up the judge. A client's process starts with its first step."""
-        self._scenario, self._world, self._cluster, self._checkers = stage
+        super().enter(stage)
         self._entries += 1
         if self._is_for_outsiders:
             return
-        self._sockets = Sockets(stage.world, stage.cluster.hosts)
-        self._counts: Counter[str] = Counter()
         self._nodes = ObjectNodes(stage, self._counts)
         self._nodes.on_compared = self._suspect
         self._copies, self._judge = self._nodes.judge, self._nodes.judge.objects
@@ -93,27 +77,24 @@ class ObjectsWorkload:
     def _is_over(self) -> bool:
         return self._world.now_us > self._scenario.duration_us
 
-    def _tell(self, who: str, what: str) -> None:
-        for observer in self._world.observers:
-            observer.on_event(who, what)
-
     # ---- nodes ---------------------------------------------------------------------------------
 
-    def build(
-        self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
-    ) -> CoordinationServer:
-        """Build a node's server with the code that is installed on its machine."""
-        return self._nodes.build(host, store, recovered, make_engine, self._checkers)
+    def _settings(self, host: Host) -> ServerSettings:
+        return self._nodes.settings(host, is_own=not self._is_for_outsiders)
+
+    def _watch(self, host: Host, server: CoordinationServer) -> None:
+        if not self._is_for_outsiders:
+            self._nodes.watch(host.node_id, server)
 
     def on_turn(self, host: Host, turn: Any) -> None:
         """Send a node's replies."""
         self._nodes.on_turn(host, turn)
-        self._sockets.on_turn(host, turn)
+        super().on_turn(host, turn)
 
     def on_down(self, host: Host) -> None:
         """Drop a dead node's connections."""
         self._copies.odd.pop(host.node_id, None)
-        self._sockets.on_down(host)
+        super().on_down(host)
 
     def _suspect(self) -> None:
         """A node answers from a wrong copy until an audit finds it."""
@@ -144,7 +125,7 @@ class ObjectsWorkload:
 
     def _start(self, client: int, route: Route) -> None:
         settings = SessionSettings(
-            tuple(Endpoint(str(node), CLIENT_PORT) for node in self._cluster.hosts),
+            self._endpoints(),
             timeout_ms=1_500,
             request_timeout_ms=30_000 if client % 4 else 500,  # some outcomes stay unknown
         )
@@ -153,7 +134,7 @@ class ObjectsWorkload:
     def _strike(self, client: int, verb: str, duration_us: int) -> None:
         process, now_us = self._processes[client], self._world.now_us
         until_us = max(now_us, min(now_us + duration_us, self._scenario.duration_us))
-        self._tell(process.name, f"fault: {verb}")
+        self._report_event(process.name, f"fault: {verb}")
         if verb == "pause":
             process.pause(until_us)
         elif verb == "kill":
@@ -281,7 +262,7 @@ class ObjectsWorkload:
             told = call.read(answer)
             self._counts["acknowledged" if isinstance(call.outcome, int) else "refused"] += 1
             self._judge.callers_get_their_outcome(call, told)
-        self._tell(process.name, f"{call}: {told}")
+        self._report_event(process.name, f"{call}: {told}")
 
     # ---- the end -------------------------------------------------------------------------------
 
@@ -335,12 +316,12 @@ class ObjectsWorkload:
 
     def _children(self) -> list[str]:
         """The znodes of calls; a wrong answer may have kept a caller from removing its own."""
-        trees = [host.core.service.tree for host in self._cluster.members()]
+        trees = [server.service.tree for server in self._cores()]
         paths = {path.decode() for tree in trees for path in tree.znodes if b"/call-" in path[1:]}
         return sorted(p for p in paths if not self._judge.calls[int(p.split("-")[-1])].is_suspect)
 
     def _are_copies_equal(self) -> bool:
-        trees = [host.core.service.tree for host in self._cluster.members()]
+        trees = [server.service.tree for server in self._cores()]
         if not trees or any(tree.state.frozen or tree.host.doubts for tree in trees):
             return False
         return all(ending_of(tree) == ending_of(trees[0]) for tree in trees)
@@ -351,24 +332,20 @@ class ObjectsWorkload:
             return False
         return self._are_copies_equal()
 
-    def judge(self) -> None:
-        """Judge the whole run."""
+    def check(self) -> None:
+        """Check the whole run."""
         self.copies_become_equal_again()
         self.calls_and_upgrades_finish()
 
     @liveness("documentation: objects")
     def copies_become_equal_again(self) -> str | None:
         """Once faults stop, all copies are repaired; one without a majority is thawed by a set."""
-        if self._are_copies_equal():
-            return None
-        return f"not within the bound after the faults stopped\n{self.describe()}"
+        return None if self._are_copies_equal() else self._describe_overdue()
 
     @liveness("Paxos Made Live §5.1")
     def calls_and_upgrades_finish(self) -> str | None:
         """Once faults stop, every call ends and leaves no znode, and the class is upgraded."""
-        if self.is_settled():
-            return None
-        return f"not within the bound after the faults stopped\n{self.describe()}"
+        return None if self.is_settled() else self._describe_overdue()
 
     def describe(self) -> str:
         """Nodes, open calls and their znodes, for failure messages."""
@@ -387,10 +364,6 @@ class ObjectsWorkload:
         """Counters of the run."""
         judged = {"upgraded": self._judge.converted, "overruled": self._copies.overruled}
         return {"calls": len(self._judge.calls), **self._counts, **judged}
-
-    def digest(self) -> int:
-        """Digest of the final state."""
-        return next((host.core.service.digest() for host in self._cluster.members()), 0)
 
 
 def _has_failed(answer: bytes, error: Exception | None) -> bool:

@@ -11,7 +11,7 @@ Invariants of a client:
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -29,7 +29,7 @@ from quorate.simulation.model.host import Host, MakeEngine
 from quorate.simulation.properties import Finding, liveness, safety
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.workloads.node_settings import engine_settings, replica_settings
-from quorate.simulation.workloads.workload import Stage
+from quorate.simulation.workloads.workload import Stage, Workload
 from quorate.simulation.world import Rng
 from quorate.storage.store import Store
 
@@ -84,7 +84,7 @@ class Client:
         self.seen = (0, 0, 0)  # (node, life, position) of its newest answer
 
 
-class ReplicaWorkload(ABC):
+class ReplicaWorkload(Workload):
     """Base of workloads over bare replicas."""
 
     def __init__(self) -> None:
@@ -127,7 +127,7 @@ class ReplicaWorkload(ABC):
 
     def enter(self, stage: Stage) -> None:
         """Set up clients and node settings."""
-        self._world, self._cluster, self._checkers = stage.world, stage.cluster, stage.checkers
+        super().enter(stage)
         scenario, settings = stage.scenario, stage.scenario.settings
         self._rng = stage.world.rng("clients")
         self._clients = [
@@ -295,9 +295,6 @@ class ReplicaWorkload(ABC):
 
     # ---- the end -------------------------------------------------------------------------------
 
-    def _cores(self) -> list[Any]:
-        return [host.core for host in self._cluster.members()]
-
     def is_settled(self) -> bool:
         """Whether there is a leader, all replicas are equal and no request is pending."""
         cores = self._cores()
@@ -313,22 +310,22 @@ class ReplicaWorkload(ABC):
             and not any(call.node in ids for call in self._barriers.values())
         )
 
-    def judge(self) -> None:
-        """Judge the whole run."""
+    def check(self) -> None:
+        """Check the whole run."""
         self.replicas_come_to_agree()
         for core in self._cores():
             ids = self.identities(core.machine.inner)
             self.nothing_acknowledged_is_lost(ids)
             self.nothing_happens_twice(ids)
-        self.judge_history(History(sorted(self.operations, key=lambda done: done.invoked)))
+        self.check_history(History(sorted(self.operations, key=lambda done: done.invoked)))
 
     @abstractmethod
     def identities(self, machine: Any) -> list[int]:
         """Identities of all commands that took effect, in order."""
 
     @abstractmethod
-    def judge_history(self, history: History) -> None:
-        """Judge what clients saw."""
+    def check_history(self, history: History) -> None:
+        """Check what clients saw."""
 
     def _find_no_order(self, history: History, model: Model) -> str | None:
         """Explain a linearizability violation; None if none is found within the budget."""
@@ -340,13 +337,8 @@ class ReplicaWorkload(ABC):
 
     def describe(self) -> str:
         """Pending requests and each node's progress, for failure messages."""
-        lines = [f"{len(self._waiting)} commands and {len(self._barriers)} reads unanswered"]
-        for host in self._cluster.hosts.values():
-            if host.alive:
-                lines.append(f"node {host.node_id}: {host.core.statistics()}")
-            else:
-                lines.append(f"node {host.node_id} is down: {host.retired or host.stopped}")
-        return "\n".join(lines)
+        pending = f"{len(self._waiting)} commands and {len(self._barriers)} reads unanswered"
+        return "\n".join([pending, *self._describe_nodes(lambda core: core.statistics())])
 
     def counters(self) -> dict[str, int]:
         """Counters of the run."""
@@ -394,9 +386,7 @@ class ReplicaWorkload(ABC):
     @liveness("Paxos Made Live §5.1")
     def replicas_come_to_agree(self) -> str | None:
         """Once faults stop, all replicas become equal and every request is answered."""
-        if self.is_settled():
-            return None
-        return f"not within the bound after the faults stopped\n{self.describe()}"
+        return None if self.is_settled() else self._describe_overdue()
 
     @safety("durability")
     def nothing_acknowledged_is_lost(self, ids: list[int]) -> str | None:

@@ -20,25 +20,22 @@ from quorate.checking.history import History, Operation
 from quorate.checking.linearizability import check
 from quorate.checking.models.catalogue import model_named
 from quorate.checking.verdict import Budget
-from quorate.consensus.entry import Recovered
-from quorate.service.server import CoordinationServer, ServerSettings
-from quorate.service.settings import ServiceSettings
+from quorate.service.server import ServerSettings
 from quorate.simulation.checks.client_guarantees import SessionChecker
 from quorate.simulation.checks.tree_log import ObservedServer, TreeLog
 from quorate.simulation.checks.tree_model import Facts
-from quorate.simulation.model.ensemble import build_server
-from quorate.simulation.model.host import Host, MakeEngine
-from quorate.simulation.model.sockets import Sockets
+from quorate.simulation.model.host import Host
 from quorate.simulation.properties import liveness, safety
-from quorate.simulation.scenario import Scenario, Step
-from quorate.simulation.workloads.node_settings import engine_settings, replica_settings
+from quorate.simulation.scenario import Step
+from quorate.simulation.workloads.node_settings import (
+    server_settings,
+)
+from quorate.simulation.workloads.servers import ServerWorkload
 from quorate.simulation.workloads.tree_history import history_of
 from quorate.simulation.workloads.tree_plan import draw_steps
 from quorate.simulation.workloads.tree_sessions import SimulatedSession
 from quorate.simulation.workloads.tree_steps import READS, ClientControl, parse_step
 from quorate.simulation.workloads.workload import Stage
-from quorate.simulation.world import Rng
-from quorate.storage.store import Store
 from quorate.tree.tree import Tree
 from quorate.tree.znode import Znode
 
@@ -46,7 +43,7 @@ CONFIGURATIONS_MAX: Final = 6_000
 """Search budget per path: most need a few hundred; exhausting it takes half a second."""
 
 
-class TreeWorkload:
+class TreeWorkload(ServerWorkload):
     """Clients of coordination servers.
 
     Attributes:
@@ -55,51 +52,33 @@ class TreeWorkload:
         observer: checks everything that clients send and receive.
     """
 
-    # ---- the plan ------------------------------------------------------------------------------
-
-    def plan(self, rng: Rng, scenario: Scenario) -> list[Step]:
-        """Draw what the clients do."""
-        return draw_steps(rng, scenario)
-
-    def check_step(self, step: Step) -> str | None:
-        """Return an error message if the step is invalid."""
-        try:
-            parse_step(step.words)
-        except ValueError as error:
-            return str(error)
-        return None
-
-    # ---- the run -------------------------------------------------------------------------------
+    plan = staticmethod(draw_steps)
+    parse_step = staticmethod(parse_step)
 
     def enter(self, stage: Stage) -> None:
         """Set up the model, the judge and the clients."""
-        self._world, self._cluster, self._checkers = stage.world, stage.cluster, stage.checkers
+        super().enter(stage)
         scenario = stage.scenario
-        self._settings = _settings(scenario)
         self.log = TreeLog()
         self._is_fresh = bool(scenario.settings.fresh_reads)
         self.observer = SessionChecker(self.log, is_fresh=self._is_fresh)
         self._undecided = 0
         self._checkers.application.on_first = self.log.take
-        self._sockets = Sockets(stage.world, stage.cluster.hosts)
+        self._make_server = partial(ObservedServer, log=self.log)
         self.clients = {
             number: SimulatedSession(number, self._sockets, self.observer)
             for number in range(1, scenario.clients + 1)
         }
 
-    def build(
-        self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
-    ) -> CoordinationServer:
-        """Build a node's server, wrapped to record session activity."""
-        return build_server(
-            host,
-            store,
-            recovered,
-            make_engine,
-            configuration=self._cluster.first_configuration(host),
-            settings=self._settings,
-            checkers=self._checkers,
-            make=partial(ObservedServer, log=self.log),
+    def _settings(self, host: Host) -> ServerSettings:  # noqa: ARG002
+        return server_settings(
+            self._scenario.settings,
+            chunk_bytes=600,
+            send_bytes_per_second=20_000,
+            session_timeout_min_ms=500,
+            session_timeout_max_ms=10_000,
+            handshake_timeout_ms=2_000,
+            overload_bytes=1_500,
         )
 
     def begin(self, step: Step, done: Callable[[], None]) -> None:
@@ -129,28 +108,17 @@ class TreeWorkload:
             observer.on_answer(client, None if is_unknown else answer)
         done()
 
-    def on_turn(self, host: Host, turn: Any) -> None:
-        """A node took a turn."""
-        self._sockets.on_turn(host, turn)
-
-    def on_down(self, host: Host) -> None:
-        """A node is down: its clients see their connections close."""
-        self._sockets.on_down(host)
-
     # ---- the end -------------------------------------------------------------------------------
 
-    def _servers(self) -> list[CoordinationServer]:
-        return [host.core for host in self._cluster.members()]
-
     def _trees(self) -> list[tuple[int, Tree]]:
-        return [(server.node_id, server.service.tree) for server in self._servers()]
+        return [(server.node_id, server.service.tree) for server in self._cores()]
 
     def _wanted_sessions(self) -> list[int]:
         return sorted(client.session_id for client in self.clients.values() if client.wants)
 
     def is_settled(self) -> bool:
         """Whether clients are idle, replicas are equal and dead clients' sessions have ended."""
-        servers = self._servers()
+        servers = self._cores()
         return (
             all(client.is_at_rest for client in self.clients.values())
             and sorted(self.log.sessions) == self._wanted_sessions()
@@ -169,8 +137,8 @@ class TreeWorkload:
                 lost.append(f"{client.describe()}: {watch.kind} of {watch.path.decode()}")
         return lost
 
-    def judge(self) -> None:
-        """Judge the whole run."""
+    def check(self) -> None:
+        """Check the whole run."""
         self.clients_come_to_rest()
         for node, tree in self._trees():
             self.ephemerals_live_as_long_as_their_session(node, tree)
@@ -198,16 +166,10 @@ class TreeWorkload:
         """Clients, sessions and each node's progress, for failure messages."""
         lines = [client.describe() for client in self.clients.values()]
         lines.append(f"sessions {[f'{each:#x}' for each in self.log.sessions]}")
-        for host in self._cluster.hosts.values():
-            if host.alive:
-                server = host.core
-                lines.append(
-                    f"node {host.node_id}: zxid {server.service.tree.zxid}, "
-                    f"{server.replica.statistics()}"
-                )
-            else:
-                lines.append(f"node {host.node_id} is down: {host.retired or host.stopped}")
-        return "\n".join(lines)
+        lines += self._describe_nodes(
+            lambda server: f"zxid {server.service.tree.zxid}, {server.replica.statistics()}"
+        )
+        return "\n".join([*lines, *self._lost_watches()])
 
     def counters(self) -> dict[str, int]:
         """Counters of the run."""
@@ -226,11 +188,6 @@ class TreeWorkload:
             "undecided": self._undecided,
         }
 
-    def digest(self) -> int:
-        """Digest of the final state."""
-        servers = self._servers()
-        return servers[0].service.digest() if servers else 0
-
     # ---- properties ----------------------------------------------------------------------------
 
     @liveness("Paxos Made Live §5.1")
@@ -239,10 +196,7 @@ class TreeWorkload:
 
         Abandoned sessions have expired.
         """
-        if self.is_settled():
-            return None
-        lost = "\n".join(["", *self._lost_watches()])
-        return f"not within the bound after the faults stopped\n{self.describe()}{lost}"
+        return None if self.is_settled() else self._describe_overdue()
 
     @safety("ZooKeeper §2.2")
     def ephemerals_live_as_long_as_their_session(self, node: int, tree: Tree) -> str | None:
@@ -303,19 +257,4 @@ def _facts(path: bytes, znode: Znode) -> Facts:
         znode.ephemeral_owner,
         znode.pzxid,
         children,
-    )
-
-
-def _settings(scenario: Scenario) -> ServerSettings:
-    settings = scenario.settings
-    return ServerSettings(
-        engine=engine_settings(settings, chunk_bytes=600, send_bytes_per_second=20_000),
-        replica=replica_settings(settings),
-        service=ServiceSettings(
-            session_timeout_min_ms=500,
-            session_timeout_max_ms=10_000,
-            handshake_timeout_ms=2_000,
-            overload_bytes=1_500,
-            fresh_reads=bool(settings.fresh_reads),
-        ),
     )

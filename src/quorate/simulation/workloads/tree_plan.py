@@ -4,9 +4,6 @@ Each run draws its own profile (swarm testing): the znodes, the pace, the share 
 whether clients sleep, die and move. Exactly-once writes are chosen last, so that enabling them
 changes no other draw.
 
-In some runs a share of the writes is asked for exactly once; that is drawn last, so that everything
-else stays as it was.
-
 Invariant: the same rng and scenario give the same steps.
 """
 
@@ -15,12 +12,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from quorate.simulation.faults.draft import MS, SECOND
 from quorate.simulation.scenario import Scenario, Step
 from quorate.simulation.units import format_duration
 from quorate.simulation.world import Rng
 
-MS: Final = 1_000
-SECOND: Final = 1_000_000
 TIMEOUTS_US: Final = (600 * MS, 1 * SECOND, 2 * SECOND, 4 * SECOND)
 PACES_US: Final = (500 * MS, 1 * SECOND, 2 * SECOND)
 PARENTS: Final = ("/a", "/b")

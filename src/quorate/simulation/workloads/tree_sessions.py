@@ -23,7 +23,14 @@ from struct import Struct
 from typing import Final, Protocol
 
 from quorate.protocol.jute import INT, LONG, encode_buffer, encode_strings
-from quorate.protocol.zookeeper import ErrorCode, EventType, OpCode, Xid, encode_request
+from quorate.protocol.zookeeper import (
+    ErrorCode,
+    EventType,
+    OpCode,
+    Xid,
+    decode_event,
+    encode_request,
+)
 from quorate.protocol.zookeeper_client import Reply, decode_reply, once
 from quorate.simulation.checks.tree_model import Changes, Outcome
 from quorate.simulation.model.sockets import BufferedConnection, Route, Sockets
@@ -36,7 +43,6 @@ NO_PASSWORD: Final = bytes(16)
 
 _CONNECT: Final = Struct(">iqiq")
 _CONNECTED: Final = Struct(">iiiqi16s").unpack_from  # frame length first
-_EVENT: Final = Struct(">iii").unpack_from
 _PING: Final = encode_request(Xid.PING, OpCode.PING)
 
 
@@ -463,7 +469,7 @@ class SimulatedSession:
             return
         reply = decode_reply(frame)
         if reply.xid == Xid.EVENT:
-            self._take_event(reply)
+            self._take_event(*decode_event(frame))
             return
         expected = self._outstanding[0] if self._outstanding else None
         is_again = expected is not None and expected.attempts > 0 and expected.xid == reply.xid
@@ -522,9 +528,7 @@ class SimulatedSession:
         self._request(Ask("watches", version=self.last_zxid), Xid.SET_WATCHES)
         self._send(encode_request(Xid.SET_WATCHES, OpCode.SET_WATCHES, body))
 
-    def _take_event(self, reply: Reply) -> None:
-        event, _, size = _EVENT(reply.body)
-        path = reply.body[12 : 12 + size]
+    def _take_event(self, event: int, path: bytes, zxid: int) -> None:
         of_children = {
             EventType.CREATED: (False,),
             EventType.DATA_CHANGED: (False,),
@@ -533,7 +537,7 @@ class SimulatedSession:
         }[EventType(event)]
         keys = [(each, path) for each in of_children if (each, path) in self.watches]
         waiting = [self.watches[key] for key in keys]
-        self._observer.on_event(self, event, path, reply.zxid, waiting)
+        self._observer.on_event(self, event, path, zxid, waiting)
         for key in keys:
             del self.watches[key]
 

@@ -58,7 +58,7 @@ class Ask(NamedTuple):
 
     Attributes:
         verb: "create", "set", "delete", "check", "get", "exists", "children", "sync", "multi",
-            "close"; "watches" is the ``setWatches`` of a reconnecting clientself.
+            "close"; "watches" is the ``setWatches`` of a reconnecting client.
         path: of the znode.
         value: new data.
         version: expected version; ANY_VERSION, or SEEN.

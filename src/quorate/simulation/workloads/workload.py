@@ -1,4 +1,4 @@
-"""The Workload interface: the nodes' state machine, the clients' requests and their checks.
+"""Base class of workloads: the nodes' state machine, the clients' requests and their checks.
 
 The run (``run.py``) knows time, faults and the judges of consensus; a workload knows everything
 about commands and answers. The same run drives replicas of a small state machine, whole
@@ -9,8 +9,9 @@ Invariant: whatever a workload does is decided by its scenario and the run's rng
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple
 
 from quorate.consensus.entry import Recovered
 from quorate.simulation.checks.checkers import Checkers
@@ -22,7 +23,7 @@ from quorate.storage.store import Store
 
 
 class Stage(NamedTuple):
-    """What a workload acts on: handed to it once, when the run is put together."""
+    """What a workload acts on."""
 
     scenario: Scenario
     world: World
@@ -30,41 +31,67 @@ class Stage(NamedTuple):
     checkers: Checkers
 
 
-class Workload(Protocol):
-    """What runs, what clients do, and how their answers are judged."""
+class Workload(ABC):
+    """What runs, what clients do, and how their answers are checked."""
 
+    @abstractmethod
     def plan(self, rng: Rng, scenario: Scenario) -> list[Step]:
         """Draw what the clients of a scenario do."""
 
-    def check_step(self, step: Step) -> str | None:
-        """What is wrong with a step read from a file, or None."""
+    @abstractmethod
+    def parse_step(self, words: tuple[str, ...]) -> object:
+        """Parse a step; if it is invalid, raise a ValueError that tells what is allowed."""
 
     def enter(self, stage: Stage) -> None:
         """Set up the workload before the nodes start."""
+        self._scenario, self._world, self._cluster, self._checkers = stage
 
+    @abstractmethod
     def build(self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine) -> Any:
         """Make a node's core."""
 
+    @abstractmethod
     def begin(self, step: Step, done: Callable[[], None]) -> None:
-        """A client does something; ``done`` is called when it may do the next thing."""
+        """Start a client's step; ``done`` is called when it may start the next one."""
 
+    @abstractmethod
     def on_turn(self, host: Host, turn: Any) -> None:
         """A node took a turn."""
 
+    @abstractmethod
     def on_down(self, host: Host) -> None:
         """A node is down."""
 
+    @abstractmethod
     def is_settled(self) -> bool:
         """Whether the liveness condition holds: all pending work has finished."""
 
-    def judge(self) -> None:
-        """Judge the whole run; raises Violation."""
+    @abstractmethod
+    def check(self) -> None:
+        """Check the whole run; raises Violation."""
 
+    @abstractmethod
     def describe(self) -> str:
         """The state in a few lines, for failure messages."""
 
+    @abstractmethod
     def counters(self) -> dict[str, int]:
         """Counters by name, for reports and for tests that a run was not idle."""
 
+    @abstractmethod
     def digest(self) -> int:
         """Digest of the final state."""
+
+    def _cores(self) -> list[Any]:
+        return [host.core for host in self._cluster.members()]
+
+    def _describe_nodes(self, describe_core: Callable[[Any], object]) -> list[str]:
+        return [
+            f"node {host.node_id}: {describe_core(host.core)}"
+            if host.alive
+            else f"node {host.node_id} is down: {host.retired or host.stopped}"
+            for host in self._cluster.hosts.values()
+        ]
+
+    def _describe_overdue(self) -> str:
+        return f"not within the bound after the faults stopped\n{self.describe()}"

@@ -287,10 +287,10 @@ class MachineWorkload(ReplicaWorkload):
         self._starting = host.node_id
         return super().build(host, store, recovered, make_engine)
 
-    def judge(self) -> None:
-        """Judge the whole run."""
+    def check(self) -> None:
+        """Check the whole run."""
         self._judge.compare_processes()
-        super().judge()
+        super().check()
 
     def counters(self) -> dict[str, int]:
         """Counters of the run."""
@@ -324,18 +324,21 @@ class MachineWorkload(ReplicaWorkload):
             )
         return request
 
-    def check_step(self, step: Step) -> str | None:
-        """Return an error message if the step is invalid."""
-        verb = step.words[0].removesuffix("-hex")
+    def parse_step(self, words: tuple[str, ...]) -> None:
+        """Check a step; it is used as it is."""
+        verb = words[0].removesuffix("-hex")
         if verb not in ("do", "ask"):
-            return "a client can: do COMMAND, do-hex 0123.., ask QUESTION, ask-hex 0123.."
+            raise ValueError(
+                "a client can: do COMMAND, do-hex 0123.., ask QUESTION, ask-hex 0123.."
+            )
         if verb == "ask" and self._test.read is None:
-            return "this test answers no questions: it has no `read`"
+            raise ValueError("this test answers no questions: it has no `read`")
         try:
-            request = request_of(step.words)
+            request = request_of(words)
         except ValueError:
-            return "-hex takes pairs of hexadecimal digits"
-        return self._test.why_invalid(request, is_question=verb == "ask")
+            raise ValueError("-hex takes pairs of hexadecimal digits") from None
+        if reason := self._test.why_invalid(request, is_question=verb == "ask"):
+            raise ValueError(reason)
 
     # ---- the state machine ---------------------------------------------------------------------
 
@@ -378,7 +381,7 @@ class MachineWorkload(ReplicaWorkload):
         function, key, argument, told = line
         return Operation(call.client.process, function, key, argument, told, call.invoked, returned)
 
-    def judge_history(self, history: History) -> None:
+    def check_history(self, history: History) -> None:
         """Check the history against the user's model, if any."""
         model = self._test.model
         if model is not None:

@@ -1,4 +1,4 @@
-"""A virtual ensemble of coordination servers, driven by hand: for tests and explanations.
+"""A virtual ensemble of coordination servers, driven by hand.
 
 The same cluster, judges and connections as a drawn run, but what happens and when is up to the
 caller: connect, send bytes, crash a node, let time pass.
@@ -7,7 +7,6 @@ caller: connect, send bytes, crash a node, let time pass.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
 from quorate.consensus.entry import Recovered
 from quorate.consensus.membership import Configuration
@@ -16,42 +15,11 @@ from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.model.cluster import VirtualCluster
 from quorate.simulation.model.host import Host, MakeEngine
 from quorate.simulation.model.sockets import BufferedConnection, Route, Sockets
+from quorate.simulation.workloads.servers import build_server
 from quorate.simulation.world import World
 from quorate.storage.store import Store
 
 CLUSTER_ID = b"simulated-ensemb"
-
-
-def build_server(
-    host: Host,
-    store: Store,
-    recovered: Recovered,
-    make_engine: MakeEngine,
-    *,
-    configuration: Configuration,
-    settings: ServerSettings,
-    checkers: Checkers,
-    make: Callable[..., Any] = CoordinationServer,
-) -> CoordinationServer:
-    """Build a node's coordination server, observed by the application judge.
-
-    ``make`` can substitute an instrumented server.
-    """
-    server: CoordinationServer = make(
-        node_id=host.node_id,
-        incarnation=store.identity.incarnation,
-        configuration=configuration,
-        recovered=recovered,
-        restore=store.open_snapshot,
-        settings=settings,
-        draw=host.rng.draw,
-        random_bytes=host.rng.bytes,
-        now_ms=host.clock.now_ms(),
-        wall_ms=host.clock.wall_ms(),
-        make_engine=make_engine,
-    )
-    server.replica.machine = checkers.application.observe(host.node_id, server.replica.machine)
-    return server
 
 
 class SimulatedEnsemble:

@@ -89,7 +89,7 @@ class _Counter:
     def __init__(self) -> None:
         self._count = 0
 
-    def apply(self, payload: bytes, context: ApplyContext) -> None:  # noqa: ARG002 - the protocol's
+    def apply(self, payload: bytes, context: ApplyContext) -> None:
         self._count += 1
 
     def snapshot(self) -> Iterator[bytes]:
