@@ -5,8 +5,8 @@ from struct import pack
 
 import pytest
 
+from quorate.cluster.reconfig import read_request, request_of
 from quorate.consensus.engine import ChangeMembership, ChangeOutcome
-from quorate.node.membership.reconfig_outcome import read_request, request_of
 from quorate.protocol.jute import encode_buffer
 from quorate.protocol.members_text import decode_members
 from quorate.protocol.zookeeper import ErrorCode, OpCode

@@ -35,6 +35,15 @@ class Script:
         except StopIteration as end:
             return end.value
 
+    def run_for(self, task, seconds):
+        """Run a task that never ends, up to its first wait after this long."""
+        end, result = self.seconds + seconds, None
+        while True:
+            step = task.throw(result) if isinstance(result, NoQuorum) else task.send(result)
+            if isinstance(step, steps.Wait) and (self.seconds >= end or not step.timeout_seconds):
+                return
+            result = self._perform(step)
+
     def _perform(self, step):
         assert self.seconds < 3_600, "the task waits for ever"
         match step:

@@ -5,8 +5,8 @@ if the node cannot become one:
 
 1. ``ask_permission``, with an empty directory: learns the cluster id and the first incarnation, and
    checks that the node id is free. Only then is the directory initialised.
-2. Once the node listens, it asks to be added. The leader catches the node up and promotes it. If
-   the leader abandons the change (the node was slow or cut off), the node asks again.
+2. ``join``, once the node listens: asks to be added. The leader (``join_admission.py``) catches the
+   node up and promotes it. If it abandons the change (the node was cut off), the node asks again.
 
 After a restart, a "joined" directory without a configuration resumes at step 2. Temporary refusals
 are logged and retried; a permanent one stops the node. With ``--id auto``, step 1 is in
@@ -20,10 +20,12 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from quorate.cluster.incarnations import INCARNATION_MAX
+from quorate.cluster.local_node import LocalNode
 from quorate.cluster.peer_checks import early_hello
-from quorate.cluster.steps import Message, Reply, Task, ask, log, random_bytes, sleep
-from quorate.errors import NoQuorum, QuorateError, SettingsError
-from quorate.events import JOIN_WAITS
+from quorate.cluster.steps import Message, Reply, Task, ask, log, now, random_bytes, sleep
+from quorate.errors import NoQuorum, QuorateError, SettingsError, WrongDirectory
+from quorate.events import CATCHING_UP, JOIN_WAITS, JOINING
+from quorate.events import JOINED as JOINED_EVENT
 from quorate.protocol.peer import Hello
 from quorate.storage.disk import Disk
 from quorate.storage.identity import NOT_FOUNDED, Identity, forget_founder, save_identity
@@ -33,6 +35,9 @@ JOINED = "joined"
 
 _ASK_SECONDS = 25.0
 _PAUSE_SECONDS = 1.0
+_CHECK_SECONDS = 0.2
+_ASK_AGAIN_SECONDS = 10.0
+_PERCENT_STEP = 10
 _ATTEMPTS_MAX = 10  # consecutive rounds without any answer
 
 
@@ -91,6 +96,48 @@ def prepare_joiner(disk: Disk, node_id: int, directory_id: bytes, permission: Re
     forget_founder(disk)
     save_identity(disk, identity)
     return identity
+
+
+def join(node: LocalNode, settings: JoinSettings) -> Task[None]:
+    """Ask to be added until this node is a member, and no change of voters is pending.
+
+    Raises:
+        SettingsError: refused.
+        NoQuorum: no member answers.
+        WrongDirectory: the addresses lead to another cluster.
+    """
+    own = node.own
+    while not _is_settled(node):
+        if node.role() == "none":
+            yield from log(JOINING, cluster=own.cluster_id[:8])
+            hello, _ = yield from ask_until_accepted(settings, own, dry_run=True)
+            if hello.cluster_id != own.cluster_id:
+                raise WrongDirectory(
+                    f"this data directory belongs to cluster {own.cluster_id[:8]}, but --join "
+                    f"leads to cluster {hello.cluster_id[:8]}: check --data and --join"
+                )
+            yield from ask_until_accepted(settings, own, dry_run=False)
+        yield from _log_progress(node)
+    yield from log(JOINED_EVENT, node_id=own.node_id, role=node.role())
+
+
+def _log_progress(node: LocalNode) -> Task[None]:
+    """Return when the addition is complete, or seems to have been abandoned."""
+    deadline, logged = (yield from now()) + _ASK_AGAIN_SECONDS, -_PERCENT_STEP
+    while not _is_settled(node):
+        engine = node.engine()
+        percent = 100 * node.replica.applied_index // max(1, engine.commit_index)
+        if node.role() == "none":
+            if (yield from now()) > deadline:
+                return
+        elif engine.leader and percent >= logged + _PERCENT_STEP:
+            logged = percent
+            yield from log(CATCHING_UP, percent=percent)
+        yield from sleep(_CHECK_SECONDS)
+
+
+def _is_settled(node: LocalNode) -> bool:
+    return node.role() != "none" and not node.configuration().is_changing
 
 
 def join_request(settings: JoinSettings, own: Hello, *, dry_run: bool) -> Message:

@@ -24,6 +24,7 @@ from quorate.cluster.incarnations import (
     era_of,
     is_closing,
 )
+from quorate.cluster.steps import Signal
 from quorate.consensus.membership import Configuration
 
 
@@ -45,7 +46,7 @@ def is_free(row: int, era: int) -> bool:
     return not row or era_of(row) < era
 
 
-def judge_claim(
+def check_claim(
     row: int,
     era: int,
     incarnation: int | None,
@@ -62,7 +63,7 @@ def judge_claim(
             None: its release does not report one, and starts at 1.
         is_known: whether the directory that was linked under this id is this one; None: none was.
             Releases that write no rows leave no other evidence.
-        has_left: a member with this id was removed, and the log does not say so yet.
+        has_left: a member with this id was removed, and the log does not show it yet.
     """
     if has_left or (is_closing(row) and not is_free(row, era)):
         return Claim.CLOSED
@@ -86,9 +87,13 @@ class MemberRows:
         era: the cluster's.
         node_id: this node; its own batches update its row.
         configuration: in force at the start.
+
+    Attributes:
+        changed: is set when rows may have become missing.
     """
 
     def __init__(self, era: int, node_id: int, configuration: Configuration) -> None:
+        self.changed = Signal()
         self._era = era
         self._node_id = node_id
         self._members = settled_members(configuration)
@@ -99,14 +104,20 @@ class MemberRows:
         """Track the current configuration, including a rollback after log truncation."""
         self._left = (self._left | self._members) - set(configuration.members)
         self._members = settled_members(configuration)
+        self.changed.set()
 
     def started(self, node: int, incarnation: int) -> None:
         """Record the incarnation of a connected node."""
         self._starts[node] = incarnation
+        self.changed.set()
 
     def has_left(self, node: int) -> bool:
-        """Whether a member with this id was removed, and the log may not say so yet."""
+        """Whether a member with this id was removed, and the log may not show it yet."""
         return node in self._left
+
+    def is_used(self, node: int, row: int) -> bool:
+        """Whether a directory has had this id in this era, given its row in the log."""
+        return self.has_left(node) or not is_free(row, self._era)
 
     def missing(self, row_of: Callable[[int], int]) -> dict[int, int]:
         """Rows that the log lacks, by node.

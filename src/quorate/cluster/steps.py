@@ -33,6 +33,7 @@ Handler: TypeAlias = Callable[[Message], Task[Message]]
 """Answers a request."""
 
 CONNECT_SECONDS = 2.0
+_POLL_SECONDS_MIN = 0.002
 
 
 class Reply(NamedTuple):
@@ -162,6 +163,17 @@ def wait(signal: Signal, timeout_seconds: float | None = None) -> Task[bool]:
 def sleep(seconds: float) -> Task[None]:
     """Wait for this long."""
     yield Wait(Signal(), seconds)
+
+
+def poll(condition: Callable[[], bool], timeout_seconds: float) -> Task[bool]:
+    """Wait until a condition holds, looking less and less often; False if the time ran out."""
+    start = yield from now()
+    while not condition():
+        waited = (yield from now()) - start
+        if waited >= timeout_seconds:
+            return False
+        yield from sleep(max(_POLL_SECONDS_MIN, waited / 10))
+    return True
 
 
 def gather(tasks: Iterable[Task[_T]]) -> Task[list[_T]]:

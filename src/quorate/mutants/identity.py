@@ -42,7 +42,7 @@ def stops_whoever_comes_back_early(patches: Patches) -> None:
 @GROUP.mutant("dissertation §3.8")
 def gives_a_used_id_away(patches: Patches) -> None:
     """A member that lost its directory does not come back under its id."""
-    patches.put(membership_api, "judge_claim", lambda *_, **__: Claim.GRANTED)
+    patches.put(membership_api, "check_claim", lambda *_, **__: Claim.GRANTED)
     patches.put(Identity, "with_peer", lambda self, _node, _directory: self)
 
 

@@ -20,13 +20,16 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from quorate import __version__, events
 from quorate.cluster.addresses import Address
 from quorate.cluster.backfill_protocol import LogGapServer
-from quorate.cluster.founding import answer_founded
-from quorate.cluster.incarnations import start_of
+from quorate.cluster.incarnations import era_of, start_of
+from quorate.cluster.local_node import LocalNode
+from quorate.cluster.members import Members
+from quorate.cluster.node_ids import MemberRows
 from quorate.cluster.peer_checks import OLD_COPY, PeerChecks
+from quorate.cluster.steps import Message, Task
 from quorate.compiling import build_info
 from quorate.consensus.engine import DiskSpace, HardStatePersisted, TransferLeadership
 from quorate.consensus.entry import Recovered
-from quorate.errors import ClassMissing, CorruptData, DiskFull, QuorateError
+from quorate.errors import ClassMissing, CorruptData, DiskFull, QuorateError, WasRemoved
 from quorate.node import exit_codes
 from quorate.node.admin.cluster import ClusterPages
 from quorate.node.admin.explanations import warnings
@@ -40,7 +43,7 @@ from quorate.node.admin.readiness import why_not_ready
 from quorate.node.admin.server import AdminPages
 from quorate.node.admin.snapshot_pages import SnapshotPages
 from quorate.node.admin.zookeeper_pages import add_zookeeper_pages
-from quorate.node.assemble import keep_code, make_hello, make_server
+from quorate.node.assemble import join_settings, keep_code, make_hello, make_server
 from quorate.node.audit_log import AuditLog
 from quorate.node.bootstrap import Bootstrap, located_by
 from quorate.node.checks.health import Watch
@@ -55,16 +58,9 @@ from quorate.node.disk.space_watch import SpaceWatch
 from quorate.node.driver import Driver
 from quorate.node.listeners.binding import BACKLOG, bind, serve
 from quorate.node.listeners.clients import ClientBounds, ClientListener
-from quorate.node.membership.address_updates import AddressUpdates
-from quorate.node.membership.api import MembershipApi
-from quorate.node.membership.joining import Joiner
-from quorate.node.membership.member_search import ASKED, MemberSearch, peer_addresses
-from quorate.node.membership.members import Members
-from quorate.node.membership.reconfig_relay import ReconfigRelay
 from quorate.node.owner import Owner
 from quorate.node.peers.certificate_check import CertificateCheck
 from quorate.node.peers.network import PeerNetwork
-from quorate.node.peers.requests import Request
 from quorate.node.reloading import Reloader
 from quorate.node.runner import Runner
 from quorate.node.security.security import Security
@@ -72,9 +68,8 @@ from quorate.node.settings.compared_settings import compared_settings
 from quorate.node.settings.node_settings import NodeSettings, describe
 from quorate.node.settings.sources import service_links
 from quorate.node.turn_logger import TurnLogger
-from quorate.protocol.peer import Hello
 from quorate.replication.eras import newest_in_log
-from quorate.service.controls import NodeAddresses, SetLimits
+from quorate.service.controls import Control, NodeAddresses, SetLimits
 from quorate.service.server import CoordinationServer
 from quorate.storage.notes import OLD_COPY_NAME, REMOVED_NAME
 from quorate.storage.store import Store
@@ -159,21 +154,9 @@ class Node:
         self._object_watch = ObjectWatch(server.service.tree.host)
         self.hello = own = make_hello(settings, store, bootstrap)
         server.control(NodeAddresses(own.node_id, own.address, own.client_address))
-        self._api = self._make_api(own)
-        runner = Runner(security.peers)
-        self._answer_gaps = runner.answer_with(
-            LogGapServer(own.cluster_id, store.entries_between).answer
-        )
-        self._members = Members(
-            node_id=settings.node_id,
-            server=server,
-            bootstrap=bootstrap,
-            api=self._api,
-            joiner=Joiner(settings, own, self.status, self._not_joined, runner),
-            reconfigurations=ReconfigRelay(server, self._api.answer, driver.wake),
-            removed=self.was_removed,
-            remember=store.note_members,
-        )
+        self._runner = Runner(security.peers)
+        self._gaps = LogGapServer(own.cluster_id, store.entries_between)
+        rows = MemberRows(era_of(own.incarnation), own.node_id, server.configuration())
         logged = newest_in_log(recovered.entries)
         self._peers = PeerNetwork(
             server=server,
@@ -183,26 +166,17 @@ class Node:
                 store.check_peer,
                 # The commit index is not known yet, but any logged batch proves its incarnation.
                 lambda node: max(server.incarnation_of(node), logged.get(node, 0)),
-                self._api.started,
+                rows.started,
                 server.why_not_level,
             ),
             listed=bootstrap.listed,
             buffer_bytes_max=settings.peer_buffer_bytes_max,
             wrong_directory=self._wrong_directory,
-            answer=self._answer,
+            answer=self._runner.answer_with(self._answer),
             security=security.peers,
         )
-        self._members.connect(self._peers.table)
-        self._peers.table.set_members(self._members.addresses())
-        self._address_updates = AddressUpdates(
-            own=own,
-            server=server,
-            links=self._peers.table.members_linked,
-            logged=self._api.addresses,
-            answer=self._api.answer,
-            secured=security.peers.asking,
-        )
-        self._search = MemberSearch(own, self._peers.table, security.peers.asking)
+        self._local = self._make_local_node(rows)
+        self._members = Members(self._local, bootstrap.listed, store.note_members)
         self._certificates = CertificateCheck(own, security.peers, self._peers.table.members_linked)
         driver.connect(
             clients=self._clients,
@@ -244,23 +218,25 @@ class Node:
             store.scrub, post, self._corrupted, settings.scrub_every_ms / 1000
         )
 
-    def _make_api(self, own: Hello) -> MembershipApi:
-        return MembershipApi(
-            server=self._server,
-            wake=self._driver.wake,
-            own=own,
-            founders=dict(self._bootstrap.founders),
-            directory_of=lambda node: dict(self._store.identity.peers).get(node),
-            linked_at=self._linked_at,
+    def _make_local_node(self, rows: MemberRows) -> LocalNode:
+        return LocalNode(
+            own=self.hello,
+            identity=lambda: self._store.identity,
+            replica=self._server.replica,
+            control=self._control,
+            is_serving=self._server.is_serving,
             status=self.status,
+            links=self._peers.table,
+            rows=rows,
+            founders=self._bootstrap.founders,
             election_timeout_ms=self._settings.election_timeout_ms,
-            secured=self._security.peers.asking,
-            files_id=self._store.identity.files_id.hex(),
-            log_request=self._turn_logger.log_request,
+            start=self._runner.spawn,
+            audit=self._turn_logger.log_request,
         )
 
-    def _linked_at(self, node: int) -> Address | None:
-        return self._peers.table.address_of(node)
+    def _control(self, event: Control) -> None:
+        self._server.control(event)
+        self._driver.wake()
 
     def _make_watch(self) -> Watch:
         return Watch(
@@ -315,15 +291,11 @@ class Node:
         self._watch.start()
         self._security.start()
         self._log_start()
-        self._members.start()
-        self._address_updates.start()
-        self._search.start(self._members.is_member)
+        self._members.start(join_settings(self._settings), self._leave)
         self._certificates.start()
         outcome = await self._outcome
         self._certificates.stop()
-        self._members.stop()
-        self._address_updates.stop()
-        self._search.stop()
+        self._runner.stop()
         if outcome.exit_code in (
             exit_codes.EXIT_CLEAN,
             exit_codes.EXIT_REMOVED,
@@ -359,7 +331,7 @@ class Node:
             "peer_listen": str(self._bootstrap.peer_listen or ""),
             "cluster_id": self._bootstrap.cluster_id.hex(),
             "cluster": {
-                str(node): str(address) for node, address in sorted(self._api.addresses().items())
+                str(node): str(address) for node, address in sorted(self._local.addresses().items())
             },
             "incarnation": start_of(self._store.identity.incarnation),
             "linked": self._peers.linked(),
@@ -429,8 +401,7 @@ class Node:
         if not others or not self._server.replica.leadership.established:
             return 0
         successor = min(others, key=lambda node: (node < own, node))
-        self._server.control(TransferLeadership(successor))
-        self._driver.wake()
+        self._control(TransferLeadership(successor))
         return successor
 
     # ---- start ---------------------------------------------------------------------------------
@@ -457,7 +428,8 @@ class Node:
         if peer_listen is not None:
             await self._listen_on("--peer-listen", (peer_listen,), self._peers.connect)
         if settings.admin_listen is not None:
-            cluster, gate = ClusterPages(self._api.answer), gate_of(settings)
+            cluster = ClusterPages(self._runner.answer_with(self._members.requests.answer))
+            gate = gate_of(settings)
             gate.warn_if_open()
             pages = AdminPages(self.status, self.why_not_ready, self.metrics, cluster, gate)
             pages.more["/snapshot"] = self._backups.answer
@@ -546,23 +518,21 @@ class Node:
         else:
             events.DISK_ROTS_ALONE.log(damage=damage)
 
-    async def _answer(self, request: Request) -> Request:
+    def _answer(self, request: Message) -> Task[Message]:
         """Dispatch a request from the peer port."""
-        if request.get("ask") == "found":
-            return answer_founded(self._store.identity, request)
-        if request.get("ask") == "entries":
-            return await self._answer_gaps(request)
-        if request.get("ask") == ASKED:
-            return peer_addresses(self._peers.table.established())
-        return await self._api.answer(request)
+        is_backfill = request.get("ask") == "entries"
+        return self._gaps.answer(request) if is_backfill else self._members.answer_peer(request)
 
     def was_removed(self, words: str) -> None:
         """Retire the directory, and stop."""
         self._store.retire(REMOVED_NAME, words)  # before the exit: a supervisor may start it again
         self._finish(exit_codes.EXIT_REMOVED, words)
 
-    def _not_joined(self, error: QuorateError) -> None:
-        self._finish(exit_codes.exit_code(error), str(error))
+    def _leave(self, error: QuorateError) -> None:
+        if isinstance(error, WasRemoved):
+            self.was_removed(str(error))
+        else:
+            self._finish(exit_codes.exit_code(error), str(error))
 
     def _durable(self, sequence: int) -> None:
         self._server.persisted(sequence)
@@ -573,8 +543,7 @@ class Node:
         self._driver.wake_if_due()
 
     def _space_changed(self, is_full: bool) -> None:
-        self._server.control(DiskSpace(is_full))
-        self._driver.wake()
+        self._control(DiskSpace(is_full))
 
     def _disk_failed(self, error: BaseException) -> None:
         self._driver.stop()
@@ -635,8 +604,7 @@ class Node:
         """Transfer leadership; two attempts, because each stops writes for up to a timeout."""
         # The engine would choose the longest log, even that of a voter that has just stopped.
         if others.issubset(self._peers.linked()) or not self.transfer_to_next():
-            self._server.control(TransferLeadership())
-            self._driver.wake()
+            self._control(TransferLeadership())
         retry = self._loop.time() + 2 * self._settings.election_timeout_ms / 1000
         if not await self._wait_until(self._has_successor, min(retry, deadline)):
             self.transfer_to_next()
@@ -666,6 +634,7 @@ class Node:
         return True
 
     def _close(self) -> None:
+        self._runner.stop()
         self._watch.stop()
         self._object_watch.stop()
         self._driver.stop()

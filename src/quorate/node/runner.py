@@ -36,6 +36,21 @@ class Runner:
         """Run a task in the background; the caller keeps the result, and may cancel it."""
         return asyncio.get_running_loop().create_task(self.run(task))
 
+    def spawn(self, task: Task[None]) -> None:
+        """Run a task in the background; its error goes to the loop's exception handler."""
+        self._spawned.add(spawned := self.start(task))
+        spawned.add_done_callback(self._ended)
+
+    def stop(self) -> None:
+        """Cancel the spawned tasks."""
+        for task in self._spawned:
+            task.cancel()
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        self._spawned.discard(task)
+        if not task.cancelled():
+            task.result()
+
     def answer_with(self, handler: Handler) -> Answer:
         """Adapt a handler to the peer port or the admin port."""
         return lambda request: self.run(handler(request))
@@ -67,8 +82,7 @@ class Runner:
             case steps.Gather(tasks):
                 return await asyncio.gather(*map(self.run, tasks))
             case steps.Spawn(task):
-                self._spawned.add(spawned := self.start(task))
-                return spawned.add_done_callback(self._spawned.discard)
+                return self.spawn(task)
             case steps.Listen(own, handler, refusal, dialled, inner):
                 answer = self.answer_with(handler)
                 async with answering(own, self._listen, self._security, answer, refusal, dialled):

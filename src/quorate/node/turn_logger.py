@@ -58,7 +58,7 @@ class TurnLogger:
             passed.log(path=excess.path, what=excess.what, used=excess.used, limit=excess.limit)
 
     def log_request(self, line: dict[str, Any]) -> None:
-        """Log who changed the members or the leader; see ``membership/audited.py``."""
+        """Log who changed the members or the leader; see ``cluster/membership_requests.py``."""
         events.CHANGE_REQUESTED.log(
             **{**line, "by": line["by"][0]}, details=json.dumps(line["request"])
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.cluster.incarnations import closing_incarnation, first_incarnation
-from quorate.cluster.node_ids import Claim, MemberRows, judge_claim
+from quorate.cluster.node_ids import Claim, MemberRows, check_claim
 from quorate.consensus import change as steps
 from quorate.consensus.change import Change, NewMember
 from quorate.consensus.membership import Configuration
@@ -40,23 +40,23 @@ THREE = Configuration.of((1, 2, 3))
 )
 def test_who_may_have_an_id(row: int, incarnation: int | None, claim: Claim) -> None:
     """The log's row decides, and the directory's own incarnation."""
-    assert judge_claim(row, ERA, incarnation) is claim
+    assert check_claim(row, ERA, incarnation) is claim
 
 
 def test_where_older_releases_wrote_no_rows_links_are_remembered() -> None:
     """Their directories all begin at 1, so only the directory id tells them apart."""
-    assert judge_claim(0, 0, 1, is_known=False) is Claim.USED
-    assert judge_claim(7, 0, None, is_known=False) is Claim.USED
-    assert judge_claim(7, 0, None, is_known=True) is Claim.GRANTED
-    assert judge_claim(7, 0, None) is Claim.USED
-    assert judge_claim(0, 0, None) is Claim.GRANTED
-    assert judge_claim(closing_incarnation(0), 0, None, is_known=True) is Claim.CLOSED
+    assert check_claim(0, 0, 1, is_known=False) is Claim.USED
+    assert check_claim(7, 0, None, is_known=False) is Claim.USED
+    assert check_claim(7, 0, None, is_known=True) is Claim.GRANTED
+    assert check_claim(7, 0, None) is Claim.USED
+    assert check_claim(0, 0, None) is Claim.GRANTED
+    assert check_claim(closing_incarnation(0), 0, None, is_known=True) is Claim.CLOSED
 
 
 def test_a_removed_member_does_not_slip_in_before_its_id_is_closed() -> None:
     """The leader knows of the removal before the log says that the id is closed."""
-    assert judge_claim(OWN, ERA, OWN) is Claim.GRANTED
-    assert judge_claim(OWN, ERA, OWN, has_left=True) is Claim.CLOSED
+    assert check_claim(OWN, ERA, OWN) is Claim.GRANTED
+    assert check_claim(OWN, ERA, OWN, has_left=True) is Claim.CLOSED
 
 
 def test_ids_of_removed_members_are_closed_once_they_know() -> None:

@@ -17,10 +17,10 @@ from quorate.errors import DiskFailed
 from quorate.node.admin.measures import BatchTimer, Histogram, Measures
 from quorate.node.admin.readiness import BEHIND_ENTRIES_MAX, why_not_ready
 from quorate.node.checks.health import Watch, describe
+from quorate.node.checks.member_watch import LAG_ENTRIES, MemberWatch
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.node.disk.log_thread import DiskThread
 from quorate.node.disk.space_watch import SpaceWatch
-from quorate.node.membership.member_watch import LAG_ENTRIES, MemberWatch
 from quorate.node.service_manager import ServiceManager
 from quorate.node.turn_logger import TurnLogger
 from quorate.service.counters import ClosedConnection

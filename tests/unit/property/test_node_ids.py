@@ -17,7 +17,7 @@ from quorate.cluster.incarnations import (
     era_of,
     first_incarnation,
 )
-from quorate.cluster.node_ids import Claim, MemberRows, judge_claim
+from quorate.cluster.node_ids import Claim, MemberRows, check_claim
 from quorate.consensus.membership import Configuration
 from quorate.replication.origins import AppliedBatches
 
@@ -81,7 +81,7 @@ class Lives:
     def _claim(self, node: int, directory: Directory | None = None) -> Claim:
         """What a leader says that has met the present members, and nobody from before."""
         met = self.members.get(node) or self.planned.get(node)
-        return judge_claim(
+        return check_claim(
             self.log.applied.incarnation(node),
             self.era,
             directory.incarnation if directory else 0,

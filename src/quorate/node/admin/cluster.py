@@ -1,10 +1,10 @@
 """The ``/cluster`` admin endpoints: status, membership changes and leadership transfer.
 
     GET  /cluster             the leader's status, through any node
-    POST /cluster/change      {"add": [...], "remove": [...], ...}   (``membership/change_json.py``)
+    POST /cluster/change      {"add": [...], "remove": [...], ...}   (``change_json.py``)
     POST /cluster/transfer    {"to": 2}; 0 or absent: the best candidate
 
-Responses are JSON objects with a message in ``words``. Status codes (``membership/api.py``): 200,
+Responses are JSON objects with a message in ``words``. Status codes (``cluster/``): 200,
 202 started, 400, 404, 409 refused, 415, 503 no leader, 504 outcome unknown.
 
 ``access.py`` decides who may ask. Changes are taken only as ``application/json``, which a web page

@@ -20,12 +20,12 @@ from quorate.node.admin.explanations import missing_links, warnings
 from quorate.node.admin.measures import Measures
 from quorate.node.checks.clock_watch import ClockWatch
 from quorate.node.checks.data_watch import DataWatch
+from quorate.node.checks.member_watch import MemberWatch
 from quorate.node.clock import Clock
 from quorate.node.disk.latency_watch import DiskWatch
 from quorate.node.disk.space_watch import SpaceWatch
 from quorate.node.event_log import RateLimit
 from quorate.node.listeners.clients import ClientListener
-from quorate.node.membership.member_watch import MemberWatch
 from quorate.node.preemption import Preemption
 from quorate.node.service_manager import ServiceManager
 

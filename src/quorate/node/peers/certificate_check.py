@@ -15,9 +15,9 @@ import time
 from collections.abc import Callable
 
 from quorate.cluster.addresses import Address
+from quorate.cluster.member_search import ASKED
 from quorate.errors import QuorateError
 from quorate.events import LINK_OUTLIVES_CERTIFICATE
-from quorate.node.membership.member_search import ASKED
 from quorate.node.peers.link import PeerLink
 from quorate.node.peers.requests import ask
 from quorate.node.security.failures import is_about_certificate, with_names

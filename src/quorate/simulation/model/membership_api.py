@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from quorate.cluster.addresses import WORKED_MS_MIN, Found, outdated
 from quorate.cluster.incarnations import era_of, first_incarnation
-from quorate.cluster.node_ids import Claim, MemberRows, judge_claim, settled_members
+from quorate.cluster.node_ids import Claim, MemberRows, check_claim, settled_members
 from quorate.consensus.change import Change, NewMember
 from quorate.consensus.engine import ChangeMembership
 from quorate.consensus.membership import Configuration
@@ -132,7 +132,7 @@ class VirtualMembershipApi:
         met = dict(host.identity.peers).get(node)
         if node == host.node_id:
             met = host.identity.directory_id
-        claim = judge_claim(
+        claim = check_claim(
             host.core.incarnation_of(node),
             self._era,
             incarnation,

@@ -5,7 +5,7 @@
      "priorities": {"3": 10}, "addresses": {"2": "10.0.0.9:2281"}}
 
 Every key may be missing; at least one is there. Whatever is malformed is refused with the key's
-name: a change that was half understood would be worse than none.
+name, so that no change is carried out in part.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def parse_change(found: Any) -> Change:
     """Read a change.
 
     Raises:
-        SettingsError: it is malformed; the message says where.
+        SettingsError: it is malformed; the message names the key.
     """
     if not isinstance(found, dict) or not found:
         raise SettingsError(f"a change is an object with some of {', '.join(_LISTS + _TABLES)}")

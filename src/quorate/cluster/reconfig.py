@@ -1,22 +1,27 @@
-"""Translates ZooKeeper's ``reconfig`` to a ``Change``, and its outcome to an error code.
+"""ZooKeeper's ``reconfig``: relays it to the leader, which reads it as a ``Change``.
 
-Pure. Clients send server lines with addresses and roles; a ``Change`` lists differences. A
-participant is a voter, an observer a learner. Lines that already hold and removals of non-members
-are ignored. A wildcard address (0.0.0.0) is not stored: peers learn the member's address when it
-dials them.
+Clients send server lines with addresses and roles; a ``Change`` lists differences. A participant is
+a voter, an observer a learner. Lines that already hold and removals of non-members are ignored. A
+wildcard address (0.0.0.0) is not stored: peers learn the member's address when it dials them.
 """
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+from collections.abc import Callable
+from typing import NamedTuple
 
 from quorate.cluster.addresses import parse_address
+from quorate.cluster.steps import Handler, Message, Task, now, sleep
 from quorate.consensus.change import Change, MemberRole, NewMember
 from quorate.consensus.membership import Configuration
 from quorate.errors import SettingsError, UsageError
 from quorate.protocol.members_text import ServerLine, parse_servers
 from quorate.protocol.zookeeper import ErrorCode
+from quorate.service.controls import Control, ReconfigDone
 from quorate.service.reconfigurations import ReconfigRequest, parse_ids
+
+_PATIENCE_SECONDS = 10.0
+_PAUSE_SECONDS = 0.05
 
 
 class Reconfiguration(NamedTuple):
@@ -61,7 +66,27 @@ class Reconfiguration(NamedTuple):
         )
 
 
-def request_of(request: ReconfigRequest) -> dict[str, Any]:
+def relay_reconfig(
+    request: ReconfigRequest, ask_leader: Handler, control: Callable[[Control], None]
+) -> Task[None]:
+    """Bring a request to the leader, and its outcome to the server, even if this is cancelled.
+
+    Without a leader (503) nothing was submitted, so the request is retried for some seconds.
+    """
+    code, version = None, 0
+    try:
+        deadline = (yield from now()) + _PATIENCE_SECONDS
+        while True:
+            answer = yield from ask_leader(request_of(request))
+            if answer["code"] != 503 or (yield from now()) > deadline:
+                break
+            yield from sleep(_PAUSE_SECONDS)
+        code, version = outcome_of(answer), int(answer.get("index", 0))
+    finally:
+        control(ReconfigDone(request.token, code, version))
+
+
+def request_of(request: ReconfigRequest) -> Message:
     """A client's reconfiguration as a request to the leader."""
     return {
         "ask": "reconfigure",
@@ -73,7 +98,7 @@ def request_of(request: ReconfigRequest) -> dict[str, Any]:
     }
 
 
-def read_request(request: dict[str, Any]) -> Reconfiguration:
+def read_request(request: Message) -> Reconfiguration:
     """The inverse of ``request_of``.
 
     Raises:
@@ -93,7 +118,7 @@ def read_request(request: dict[str, Any]) -> Reconfiguration:
         raise SettingsError(str(error)) from None
 
 
-def outcome_of(answer: dict[str, Any]) -> ErrorCode | None:
+def outcome_of(answer: Message) -> ErrorCode | None:
     """Map the leader's answer to an error code; None if the outcome is unknown."""
     match answer["code"]:
         case 200:

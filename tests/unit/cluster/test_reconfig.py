@@ -2,24 +2,21 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import Any
 
 import pytest
 
+from quorate.cluster.reconfig import outcome_of, read_request, relay_reconfig, request_of
+from quorate.cluster.steps import at_once
 from quorate.consensus.change import Change, MemberRole, NewMember
-from quorate.consensus.engine import ChangeOutcome, MembershipAnswer
+from quorate.consensus.engine import ChangeOutcome
 from quorate.consensus.membership import Configuration
 from quorate.errors import SettingsError
-from quorate.node.membership.reconfig_outcome import outcome_of, read_request, request_of
-from quorate.node.membership.reconfig_relay import ReconfigRelay
-from quorate.protocol.members_text import ServerLine
 from quorate.protocol.zookeeper import ErrorCode
-from quorate.service.controls import ReconfigDone
+from quorate.service.controls import ReconfigLines
 from quorate.service.reconfigurations import ReconfigRequest
-
-from .fakes import eventually, run
-from .test_membership_api import Leader, answers, desk_of
+from support.scripted_node import ScriptedNode
+from support.tasks import Script
 
 NOW = Configuration.of((1, 2, 3), (4,), addresses={1: "a:1", 2: "b:1", 3: "c:1", 4: "d:1"})
 
@@ -86,94 +83,56 @@ def test_answers_become_error_codes(answer: dict[str, Any], code: ErrorCode | No
 # ---- at the leader -------------------------------------------------------------------------------
 
 
-class NotingLeader(Leader):
-    """Answers a change at once and again when it is over, and takes notes of lines."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.page |= {"configuration_index": 7, "configuration_committed": True}
-        self.notes: list[tuple[ServerLine, ...]] = []
-
-    def reconfig_lines(self, lines: tuple[ServerLine, ...]) -> None:
-        self.notes.append(lines)
-
-    def change_membership(self, token: int, change: Change) -> None:
-        self.changes.append(change)
-        call_soon = asyncio.get_running_loop().call_soon
-        if self.outcome is not ChangeOutcome.REFUSED:
-            accepted = MembershipAnswer(token, ChangeOutcome.ACCEPTED, 8)
-            call_soon(self.desk.answered, accepted)
-        call_soon(self.desk.answered, MembershipAnswer(token, self.outcome, 9, "for a reason"))
+def notes(node: ScriptedNode) -> list[tuple[Any, ...]]:
+    return [each.lines for each in node.controls if isinstance(each, ReconfigLines)]
 
 
 ADD = request_of(ReconfigRequest(-1, "server.9=z:1:2:observer;3", "", "", 7))
 
 
 def test_the_leader_answers_when_it_is_over() -> None:
-    """Not when it is begun; and the line is kept for the text, unless nothing comes of it."""
-    leader = NotingLeader()
-    leader.outcome = ChangeOutcome.DONE
-    answer = answers(desk_of(leader), ADD)
+    """Not when it is started; and the line is kept for the text, unless nothing comes of it."""
+    leader = ScriptedNode()
+    leader.outcomes = [ChangeOutcome.ACCEPTED, ChangeOutcome.DONE]
+    answer = leader.ask(ADD)
     assert (answer["code"], answer["index"]) == (200, 9)
-    assert [len(lines) for lines in leader.notes] == [1]
-    leader.outcome = ChangeOutcome.GIVEN_UP
-    assert outcome_of(answers(desk_of(leader), ADD)) is ErrorCode.NEW_CONFIG_NO_QUORUM
-    leader.outcome = ChangeOutcome.REFUSED
-    assert outcome_of(answers(desk_of(leader), ADD)) is ErrorCode.RECONFIG_IN_PROGRESS
-    leader.outcome = ChangeOutcome.UNKNOWN
-    assert outcome_of(answers(desk_of(leader), ADD)) is None
-    assert [len(lines) for lines in leader.notes] == [1, 1, 0, 1, 0, 1]
+    assert [len(lines) for lines in notes(leader)] == [1]
+    leader.outcomes = [ChangeOutcome.ACCEPTED, ChangeOutcome.GIVEN_UP]
+    assert outcome_of(leader.ask(ADD)) is ErrorCode.NEW_CONFIG_NO_QUORUM
+    leader.outcomes = [ChangeOutcome.REFUSED]
+    assert outcome_of(leader.ask(ADD)) is ErrorCode.RECONFIG_IN_PROGRESS
+    leader.outcomes = [ChangeOutcome.ACCEPTED, ChangeOutcome.UNKNOWN]
+    assert outcome_of(leader.ask(ADD)) is None
+    assert [len(lines) for lines in notes(leader)] == [1, 1, 0, 1, 0, 1]
 
 
 def test_the_leader_compares_the_version() -> None:
     """The client's node may have been behind; what is the case already is done."""
-    leader = NotingLeader()
-    assert answers(desk_of(leader), ADD | {"version": 6})["code"] == 412
+    leader = ScriptedNode()
+    assert leader.ask(ADD | {"version": 6})["code"] == 412
     same = {"ask": "reconfigure", "leaving": "9"}
-    assert answers(desk_of(leader), same) == {
+    assert leader.ask(same) == {
         "code": 200,
         "words": "nothing is to be changed",
         "index": 7,
     }
-    leader.page["configuration_committed"] = False
-    assert outcome_of(answers(desk_of(leader), ADD)) is ErrorCode.RECONFIG_IN_PROGRESS
+    leader.membership.is_committed = False
+    assert outcome_of(leader.ask(ADD)) is ErrorCode.RECONFIG_IN_PROGRESS
     assert leader.changes == []
 
 
 # ---- on the way to the leader -------------------------------------------------------------------
 
 
-class Told:
-    """The server, as far as the relay knows it."""
-
-    def __init__(self) -> None:
-        self.done: list[tuple[int, ErrorCode | None, int]] = []
-
-    def control(self, event: ReconfigDone) -> None:
-        self.done.append(event)
-
-
 def test_a_request_waits_for_a_leader_and_always_comes_back() -> None:
-    """While nobody leads nothing was asked; whoever gives up says that he does not know."""
+    """While nobody leads nothing was asked; the outcome of a cancelled request is unknown."""
+    done, answers = [], [{"code": 503}, {"code": 200, "index": 5}, {"code": 503}]
 
-    async def story() -> None:
-        told, asked = Told(), []
+    def relay(token: int) -> Any:
+        request = ReconfigRequest(token, "", "1", "", -1)
+        return relay_reconfig(request, lambda _: at_once(answers.pop()), done.append)
 
-        async def ask(request: dict[str, Any]) -> dict[str, Any]:
-            asked.append(request)
-            if request["leaving"] == "2":
-                await asyncio.Event().wait()
-            return {"code": 503} if len(asked) == 1 else {"code": 200, "index": 5}
-
-        relay = ReconfigRelay(told, ask, lambda: None)
-        relay.begin(ReconfigRequest(-1, "", "1", "", -1))
-        await eventually(lambda: told.done)
-        assert told.done == [(-1, ErrorCode.OK, 5)]
-        assert len(asked) == 2
-        relay.begin(ReconfigRequest(-2, "", "2", "", -1))
-        await asyncio.sleep(0)
-        relay.stop()
-        await eventually(lambda: len(told.done) == 2)
-        assert told.done[1] == (-2, None, 0)
-
-    run(story)
+    Script().run(relay(-1))
+    Script().run_for(cancelled := relay(-2), 0)
+    cancelled.close()
+    assert done == [(-1, ErrorCode.OK, 5), (-2, None, 0)]

@@ -1,1 +1,0 @@
-"""Cluster membership: change requests, joining, address changes and removal."""
