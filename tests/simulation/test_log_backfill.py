@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from quorate.cluster.backfill import Timeouts
+from quorate.events import BACKFILL_FINISHED
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.model.host import Host
 from quorate.simulation.run import Run
@@ -36,7 +38,7 @@ def damage_everywhere(run: Run) -> None:
         taken |= indexes(group)
         run.cluster.kill(host.node_id)
         host.is_harmed = True
-        host.backfill.patience_us = (2 * SECOND,)
+        host.backfill_timeouts = (Timeouts(),)
         host.disk.flip(segment_name(group.segment), group.offset + group.length - 1)
     for host in hosts:
         run.world.after(host.node_id * 100_000, lambda node=host.node_id: run.cluster.restart(node))
@@ -50,7 +52,10 @@ def test_ra_4_a_majority_damaged_at_once_comes_back_and_nothing_is_lost(seed, wo
     run = Run(draw_scenario(seed, options, workload_named))
     run.world.at(4 * SECOND, lambda: damage_everywhere(run))
     run.world.at(7 * SECOND, lambda: damage_everywhere(run))
-    run.run()
+    events = []
     for host in run.cluster.hosts.values():
-        assert host.backfill.completed == 2
+        host.runner.on_event = lambda event, _: events.append(event)
+    run.run()
+    assert events.count(BACKFILL_FINISHED) == 6
+    for host in run.cluster.hosts.values():
         assert host.damage is None

@@ -232,7 +232,7 @@ class _Trial:
         cluster.crash(host.node_id)
         self.world.run(10_000)
         cluster.rot(host.node_id, "wal" if self.may_change else ROT_AT_END)
-        host.backfill.ask = lambda _node, _wanted: None  # else it would be whole before it starts
+        host.backfill_timeouts = (None,)  # else it would be whole before it starts
         cluster.slow_node(host.node_id, LinkQuality((30_000, 30_000), ordered=True))
         cluster.restart(host.node_id)
         self.world.run(rng.between(20_000, 400_000))

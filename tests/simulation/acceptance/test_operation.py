@@ -86,7 +86,7 @@ def test_pl_4_flipped_byte_in_any_file_is_noticed_or_harmless() -> None:
         # a flip in the newest group looks torn (docs/wal-format.md): the others have what it held
         ensemble.checkers.durability.forget(node)
         ensemble.restart(node)
-        noticed += host.damage is not None or host.backfill.is_busy  # asks the others for entries
+        noticed += host.damage is not None or host.is_starting  # asks the others for entries
         if host.retired is not None:
             noticed += 1
             assert name in host.retired, "the error names the file"

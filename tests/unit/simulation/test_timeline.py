@@ -25,7 +25,7 @@ def test_a_node_that_asks_others_for_its_log_is_not_said_to_fail():
     told = []
     Timeline(run, told.append)
     run.run()
-    assert run.cluster.hosts[1].backfill.completed == 1
+    assert run.cluster.hosts[1].damage is None
     told_of_node = [happening.what for happening in told if happening.who == "node 1"]
     assert told_of_node[-3:] == [
         "is down",

@@ -18,7 +18,6 @@ from typing import Any, NamedTuple
 
 from quorate.consensus.change import Change, MemberRole
 from quorate.consensus.engine import TransferLeadership
-from quorate.consensus.entry import Entry
 from quorate.consensus.membership import Configuration
 from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.checks.retransmission import TrafficChecker
@@ -26,14 +25,13 @@ from quorate.simulation.faults.actions import ROT_AT_END
 from quorate.simulation.faults.ambush import ELECTED, Ambush, Ambushes
 from quorate.simulation.model.dialled_links import DialledLinks
 from quorate.simulation.model.direct_links import DirectLinks
-from quorate.simulation.model.founder import Founder, first_configuration
 from quorate.simulation.model.host import SMALL_STORAGE, Build, Host, HostSettings, WrapEngine
 from quorate.simulation.model.network import LinkQuality, VirtualNetwork
 from quorate.simulation.model.operator import Operator
 from quorate.simulation.model.outsiders import Outsiders, is_led
 from quorate.simulation.model.peer_ports import PeerPorts
+from quorate.simulation.model.start_up import first_configuration
 from quorate.simulation.world import World
-from quorate.storage.gaps import EntryRange
 
 FILLED_SLACK_BYTES = 2_000
 
@@ -98,6 +96,7 @@ class VirtualCluster:
             cluster_id,
             may_repair=nodes + spares > 1,
             message_us=costs.message_us,
+            is_founded=is_founded,
         )
         machines: dict[int, Host] = {}  # with outsiders
         self.ports = PeerPorts(world, self.network, machines)
@@ -110,7 +109,7 @@ class VirtualCluster:
         self._moves = 0
         self.outsiders: Outsiders | None = None
         self.links: DirectLinks | DialledLinks
-        self.links = DirectLinks(world, self.network, self.hosts, hints=hints)
+        self.links = DirectLinks(world, self.network, self.ports, self.hosts, hints=hints)
         if is_founded:
             self.links = DialledLinks(
                 world, self.network, self.ports, machines, checkers.identity, hints=hints
@@ -131,7 +130,7 @@ class VirtualCluster:
             host.on_read = None if self._traffic is None else self._traffic.on_read
             host.on_down = self._host_down
             host.on_up = self._host_up
-            host.backfill.ask = self._ask_for_entries
+            host.listed = host.listed or {node: each.address for node, each in self.hosts.items()}
             host.on_moment = self._reached
 
     def _write_settings(self, links: DialledLinks) -> None:
@@ -139,7 +138,6 @@ class VirtualCluster:
         for host in self.hosts.values():
             host.address = _first_address(host.number)
             host.joins = host.number > self._nodes
-            host.founder = Founder(host, links)
             host.on_members = links.set_members
         founders = [host for host in self.hosts.values() if not host.joins]
         for host in self.hosts.values():
@@ -147,7 +145,7 @@ class VirtualCluster:
 
     def first_configuration(self, host: Host) -> Configuration:
         """The configuration of a node's first start; empty for a joining node."""
-        if host.founder is not None:
+        if self.outsiders is not None:
             return first_configuration(host.identity)
         return Configuration.of(range(1, self._nodes + 1) if host.number <= self._nodes else ())
 
@@ -432,7 +430,7 @@ class VirtualCluster:
         self.crash(node)
         host.disk.wipe()
         self.checkers.durability.forget(node)
-        if len(self.hosts) > self._nodes and host.retired is None and host.founder is None:
+        if len(self.hosts) > self._nodes and host.retired is None and self.outsiders is None:
             # Members that never met the old directory would take the new one for it.
             host.retired = "its directory is lost, and others are to be added in its place"
 
@@ -655,16 +653,6 @@ class VirtualCluster:
     def _deliver(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
         self.world.mark(payload)
         self.links.deliver(sender, receiver, channel, payload)
-
-    def _ask_for_entries(self, node: int, wanted: EntryRange) -> list[Entry] | None:
-        """Fetch entries for a damaged log from any reachable node."""
-        is_cut = self.network.is_cut
-        for other, host in self.hosts.items():
-            if other != node and not is_cut(node, other) and not is_cut(other, node):
-                entries = host.entries_between(wanted)
-                if entries is not None:
-                    return entries
-        return None
 
     def _host_up(self, host: Host) -> None:
         self._starts += 1

@@ -35,7 +35,6 @@ from quorate.protocol.peer import Hello
 from quorate.replication.eras import newest_in_log
 from quorate.simulation.checks.identity import IdentityChecker
 from quorate.simulation.model.direct_links import closed, opened
-from quorate.simulation.model.founder import through_json
 from quorate.simulation.model.host import Host
 from quorate.simulation.model.membership_api import VirtualMembershipApi
 from quorate.simulation.model.network import VirtualNetwork
@@ -48,9 +47,6 @@ PROBES_US = (5_000_000, 7_000_000, 9_000_000, 11_000_000)
 
 class Listener(Protocol):
     """What listens on a machine: a running node, or one that is bootstrapping."""
-
-    def answer(self, request: Message) -> Message:
-        """Answer a request from a node that is not linked."""
 
     def greet(self, caller: Process, hello: Hello) -> tuple[Hello, Refusal | None]:
         """Answer a hello; the refusal is None if the caller is accepted."""
@@ -207,28 +203,6 @@ class DialledLinks:
             return None
         return self.listeners.get(host.number)
 
-    def ask(
-        self, caller: Host, address: str, request: Message, then: Callable[[Message], None]
-    ) -> None:
-        """Send a request to an address; ``then`` gets the reply or a "no answer" message."""
-        sent = through_json(request)
-
-        def arrive() -> None:
-            listener = self.listener_at(caller, address)
-            if listener is None:
-                then({"words": "no answer"})
-                return
-            answer = through_json(listener.answer(sent))
-            self.world.after(200 + self.rng.draw(800), partial(come_back, answer))
-
-        def come_back(answer: Message) -> None:
-            if self.listener_at(caller, address) is not None:
-                then(answer)
-            else:  # the connection broke, or nothing comes through
-                self.world.after(CONNECT_US, partial(then, {"words": "no answer"}))
-
-        self.world.after(self.answer_us(caller, address), arrive)
-
     def leader_for(self, caller: Host) -> Process | None:
         """The leader of this machine's cluster, if it can be asked."""
         cluster_id = self._cluster_of(caller)
@@ -333,13 +307,16 @@ class Process:
 
     def serve(self, request: Message, then: Callable[[Message | None], None]) -> None:
         """Handle a request on the peer port."""
-        self.host.runner.start(at_once(self.answer(request)), then)
+        if request.get("ask") == "entries":
+            self.host.serve_entries(request, then)
+        else:
+            self.host.runner.start(at_once(self.answer(request)), then)
 
     def answer(self, request: Message) -> Message:
         """Tell a founder that the cluster has begun."""
         if request.get("ask") == "found":
             return answer_founded(self.host.identity, request)
-        return {"code": 400, "words": "an unknown request"}
+        return self.membership_api.permission(request)
 
     def _check_directory(self, node: int, directory_id: bytes) -> None:
         if not self.host.check_peer(node, directory_id):

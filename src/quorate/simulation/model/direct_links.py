@@ -12,10 +12,13 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
+from quorate.cluster.steps import Message
 from quorate.errors import WrongDirectory
+from quorate.protocol.peer import Hello
 from quorate.replication.controls import LinkClosed, LinkOpened
 from quorate.simulation.model.host import Host
 from quorate.simulation.model.network import VirtualNetwork
+from quorate.simulation.model.peer_ports import PeerPorts
 from quorate.simulation.world import World
 
 REDIAL_US = 20_000
@@ -27,15 +30,23 @@ class DirectLinks:
     Args:
         world: virtual time and randomness.
         network: carries the messages.
+        ports: where processes listen.
         hosts: all machines, by number.
         hints: whether a closed connection is noticed at once.
     """
 
     def __init__(
-        self, world: World, network: VirtualNetwork, hosts: Mapping[int, Host], *, hints: bool
+        self,
+        world: World,
+        network: VirtualNetwork,
+        ports: PeerPorts,
+        hosts: Mapping[int, Host],
+        *,
+        hints: bool,
     ) -> None:
         self._world = world
         self._network = network
+        self._ports = ports
         self._hosts = hosts
         self._hints = hints
         self.send: Callable[[int, int, int, bytes], None] = network.send
@@ -47,6 +58,8 @@ class DirectLinks:
     def started(self, host: Host) -> None:
         """A node that starts dials all others, and they dial it; each checks who the other is."""
         node = host.node_id
+        if host.alive and node not in self._ports.listeners:
+            self._ports.listeners[node] = _BackfillListener(host)
         for other in self._hosts.values():
             if other is host or not other.alive:
                 continue
@@ -59,6 +72,7 @@ class DirectLinks:
 
     def stopped(self, host: Host) -> None:
         """A node is down: the others may notice that their connections are closed."""
+        self._ports.listeners.pop(host.node_id, None)
         if not self._hints:
             return
         for other in self._hosts.values():
@@ -87,6 +101,17 @@ class DirectLinks:
     def _redial(self, sender: int, receiver: int) -> None:
         if self._hosts[receiver].alive and not self._network.is_cut(sender, receiver):
             self._hosts[sender].call(partial(opened, peer=receiver))
+
+
+class _BackfillListener:
+    """The peer port of a running node; without addresses it is only asked for entries."""
+
+    def __init__(self, host: Host) -> None:
+        self.hello = Hello(host.identity.cluster_id.hex(), host.node_id, "", 0, 0)
+        self._host = host
+
+    def serve(self, request: Message, then: Callable[[Message | None], None]) -> None:
+        self._host.serve_entries(request, then)
 
 
 def _accepts(host: Host, peer: Host) -> bool:

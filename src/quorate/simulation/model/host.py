@@ -19,8 +19,10 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
+from typing import Any, Protocol, TypeAlias
 
+from quorate.cluster.backfill_protocol import LogGapServer
+from quorate.cluster.steps import Handler, Message, Task
 from quorate.consensus.change import MemberRole
 from quorate.consensus.engine import (
     DiskSpace,
@@ -32,7 +34,7 @@ from quorate.consensus.engine import (
     SnapshotRead,
     SnapshotSaved,
 )
-from quorate.consensus.entry import Damage, Entry, Persist, Recovered, SnapshotMeta
+from quorate.consensus.entry import Damage, Persist, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import create_engine
 from quorate.errors import (
@@ -42,6 +44,7 @@ from quorate.errors import (
     DiskFull,
     ReleaseTooOld,
     RemoteProtocolError,
+    SettingsError,
     StorageError,
     UnknownFormat,
     WasRemoved,
@@ -53,21 +56,20 @@ from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.faults.ambush import FORWARDS
 from quorate.simulation.model.clocks import DiskTiming, VirtualClock
 from quorate.simulation.model.disk import VirtualDisk
-from quorate.simulation.model.log_backfill import VirtualBackfill
 from quorate.simulation.model.peer_ports import PeerPorts
 from quorate.simulation.model.runner import VirtualRunner
+from quorate.simulation.model.start_up import BACKFILL_TIMEOUTS, backfill, initialise
 from quorate.simulation.observer import Observer
 from quorate.simulation.world import World
-from quorate.storage.gaps import EntryRange
 from quorate.storage.identity import Identity, load_identity
-from quorate.storage.notes import REMOVED_NAME
+from quorate.storage.notes import REMOVED_NAME, check_not_retired
 from quorate.storage.repair import MARKER_NAME
 from quorate.storage.settings import StorageSettings
 from quorate.storage.space import SpaceGauge, next_write
 from quorate.storage.store import Store
 
-if TYPE_CHECKING:
-    from quorate.simulation.model.founder import Founder
+BACKFILLING = "asks the others for what its damaged log lacks"
+INITIALISING = "asks the others which cluster it belongs to"
 
 MOMENT_US = 1_000
 DISK_FULL_RETRY_US = 100_000
@@ -127,6 +129,7 @@ class HostSettings:
         disk_us: shortest and longest operation of its disk.
         may_repair: whether others can help with a damaged log.
         message_us: how long it is busy with a message, and with each kilobyte of it.
+        is_founded: an empty directory founds or joins a cluster; otherwise it gets ``cluster_id``.
     """
 
     storage: StorageSettings
@@ -135,6 +138,7 @@ class HostSettings:
     disk_us: tuple[int, int] = (100, 1_000)
     may_repair: bool = True
     message_us: int = 0
+    is_founded: bool = False
 
 
 class Host:
@@ -151,7 +155,8 @@ class Host:
         on_read: called with the core and each peer message, before the core reads it.
         on_up: called when a delayed start completes.
         runner: runs the tasks of its process.
-        backfill: fetches the entries missing from a damaged log during start-up.
+        waits_for: what its start-up waits for; empty if none does.
+        backfill_timeouts: what a start with a damaged log draws from.
         is_harmed: its disk was damaged on purpose: it may stop, and may refuse to start.
         damage: the damage reported at the last start.
         may_stop: its disk was made to fail on purpose: it may stop, and starts again.
@@ -167,7 +172,6 @@ class Host:
         is_leaving: the operator asked for its removal.
         is_removed: the node was removed from its cluster.
         joins_as: the role it asks for; None: it waits for the operator to add it.
-        founder: bootstraps an empty directory; None in a preconfigured cluster.
         recovered: what the disk held at the start, until the links have read it.
         stopped: why it stopped itself the last time, or None.
         timing: how long its disk takes.
@@ -193,7 +197,6 @@ class Host:
         self.is_leaving = False
         self.is_removed = False
         self.joins_as: MemberRole | None = MemberRole.VOTER
-        self.founder: Founder | None = None
         self.recovered: Recovered | None = None
         self.rng = world.rng(f"host {node_id}")
         self.disk = VirtualDisk()
@@ -211,8 +214,9 @@ class Host:
         self.on_class_missing: Callable[[Host, Exception], None] | None = None
         self.on_read: Callable[[Any, int, int, bytes], None] | None = None
         self.on_up: Callable[[Host], None] = lambda _: None
-        self.runner = VirtualRunner(world, ports, self, self._disk_failed)
-        self.backfill = VirtualBackfill(node_id, world)
+        self.runner = VirtualRunner(world, ports, self, self._task_failed)
+        self.waits_for = ""
+        self.backfill_timeouts = BACKFILL_TIMEOUTS
         self.is_harmed = False
         self.damage: Damage | None = None
         self.may_stop = False
@@ -226,6 +230,9 @@ class Host:
         self._build = build
         self._wrap_engine = wrap_engine
         self._store: Store | None = None
+        self._answer_entries: Handler
+        self._backfill_rng = world.rng(f"mending {node_id}")  # kept scenarios depend on this name
+        self._is_start_late = False
         self._queue: list[Persist] = []
         self._disk_busy = False
         self._driving = False
@@ -254,84 +261,42 @@ class Host:
         self.gauge = SpaceGauge(self._settings.storage.reserve_bytes)
         if power_lost_after is not None:
             self.disk.fail_after(power_lost_after)
-        return self._begin(self._start)
-
-    def _begin(self, begin: Callable[[], bool]) -> bool:
-        """Run start-up; return False if it failed or is waiting for other nodes."""
-        is_ready = False
-
-        def go() -> None:
-            nonlocal is_ready
-            is_ready = begin()
-
-        if not self.attempt(go) or not is_ready:
-            for observer in self._observers:
-                observer.on_not_up(self.node_id, self._why_not_up())
-            return False
-        self.alive = True
-        for observer in self._observers:
-            observer.on_up(self.node_id, self.life)
-        self._tick(self.life)
-        return True
-
-    def _why_not_up(self) -> str:
-        if self.backfill.is_busy:
-            return "asks the others for what its damaged log lacks"
+        self._is_start_late = False
+        self.runner.start_now(self._start_up())
+        self._is_start_late = True
         if self.is_starting:
-            return "asks the others which cluster it belongs to"
-        if self.retired is not None:
-            return f"refuses to start: {self.retired}"
-        return "does not come up: its disk fails again"
-
-    def attempt(self, action: Callable[[], None]) -> bool:
-        """Run one start-up step; return False if the start failed."""
-        try:
-            action()
-        except ClassMissing as error:
-            self._lack_class(error)
-            return False
-        except StorageError as error:
-            if isinstance(error, ReleaseTooOld) and self.on_class_missing is not None:
-                self._lack_class(error)
-                return False
-            self.core = self._store = None
-            self._cancel_start()
-            if self.disk.is_dead:
-                self.disk.crash(self.rng.draw)
-                self.has_power = False
-            elif isinstance(error, WasRemoved):
-                self.give_up(str(error))
-            elif isinstance(error, DiskFailed):
-                self._stop(str(error), is_excused=isinstance(error, DiskFull))
-            else:
-                self.retire(str(error))
-            return False
-        return True
-
-    def begin_again(self) -> None:
-        """Continue start-up after the bootstrap."""
-        if self._begin(self._start):
-            self.on_up(self)
+            self._report_not_up(self.waits_for)
+        return self.alive
 
     @property
     def is_starting(self) -> bool:
         """Whether there is a process that waits for others before it serves."""
-        return self.backfill.is_busy or (self.founder is not None and self.founder.is_busy)
+        return bool(self.waits_for)
 
-    def _cancel_start(self) -> None:
-        self.runner.stop()
-        self.backfill.cancel()
-        if self.founder is not None:
-            self.founder.cancel()
+    def _start_up(self) -> Task[None]:
+        try:
+            cluster_id = self._settings.cluster_id
+            if self._settings.is_founded:
+                check_not_retired(self.disk)
+                identity = load_identity(self.disk)
+                if identity is None or not identity.is_founded:
+                    self.waits_for = INITIALISING
+                    identity = yield from initialise(self, identity)
+                cluster_id = identity.cluster_id
+            store, recovered = yield from self._open_store(cluster_id)
+            self.waits_for = ""
+            self._run(store, recovered)
+        except (SettingsError, StorageError) as error:
+            self._start_failed(error)
+            return
+        self.alive = True
+        for observer in self._observers:
+            observer.on_up(self.node_id, self.life)
+        self._tick(self.life)
+        if self._is_start_late:
+            self.on_up(self)
 
-    def _start(self) -> bool:
-        cluster_id = self._settings.cluster_id
-        if self.founder is not None:
-            if self.founder.begin():
-                return False
-            identity = load_identity(self.disk)
-            assert identity is not None
-            cluster_id = identity.cluster_id
+    def _open_store(self, cluster_id: bytes) -> Task[tuple[Store, Recovered]]:
         open_it = partial(
             Store.open,
             self.disk,
@@ -341,32 +306,50 @@ class Host:
             settings=self._settings.storage,
         )
         try:
-            store, recovered = open_it()
+            return open_it()
         except CorruptData as error:
             if isinstance(error, UnknownFormat) or not self._settings.may_repair:
                 raise
-            damage = Damage(is_hard_state_known=True, words=str(error))
-            self._checkers.conduct.damage_is_reported_only_if_there_is_some(
-                self.node_id, damage, self.is_harmed or self.may_stop
-            )
-            if self.backfill.begin(self.disk, partial(self._go_on, open_it)):
-                return False
-            store, recovered = open_it(may_repair=True)
-        return self._run(store, recovered)
+            found = error
+        self._checkers.conduct.damage_is_reported_only_if_there_is_some(
+            self.node_id,
+            Damage(is_hard_state_known=True, words=str(found)),
+            self.is_harmed or self.may_stop,
+        )
+        timeouts = self._backfill_rng.pick(self.backfill_timeouts)
+        identity = load_identity(self.disk)
+        if timeouts is not None and identity is not None:
+            self.waits_for = BACKFILLING
+            yield from backfill(self, identity, found, timeouts)
+        return open_it(may_repair=True)
 
-    def _go_on(
-        self, open_it: Callable[..., tuple[Store, Recovered]], fill_gaps: Callable[[], None]
-    ) -> None:
-        """Continue start-up after a backfill, successful or not."""
+    def _start_failed(self, error: SettingsError | StorageError) -> None:
+        is_too_old = isinstance(error, ReleaseTooOld) and self.on_class_missing is not None
+        if isinstance(error, ClassMissing) or is_too_old:
+            self._lack_class(error)
+        elif self.disk.is_dead:
+            self.disk.crash(self.rng.draw)
+            self.has_power = False
+            self._end_process()
+        elif isinstance(error, (WasRemoved, SettingsError)):
+            self.give_up(str(error))
+        elif isinstance(error, DiskFailed):
+            self._stop(str(error), is_excused=isinstance(error, DiskFull))
+        else:
+            self.retire(str(error))
+        if self.retired is None:
+            self._report_not_up("does not come up: its disk fails again")
+        else:
+            self._report_not_up(f"refuses to start: {self.retired}")
 
-        def begin() -> bool:
-            fill_gaps()
-            return self._run(*open_it(may_repair=True))
+    def _report_not_up(self, reason: str) -> None:
+        for observer in self._observers:
+            observer.on_not_up(self.node_id, reason)
 
-        if self._begin(begin):
-            self.on_up(self)
+    def _task_failed(self, error: StorageError) -> None:
+        (self._disk_failed if self.alive else self._start_failed)(error)
 
-    def _run(self, store: Store, recovered: Recovered) -> bool:
+    def _run(self, store: Store, recovered: Recovered) -> None:
         self.damage = recovered.damage
         self._checkers.conduct.damage_is_reported_only_if_there_is_some(
             self.node_id, recovered.damage, self.is_harmed
@@ -387,17 +370,18 @@ class Host:
             )
 
         self._store = store
-        if self.founder is not None:
+        self._answer_entries = LogGapServer(
+            store.identity.cluster_id.hex(), store.entries_between
+        ).answer
+        if self._settings.is_founded:
             self._checkers.identity.one_list_founds_one_cluster(store.identity)
             self.recovered = recovered
             self.on_open(self)
         self.core = self._build(self, store, recovered, make_engine)
-        return True
 
-    def entries_between(self, wanted: EntryRange) -> list[Entry] | None:
-        """Entries for a peer's damaged log; also served while this node is backfilling."""
-        is_silent = self.paused or self.disk.is_dead
-        return self.backfill.tell(wanted, None if is_silent else self._store)
+    def serve_entries(self, request: Message, then: Callable[[Message | None], None]) -> None:
+        """Answer a peer that backfills its log."""
+        self.runner.start(self._answer_entries(request), then)
 
     def crash(self) -> None:
         """Lose the power now; if the disk was busy, possibly in the middle of a write."""
@@ -434,7 +418,7 @@ class Host:
         self.disk.restart()
         self._down()
 
-    def _lack_class(self, error: ClassMissing | ReleaseTooOld) -> None:
+    def _lack_class(self, error: Exception) -> None:
         """Stop because the cluster's data needs other code, if the workload expects that."""
         if self.on_class_missing is None:
             raise error
@@ -478,8 +462,7 @@ class Host:
     def _down(self) -> None:
         was_alive, self.alive = self.alive, False
         self._checkers.engine.on_down(self.node_id)
-        self.core = self._store = None
-        self._cancel_start()
+        self._end_process()
         self._backlog, self.paused = deque(), False
         if self.disk.silent_damage:
             self.retired = "its disk undetectably lost an acknowledged write"
@@ -487,6 +470,11 @@ class Host:
             for observer in self._observers:
                 observer.on_down(self.node_id, self.retired or self.stopped or "")
             self.on_down(self)
+
+    def _end_process(self) -> None:
+        self.core = self._store = None
+        self.waits_for = ""
+        self.runner.stop()
 
     @property
     def _observers(self) -> list[Observer]:

@@ -7,7 +7,7 @@ and which address is outdated (``cluster/node_ids.py``, ``cluster/addresses.py``
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from quorate.cluster.addresses import WORKED_MS_MIN, Found, outdated
 from quorate.cluster.incarnations import era_of, first_incarnation
@@ -24,14 +24,6 @@ if TYPE_CHECKING:
 POLL_US = 250_000
 ASK_EVERY_POLLS = 4
 LEADER_FIRST_MS = 5_000
-
-
-class Permission(NamedTuple):
-    """The leader's reply to a node that may join; see ``node/membership/joining.py``."""
-
-    cluster_id: bytes
-    first_incarnation: int
-    files_id: bytes
 
 
 class VirtualMembershipApi:
@@ -99,13 +91,16 @@ class VirtualMembershipApi:
 
     # ---- as the leader -------------------------------------------------------------------------
 
-    def permission(self, joiner: Host, directory_id: bytes) -> Permission | None:
-        """Permission for an empty directory to join; None if its node id was used before."""
-        if self._objects(joiner.node_id, directory_id, 0):
-            return None
-        identity = self._host.identity
+    def permission(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Permission for an empty directory to join."""
+        host, directory_id = self._host, bytes.fromhex(request["directory_id"])
+        if not host.replica.leadership.established:
+            leader = self._process.exchange.leader_for(host)
+            return leader.membership_api.permission(request) if leader else {"code": 503}
+        if self._objects(request["node_id"], directory_id, 0):
+            return {"code": 409, "words": f"node id {request['node_id']} was used before"}
         first = first_incarnation(self._era, directory_id)
-        return Permission(identity.cluster_id, first, identity.files_id)
+        return {"code": 200, "first_incarnation": first, "files_id": host.identity.files_id.hex()}
 
     def grants(self, joiner: Host) -> bool:
         """Whether a node that runs may be a member under its id."""

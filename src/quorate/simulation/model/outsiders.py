@@ -27,7 +27,6 @@ from quorate.replication.eras import newest_used
 from quorate.simulation.checks.checkers import Checkers, OutsideCheckers
 from quorate.simulation.model.dialled_links import DialledLinks
 from quorate.simulation.model.disk import VirtualDisk
-from quorate.simulation.model.founder import Founder
 from quorate.simulation.model.host import Build, Host, HostSettings
 from quorate.simulation.world import World
 from quorate.storage.identity import load_identity
@@ -261,7 +260,6 @@ class Outsiders:
         )
         host.number, host.outsider = number, party.name
         host.rng = self._world.rng(f"{party.name} node {node}")
-        host.founder = Founder(host, self._links)
         host.send, host.on_members = self._links.send, self._links.set_members
         host.on_up, host.on_down = self._links.started, self._links.stopped
         return host

@@ -30,6 +30,7 @@ class Machine(Protocol):
     address: str
     has_power: bool
     paused: bool
+    outsider: str
     rng: Rng
 
 
@@ -77,7 +78,7 @@ class PeerPorts:
             world.after(CONNECT_US, unreachable)
             return
         listener = self.listeners.get(machine.number)
-        if listener is None:
+        if listener is None or _would_join_outsider(step, caller, machine):
             world.after(200 + self._rng.draw(800), unreachable)
             return
         broken = partial(then, OutcomeUnknown("the connection closed before the answer came"))
@@ -117,3 +118,9 @@ class PeerPorts:
         elif self._world.now_us < until_us:
             again = partial(self._carry, sender, receiver, arrive, until_us=until_us, broken=broken)
             self._world.after(RETRANSMIT_US, again)
+
+
+def _would_join_outsider(step: Ask, caller: Machine, asked: Machine) -> bool:
+    """An empty directory rightly joins whichever cluster answers, so that is never injected."""
+    is_new = step.request.get("ask") == "join" and not step.own.incarnation
+    return is_new and asked.outsider not in ("", caller.outsider)

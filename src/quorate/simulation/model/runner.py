@@ -7,9 +7,11 @@ from functools import partial
 from typing import Any
 
 from quorate.cluster import steps
+from quorate.cluster.peer_checks import Refusal
 from quorate.cluster.steps import Message, Step, Task
 from quorate.errors import QuorateError, StorageError
 from quorate.events import Event
+from quorate.protocol.peer import Hello
 from quorate.simulation.model.peer_ports import Machine, PeerPorts
 from quorate.simulation.world import World
 
@@ -48,6 +50,11 @@ class VirtualRunner:
         """Run a task; ``then`` gets its result, or None if it is cancelled."""
         self._tasks[task] = then
         self._world.after(0, partial(self._advance, task, None))
+
+    def start_now(self, task: Task[None]) -> None:
+        """Run a task; it has ended or waits when this returns."""
+        self._tasks[task] = lambda _: None
+        self._advance(task, None)
 
     def cancel(self, task: Task[Any]) -> None:
         """End a task, unless it has ended."""
@@ -148,13 +155,18 @@ class EarlyListener:
     """The peer port during a ``Listen`` step."""
 
     def __init__(self, step: steps.Listen, runner: VirtualRunner) -> None:
-        self.step = step
+        self._step = step
         self.hello = step.own
         self._runner = runner
 
     def serve(self, request: Message, then: Callable[[Message | None], None]) -> None:
         """Handle a request."""
-        self._runner.start(self.step.answer(request), then)
+        self._runner.start(self._step.answer(request), then)
+
+    def greet(self, _caller: object, hello: Hello) -> tuple[Hello, Refusal]:
+        """Refuse a link."""
+        self._step.dialled(hello)
+        return self.hello, Refusal(self._step.refusal, is_final=False)
 
 
 def _once(then: Then) -> Then:

@@ -1,0 +1,84 @@
+"""The settings with which a simulated process runs the start-up tasks of ``cluster/``.
+
+The counterpart of ``node/process.py``, which takes them from the command line.
+"""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from quorate.cluster.addresses import addresses_of, cluster_text
+from quorate.cluster.backfill import Timeouts, backfill_log
+from quorate.cluster.founding import found
+from quorate.cluster.joining import JOINED, JoinSettings, ask_permission
+from quorate.cluster.steps import Task, random_bytes, sleep
+from quorate.consensus.change import MemberRole
+from quorate.consensus.membership import Configuration
+from quorate.errors import CorruptData, NoQuorum
+from quorate.replication.log_state import LEVEL_MAX
+from quorate.simulation.model.disk import VirtualDisk
+from quorate.storage.identity import Identity, prepare_founder
+from quorate.storage.notes import load_members
+
+BACKFILL_TIMEOUTS = (None, Timeouts(0.3, 0.6), Timeouts())
+"""Drawn at each start. None skips the backfill: seeds must also test the repair by the leader."""
+
+_RESTART_SECONDS = 1.0
+
+
+class Installation(Protocol):
+    """A data directory and a command line; ``Host`` describes the attributes."""
+
+    disk: VirtualDisk
+    node_id: int
+    address: str
+    listed: dict[int, str]
+    joins: bool
+    joins_as: MemberRole | None
+
+
+def join_settings(host: Installation) -> JoinSettings:
+    """How a node asks to join."""
+    seeds = tuple(address for address in host.listed.values() if address != host.address)
+    return JoinSettings(seeds, (host.joins_as or MemberRole.VOTER).value, LEVEL_MAX)
+
+
+def initialise(host: Installation, identity: Identity | None) -> Task[Identity]:
+    """Found or join a cluster, with a directory that belongs to none."""
+    disk, node_id, address = host.disk, host.node_id, host.address
+    while host.joins and (identity is None or not identity.is_restored):
+        try:
+            return (yield from ask_permission(disk, node_id, address, join_settings(host)))
+        except NoQuorum:  # a node exits, and its supervisor starts it again
+            yield from sleep(_RESTART_SECONDS)
+    founders, new_id = dict(sorted(host.listed.items())), (yield from random_bytes(16))
+    identity = prepare_founder(disk, identity, node_id, cluster_text(founders), new_id)
+    return (yield from found(disk, identity, founders, address, address))
+
+
+def backfill(
+    host: Installation, identity: Identity, damage: CorruptData, timeouts: Timeouts
+) -> Task[None]:
+    """Try to fill the gaps of a damaged log."""
+    known = dict(first_configuration(identity).addresses) if identity.founding else host.listed
+    if noted := load_members(host.disk):
+        members = addresses_of(Configuration.decode(noted))
+        known = known | {node: str(address) for node, address in members.items()}
+    return backfill_log(
+        host.disk,
+        identity,
+        damage,
+        address=host.address,
+        known=known,
+        listed=host.listed,
+        timeouts=timeouts,
+    )
+
+
+def first_configuration(identity: Identity) -> Configuration:
+    """The members that a directory began with; none for a node that joined."""
+    if identity.founding == JOINED:
+        return Configuration(())
+    parts = [part.partition("=") for part in identity.founding.split(",")]
+    addresses = {int(node): address for node, _, address in parts}
+    return Configuration.of(addresses, addresses=addresses)
