@@ -7,8 +7,11 @@ import shutil
 import sys
 from typing import Self
 
+import click
+
 _BAR_WIDTH = 24
 # A line that wrapped would not be erased whole, so the terminal cuts long ones instead.
+# Their last character, a ">" that marks the cut, ends up in the last column.
 _WRAP_OFF, _WRAP_ON = "\x1b[?7l", "\x1b[?7h"
 
 
@@ -36,9 +39,11 @@ class Live:
         """Replace the lines. Erase them, by giving none, before printing anything else."""
         if not self.is_on or lines == self._lines:
             return
-        lines = lines[: shutil.get_terminal_size().lines]  # the cursor cannot go above the screen
+        width, height = shutil.get_terminal_size()
+        lines = lines[:height]  # the cursor cannot go above the screen
+        text = "\n".join(line + ">" * (len(click.unstyle(line)) > width) for line in lines)
         erase = "\r" + "\x1b[A" * (len(self._lines) - 1) + "\x1b[J"
-        self._stream.write(erase + _WRAP_OFF + "\n".join(lines) + _WRAP_ON)
+        self._stream.write(erase + _WRAP_OFF + text + _WRAP_ON)
         self._stream.flush()
         self._lines = lines
 

@@ -41,15 +41,13 @@ def tls_options(
     return command
 
 
-def client_context(
-    ca: Path | None, cert: Path | None, key: Path | None, option: str = "--tls"
-) -> ssl.SSLContext | None:
+def client_context(ca: Path | None, cert: Path | None, key: Path | None) -> ssl.SSLContext | None:
     """Build the SSL context from the options of ``tls_options``; None: no TLS.
 
     Raises:
         UsageError: the files do not match or cannot be used.
     """
-    context = tls_context(ca, cert, key, option_names(option))
+    context = tls_context(ca, cert, key, option_names("--tls"))
     if context is not None:
         context.check_hostname = False  # ``ask.py`` checks the name, which may be a node id
     return context

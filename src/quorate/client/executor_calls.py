@@ -19,7 +19,7 @@ from concurrent.futures import Executor, Future
 from contextlib import suppress
 from contextvars import Context, ContextVar
 from functools import partial
-from types import FrameType
+from traceback import walk_stack
 from typing import Any, Final
 
 _ANYIO: Final = "anyio._backends._asyncio"
@@ -65,17 +65,11 @@ def _abandoned_in_anyio() -> Iterator[Context]:
     if "anyio" not in sys.modules:
         return
     for innermost in sys._current_frames().values():  # noqa: SLF001
-        for frame in _frames(innermost):
+        for frame, _ in walk_stack(innermost):
             if frame.f_code.co_name == "run" and frame.f_globals.get("__name__") == _ANYIO:
                 values = list(frame.f_locals.values())
                 if any(asyncio.isfuture(each) and each.cancelled() for each in values):
                     yield from (each for each in values if type(each) is Context)
-
-
-def _frames(frame: FrameType | None) -> Iterator[FrameType]:
-    while frame is not None:
-        yield frame
-        frame = frame.f_back
 
 
 async def _until_left(context: Context) -> None:

@@ -16,14 +16,14 @@ import stat
 import threading
 import time
 from collections.abc import Sequence
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 from quorate.errors import SettingsError
 from quorate.events import AUDIT_LOG_FAILED
+from quorate.node.event_log import json_time
 from quorate.platforms import sync
-from quorate.protocol.zookeeper import Permission
+from quorate.protocol.zookeeper import format_permissions
 from quorate.service.audit_trail import GAP, AuditRecord, describe_identities
 from quorate.tree.footprint import acl_bytes
 
@@ -32,13 +32,6 @@ _RECORD_BYTES = 256  # in memory, without the path and the ACL
 _WRITE_BYTES = 1 << 20
 _TAIL_BYTES = 4 << 20  # holds a whole line, unless its ACL is of megabytes
 _RETRY_SECONDS = 1.0
-_LETTERS = {
-    "c": Permission.CREATE,
-    "d": Permission.DELETE,
-    "r": Permission.READ,
-    "w": Permission.WRITE,
-    "a": Permission.ADMIN,
-}
 
 Line = dict[str, Any]
 
@@ -60,13 +53,13 @@ class AuditLog:
         self._cluster = cluster_id[:8]
         try:
             self._file = _open(path)
-            self._known = _last_zxid(path, self._cluster) if _is_regular(self._file) else -1
+            known = _last_zxid(path, self._cluster) if _is_regular(self._file) else -1
         except OSError as error:
             raise SettingsError(f"--audit-log {path}: {error.strerror}") from None
-        self._zxid = max(zxid, self._known)  # the thread has written everything up to it
-        self._loaded = zxid
+        self._start_zxid = max(zxid, known)  # changes up to it are replayed, and not written
+        self._zxid = self._start_zxid  # the thread has written everything up to it
         self._waiting: list[AuditRecord | Line] = [{"operation": "opened"}]
-        if 0 <= self._known < zxid:
+        if 0 <= known < zxid:
             reason = "the file was not closed, and the node's snapshot is newer"
             self._waiting.insert(0, {"operation": GAP, "zxid": zxid, "reason": reason})
         self._waiting_bytes = 0
@@ -82,7 +75,7 @@ class AuditLog:
         """Queue changes of the tree."""
         with self._changed:
             for record in records:
-                if record.zxid <= max(self._known, self._loaded):
+                if record.zxid <= self._start_zxid:
                     continue
                 if self._waiting_bytes < WAITING_BYTES_MAX:
                     self._waiting_bytes += _RECORD_BYTES + len(record.path)
@@ -97,7 +90,7 @@ class AuditLog:
         with self._changed:
             if self._waiting_bytes < WAITING_BYTES_MAX:
                 self._waiting_bytes += _RECORD_BYTES + len(str(line))
-                self._waiting.append({"time": _time(time.time()), **line})
+                self._waiting.append({"time": json_time(time.time()), **line})
             else:
                 self._drop(0)
             self._changed.notify()
@@ -173,7 +166,7 @@ class AuditLog:
     def _format(self, item: AuditRecord | Line) -> str:
         line = item if isinstance(item, dict) else _describe(item)
         self._zxid = max(self._zxid, line.pop("zxid", 0))
-        head = {"time": _time(time.time()), "cluster": self._cluster, "zxid": self._zxid}
+        head = {"time": json_time(time.time()), "cluster": self._cluster, "zxid": self._zxid}
         return json.dumps(head | line, separators=(",", ":")) + "\n"
 
 
@@ -181,7 +174,7 @@ def _describe(record: AuditRecord) -> Line:
     if record.operation == GAP:
         return {"operation": GAP, "zxid": record.zxid, "reason": "this node received a snapshot"}
     line: Line = {
-        "time": _time(record.date_ms / 1000),
+        "time": json_time(record.date_ms / 1000),
         "zxid": record.zxid,
         "operation": record.operation,
         "by": describe_identities(record.identities),
@@ -191,18 +184,12 @@ def _describe(record: AuditRecord) -> Line:
     }
     if record.acl is not None:
         line["acl"] = [
-            f"{each.scheme}:{each.id}:"
-            + "".join(letter for letter, bit in _LETTERS.items() if each.permissions & bit)
+            f"{each.scheme}:{each.id}:{format_permissions(each.permissions)}"
             for each in record.acl.without_secrets().entries
         ]
     if record.method:
         line["method"] = record.method.decode(errors="backslashreplace")
     return line
-
-
-def _time(seconds: float) -> str:
-    text = datetime.fromtimestamp(seconds, UTC).isoformat(timespec="milliseconds")
-    return text.replace("+00:00", "Z")
 
 
 def _open(path: Path) -> int:

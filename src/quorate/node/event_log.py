@@ -162,9 +162,8 @@ class JsonFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         """One line."""
         event = getattr(record, "event", None)
-        time = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds")
         line: dict[str, Any] = {
-            "time": time.replace("+00:00", "Z"),
+            "time": json_time(record.created),
             "level": record.levelname.lower(),
             "node": self._node_id,
             "event": event.name if isinstance(event, Event) else "other",
@@ -173,6 +172,12 @@ class JsonFormatter(logging.Formatter):
         for name, value in getattr(record, "fields", {}).items():
             line.setdefault(name, value if isinstance(value, _PLAIN) else str(value))
         return json.dumps(line, separators=(",", ":"), default=str)
+
+
+def json_time(seconds: float) -> str:
+    """A Unix time as ``2024-05-01T10:00:00.123Z``."""
+    text = datetime.fromtimestamp(seconds, UTC).isoformat(timespec="milliseconds")
+    return text.replace("+00:00", "Z")
 
 
 def configure_logging(settings: NodeSettings) -> EventHandler:

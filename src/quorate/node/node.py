@@ -253,6 +253,7 @@ class Node:
             manager=self._manager,
             log=self._log,
             late_ms=self._settings.election_timeout_ms // 2,
+            may_batch=self._settings.batch_scheduling == "on",
         )
 
     def unneeded_addresses(self) -> list[Address]:

@@ -4,7 +4,8 @@ Linux lets a thread that wakes up preempt the one that runs on its core. Where a
 with its clients or other nodes, every few requests then cost a context switch and a turn. Under
 ``SCHED_BATCH`` the loop waits for the end of the other's time slice, and finds more requests. Its
 share of CPU is the same, and an idle core still runs it at once. Few clients gain nothing by
-waiting, so they get the normal policy.
+waiting, so they get the normal policy. Beside processes that keep all cores busy, waiting can cost
+writers a fifth of their throughput (docs/cores.md); ``--batch-scheduling off`` is for that case.
 
 Invariant: a policy that the operator chose is never changed.
 """
@@ -21,8 +22,8 @@ CALM_CHUNKS = BUSY_CHUNKS // 2
 class Preemption:
     """Switches the scheduling policy of the calling thread."""
 
-    def __init__(self) -> None:
-        self._is_allowed = hasattr(os, "SCHED_BATCH")
+    def __init__(self, *, is_allowed: bool = True) -> None:
+        self._is_allowed = is_allowed and hasattr(os, "SCHED_BATCH")
         self._is_batch = False
         self._chunks = 0
 

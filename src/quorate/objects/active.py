@@ -63,6 +63,7 @@ def load_instance(record: bytes, path: bytes, classes: dict[bytes, ActiveClass])
 
 
 def _instance_type(*, is_audited: bool) -> Any:
-    from quorate.objects.level1 import instance  # noqa: PLC0415 - loads msgspec
+    from quorate.objects.instance import Instance  # noqa: PLC0415 - loads msgspec
+    from quorate.objects.level1.instance import Level1Instance  # noqa: PLC0415
 
-    return instance.Instance if is_audited else instance.Level1Instance
+    return Instance if is_audited else Level1Instance

@@ -14,9 +14,10 @@ from quorate.objects.declare import PREVIOUS, version_of
 from quorate.objects.determinism import findings
 from quorate.objects.interface import Method, interface_of, unresolved
 from quorate.objects.kept.constants import with_constants
-from quorate.objects.level1.classes import Level1Class, is_deliberate
+from quorate.objects.level1.classes import Level1Class
 from quorate.objects.metering import STEPS_MAX, Meter, OutOfSteps, instrument, is_transparent
 from quorate.objects.own_files import code_of
+from quorate.objects.raising import is_deliberate
 from quorate.objects.running import within
 from quorate.objects.source import Source
 from quorate.objects.values import Layout, Unfit

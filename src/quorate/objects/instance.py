@@ -17,11 +17,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from struct import Struct
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from quorate.errors import ClassMissing, NotYet
 from quorate.fast_zlib import crc32
-from quorate.objects.active import ActiveClass
 from quorate.objects.classes import ObjectClass
 from quorate.objects.interface import Method, raised
 from quorate.objects.metering import STEPS_MAX, Meter
@@ -39,6 +38,9 @@ from quorate.objects.wire import (
     pack_call,
     unpack_call,
 )
+
+if TYPE_CHECKING:
+    from quorate.objects.active import ActiveClass
 
 CONVERSION_STEPS: Final = 4 * STEPS_MAX
 QUERY_BYTES_MAX: Final = 16 << 20

@@ -9,8 +9,9 @@ classes that the caller has loaded.
 from __future__ import annotations
 
 import builtins
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from contextlib import suppress
+from opcode import opmap
 from typing import Any, Final
 
 from quorate.errors import CallFailed, Refused
@@ -20,13 +21,25 @@ from quorate.objects.plain_form import UNKNOWN, TooLarge, Writer
 from quorate.objects.values import Unfit
 from quorate.objects.wire import ANSWER_BYTES_MAX, RAISED
 
+_RAISE: Final = opmap["RAISE_VARARGS"]
 _EXACT_PARTS: Final = "__quorate_exact__"
 
 
-def answer_for(error: BaseException, is_deliberate: bool, carrier: Carrier | None) -> bytes:
+def is_deliberate(error: BaseException, files: Container[str]) -> bool:
+    """Whether the error is a refusal, or comes from a ``raise`` in one of these files."""
+    last = error.__traceback__
+    if isinstance(error, Refused) or last is None:
+        return True
+    while last.tb_next is not None:
+        last = last.tb_next
+    code = last.tb_frame.f_code
+    return code.co_filename in files and code.co_code[last.tb_lasti] == _RAISE
+
+
+def answer_for(error: BaseException, with_arguments: bool, carrier: Carrier | None) -> bytes:
     """The answer for an exception. Python's own messages are left out: they vary by version."""
     name = type(error).__name__
-    if is_deliberate or type(error) is KeyError:
+    if with_arguments or type(error) is KeyError:
         parts = [list(error.args), vars(error)]
         plain, is_exact = _plain_parts(parts)
         options = [plain] if plain else []

@@ -185,6 +185,20 @@ class Permission(IntFlag):
     ALL = 31
 
 
+PERMISSION_LETTERS: Final = {
+    "c": Permission.CREATE,
+    "d": Permission.DELETE,
+    "r": Permission.READ,
+    "w": Permission.WRITE,
+    "a": Permission.ADMIN,
+}
+
+
+def format_permissions(permissions: int) -> str:
+    """Permissions as in ZooKeeper's CLI, such as ``cdrwa``."""
+    return "".join([letter for letter, bit in PERMISSION_LETTERS.items() if permissions & bit])
+
+
 ANY_VERSION: Final = -1
 """The expected version that matches every version."""
 

@@ -55,8 +55,8 @@ class Report:
     release: str = ""
 
 
-def printable(text: str, length_max: int) -> str:
-    """The start of a text, without control characters."""
+def excerpt(text: str, length_max: int) -> str:
+    """The start of a text, with blanks for control characters: escapes would lengthen it."""
     return "".join([each if each.isprintable() else " " for each in text[:length_max]])
 
 
@@ -139,4 +139,4 @@ def _numbers(values: Any) -> tuple[int, ...]:
 def _text(value: object, length_max: int = REASON_LENGTH_MAX) -> str:
     if not isinstance(value, str):
         raise TypeError(value)
-    return printable(value, length_max)
+    return excerpt(value, length_max)

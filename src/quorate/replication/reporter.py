@@ -26,8 +26,8 @@ from quorate.replication.report import (
     Report,
     decode_report,
     encode_report,
+    excerpt,
     join_notice,
-    printable,
     split_notice,
 )
 from quorate.replication.tolerance import Facts, Verdict, Voter, Weakness
@@ -120,7 +120,7 @@ class Reporter:
     def failed(self, peer: int, reason: str) -> None:
         """Note why the link to a peer does not come up, or would not again; empty: it would."""
         if peer in self._configuration.members:
-            self._reasons[peer] = printable(reason, REASON_LENGTH_MAX)
+            self._reasons[peer] = excerpt(reason, REASON_LENGTH_MAX)
 
     def receive(self, peer: int, notice: bytes, now_ms: int) -> None:
         """Keep a peer's report.

@@ -354,10 +354,6 @@ class Tree:
         """For the upkeep of objects, which only reads what is replicated."""
         return self._state
 
-    def class_version(self, name: bytes) -> int:
-        """The version of a class that the cluster runs; 0: none."""
-        return classes.active_version(self._state, name)
-
     def audit(self, run: Audit, date_ms: int) -> None:
         """Apply a step of an audit."""
         audits.apply(self._state, self.watches, run, date_ms)

@@ -26,11 +26,11 @@ def test_the_policy_follows_the_load(policies):
     assert seen == [os.SCHED_OTHER, os.SCHED_BATCH, os.SCHED_BATCH, os.SCHED_OTHER]
 
 
-@pytest.mark.parametrize("chosen", [os.SCHED_FIFO, os.SCHED_BATCH])
+@pytest.mark.parametrize("chosen", [os.SCHED_FIFO, os.SCHED_BATCH, os.SCHED_OTHER])
 def test_an_operators_policy_stays(policies, chosen):
-    """Under load, and after it."""
+    """Under load, and after it. The normal one is chosen with ``--batch-scheduling off``."""
     policies[:] = [chosen]
-    preemption = Preemption()
+    preemption = Preemption(is_allowed=chosen != os.SCHED_OTHER)
     for chunks in accumulate([BUSY_CHUNKS, 0]):
         preemption.check(chunks)
     assert policies == [chosen]

@@ -115,7 +115,7 @@ def test_a_rollback_is_one_more_switch_and_drops_no_value() -> None:
     assert "Stock.note would be lost" in members.switches.status()[0]["waiting"]
     members.call("write", "")
     members.wait(6_000, may_switch=True)
-    assert members.tree.class_version(b"Stock") == 3
+    assert members.tree.state.classes[b"Stock"].version == 3
     assert codec.decode(members.get().data) == {"left": {"apple": 3}}
 
 
@@ -126,7 +126,7 @@ def test_many_objects_are_tried_and_converted_in_slices() -> None:
     for path in paths:
         members.call("put", "apple", path=path)
     ticks = 0
-    while members.tree.class_version(b"Stock") == 1:
+    while members.tree.state.classes[b"Stock"].version == 1:
         members.tick(may_switch=True)
         ticks += 1
     assert ticks > 3

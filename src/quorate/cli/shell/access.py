@@ -12,14 +12,7 @@ from typing import Final
 from quorate.client import AclEntry, Permission
 from quorate.errors import UsageError
 from quorate.protocol.identities import bare_id, hash_bytes
-
-_LETTERS: Final = {
-    "c": Permission.CREATE,
-    "d": Permission.DELETE,
-    "r": Permission.READ,
-    "w": Permission.WRITE,
-    "a": Permission.ADMIN,
-}
+from quorate.protocol.zookeeper import PERMISSION_LETTERS, format_permissions
 
 _HASH_BYTES: Final = (16, 20, 28, 32, 48, 64)
 _SECRET: Final = re.compile(r"\s*(auth|chacl)\s|.*--acl")
@@ -32,8 +25,7 @@ def may_hold_password(line: str) -> bool:
 
 def format_entry(entry: AclEntry) -> str:
     """An entry as ``parse_entries`` reads it."""
-    letters = "".join(letter for letter, bit in _LETTERS.items() if entry.permissions & bit)
-    return f"{entry.scheme}:{entry.id}:{letters}"
+    return f"{entry.scheme}:{entry.id}:{format_permissions(entry.permissions)}"
 
 
 def parse_entries(texts: Iterable[str], algorithm: str = "sha1") -> list[AclEntry]:
@@ -53,9 +45,9 @@ def _parse(text: str, algorithm: str) -> AclEntry:
     scheme, letters = scheme.strip(), letters.strip()
     permissions = Permission(0)
     for letter in letters:
-        if letter not in _LETTERS:
+        if letter not in PERMISSION_LETTERS:
             raise UsageError(f"{text!r}: {letter!r} is not a permission; use c, d, r, w or a")
-        permissions |= _LETTERS[letter]
+        permissions |= PERMISSION_LETTERS[letter]
     if not permissions:
         raise UsageError(f"{text!r} permits nothing; end it with some of c, d, r, w and a")
     if scheme == "user":

@@ -45,6 +45,7 @@ class Watch:
         manager: receives status and watchdog notifications.
         log: polled for suppressed lines; None in tests.
         late_ms: a longer event loop delay is logged.
+        may_batch: whether the scheduling policy may change.
     """
 
     def __init__(
@@ -58,13 +59,14 @@ class Watch:
         manager: ServiceManager,
         log: RateLimit | None,
         late_ms: int,
+        may_batch: bool = True,
     ) -> None:
         self._health = health
         self._measures = measures
         self._disk = disk
         self._space = space
         self._clients = clients
-        self._preemption = Preemption()
+        self._preemption = Preemption(is_allowed=may_batch)
         self._manager = manager
         self._log = log
         self._late_seconds = late_ms / 1000

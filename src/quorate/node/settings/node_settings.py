@@ -320,6 +320,15 @@ SETTINGS: tuple[Setting, ...] = (
         "Log and count WAL writes that take longer than this.",
     ),
     Setting(
+        "batch_scheduling",
+        "batch_scheduling",
+        OneOf("on", "off"),
+        "on",
+        "on|off",
+        "Use Linux's SCHED_BATCH while many clients keep the node busy. Try off if other busy "
+        "processes share its cores.",
+    ),
+    Setting(
         "profile",
         "profile",
         Path,
@@ -415,6 +424,7 @@ class NodeSettings:
     digest_algorithm: str
     exists_needs_read: str
     slow_disk_ms: int
+    batch_scheduling: str
     profile: Path | None
     audit_log: Path | None
     audit_data: str

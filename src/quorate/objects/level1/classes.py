@@ -4,23 +4,20 @@ from __future__ import annotations
 
 import dataclasses
 import inspect
-from collections.abc import Container
 from collections.abc import Set as AbstractSet
-from opcode import opmap
-from typing import TYPE_CHECKING, Any, Final, get_origin
+from typing import TYPE_CHECKING, Any, get_origin
 
-from quorate.errors import InvalidClass, Refused
+from quorate.errors import InvalidClass
 from quorate.objects import codec
 from quorate.objects.context import HERE
 from quorate.objects.interface import Method
 from quorate.objects.metering import Meter
+from quorate.objects.raising import is_deliberate
 from quorate.objects.source import CONVERSION, Source
 from quorate.objects.wire import ANSWER_BYTES_MAX, RAISED, RESULT, pack_call, unpack_call
 
 if TYPE_CHECKING:
     from quorate.objects.classes import ObjectClass
-
-_RAISE: Final = opmap["RAISE_VARARGS"]
 
 
 class Level1Meter(Meter):
@@ -185,14 +182,3 @@ class Level1Class:
             method.function(it, **arguments)
         finally:
             HERE.call, HERE.meter = b"", None
-
-
-def is_deliberate(error: BaseException, files: Container[str]) -> bool:
-    """Whether the error is a refusal, or comes from a ``raise`` in one of these files."""
-    last = error.__traceback__
-    if isinstance(error, Refused) or last is None:
-        return True
-    while last.tb_next is not None:
-        last = last.tb_next
-    code = last.tb_frame.f_code
-    return code.co_filename in files and code.co_code[last.tb_lasti] == _RAISE

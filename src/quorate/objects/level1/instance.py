@@ -16,11 +16,10 @@ from __future__ import annotations
 
 from dataclasses import fields, is_dataclass
 from struct import Struct
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from quorate.errors import InvariantBroken, NotYet, RemoteProtocolError
 from quorate.fast_zlib import crc32
-from quorate.objects.active import ActiveClass
 from quorate.objects.context import HERE
 from quorate.objects.instance import Instance
 from quorate.objects.interface import Method
@@ -38,7 +37,8 @@ from quorate.objects.wire import (
     unpack_call,
 )
 
-__all__ = ["Instance", "Level1Instance"]
+if TYPE_CHECKING:
+    from quorate.objects.active import ActiveClass
 
 SMALL_BYTES: Final = 512
 """A smaller object gets a new base after every command, so the one that spoils it is refused."""

@@ -189,7 +189,10 @@ class Tracker:
         return -1
 
     def _flat(self, it: Any, spec: Spec, depth: int, key: Any = None) -> int:
-        """The growth by a new instance that has only scalars; -1 for any other value."""
+        """The growth by a new instance that has only scalars; -1 for any other value.
+
+        ``_any`` would do, but commands that store such a record would take twice the CPU.
+        """
         catalog, number = self._catalog, id(it)
         record = catalog.by_class.get(type(it))
         if record is None or record.kind != f.RECORD or number in self._seats:
