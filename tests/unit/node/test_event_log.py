@@ -184,9 +184,9 @@ def test_settings_of_tls_are_logged_as_they_came_out() -> None:
 
 def test_nothing_is_written_past_the_events() -> None:
     """Node code logs events: no logger and no print of its own."""
-    room = Path(events.__file__).parent
+    room = Path(events.__file__).parent / "node"
     for file in sorted(room.rglob("*.py")):
-        if file.name not in ("events.py", "event_log.py"):
+        if file.name != "event_log.py":
             text = file.read_text(encoding="utf-8")
             assert not re.search(r"getLogger|\bprint\(|\b_LOG\b", text), file.name
 

@@ -35,27 +35,10 @@ def parse_listen(text: str) -> tuple[Address, ...]:
 
 
 TLS_SETTINGS: tuple[Setting, ...] = (
+    Setting.file("tls_cert", "This node's certificate chain, PEM."),
+    Setting.file("tls_key", "The key of --tls-cert, PEM, without passphrase."),
+    Setting.file("tls_ca", "Trusted CA certificates of this cluster, PEM."),
     Setting(
-        "tls_cert",
-        "tls_cert",
-        Path,
-        None,
-        "FILE",
-        "This node's certificate chain, PEM.",
-    ),
-    Setting(
-        "tls_key", "tls_key", Path, None, "FILE", "The key of --tls-cert, PEM, without passphrase."
-    ),
-    Setting(
-        "tls_ca",
-        "tls_ca",
-        Path,
-        None,
-        "FILE",
-        "Trusted CA certificates of this cluster, PEM.",
-    ),
-    Setting(
-        "peer_tls",
         "peer_tls",
         OneOf(*PEER_MODES),
         None,
@@ -65,7 +48,6 @@ TLS_SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "client_tls_listen",
-        "client_tls_listen",
         parse_listen,
         None,
         "HOST:PORT,...",
@@ -73,38 +55,17 @@ TLS_SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "client_tls",
-        "client_tls",
         OneOf(*CLIENT_MODES),
         "mutual",
         "MODE",
         "TLS on --client-tls-listen: mutual, or on (no client certificate).",
     ),
-    Setting(
-        "client_tls_cert",
-        "client_tls_cert",
-        Path,
-        None,
-        "FILE",
-        "Certificate for the client and admin listeners (default: --tls-cert).",
+    Setting.file(
+        "client_tls_cert", "Certificate for the client and admin listeners (default: --tls-cert)."
     ),
+    Setting.file("client_tls_key", "The key of --client-tls-cert."),
+    Setting.file("client_tls_ca", "Trusted CAs for client certificates (default: --tls-ca)."),
     Setting(
-        "client_tls_key",
-        "client_tls_key",
-        Path,
-        None,
-        "FILE",
-        "The key of --client-tls-cert.",
-    ),
-    Setting(
-        "client_tls_ca",
-        "client_tls_ca",
-        Path,
-        None,
-        "FILE",
-        "Trusted CAs for client certificates (default: --tls-ca).",
-    ),
-    Setting(
-        "admin_tls",
         "admin_tls",
         OneOf(*ADMIN_MODES),
         "off",

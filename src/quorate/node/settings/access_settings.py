@@ -11,7 +11,7 @@ import re
 from quorate.errors import SettingsError
 from quorate.node.security.sasl_users import UsersFile
 from quorate.node.security.settings import TlsSettings
-from quorate.node.settings.setting import OneOf, Setting
+from quorate.node.settings.setting import Setting
 from quorate.protocol.identities import bare_id, hash_bytes
 
 _SCHEMES = ("digest", "sasl", "x509")
@@ -93,7 +93,6 @@ def check_super_digest(digest: str, algorithm: str) -> None:
 ACCESS_SETTINGS: tuple[Setting, ...] = (
     Setting(
         "sasl_users",
-        "sasl_users",
         UsersFile,
         None,
         "FILE",
@@ -102,14 +101,13 @@ ACCESS_SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "require_auth",
-        "required_schemes",
         _parse_schemes,
         "",
         "SCHEME,...",
         "Require authentication with one of these: sasl, x509, digest (default: none).",
+        "required_schemes",
     ),
     Setting(
-        "superusers",
         "superusers",
         _parse_superusers,
         "",
@@ -118,18 +116,14 @@ ACCESS_SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "digest_algorithm",
-        "digest_algorithm",
         _parse_hash,
         "sha1",
         "HASH",
         "Hash of digest identities and of --super-digest (ZooKeeper: digestAlg).",
     ),
-    Setting(
+    Setting.switch(
         "exists_needs_read",
-        "exists_needs_read",
-        OneOf("on", "off"),
         "on",
-        "on|off",
         "Require read permission for exists, as ZooKeeper does since 3.8.4.",
     ),
 )

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 
 from quorate.errors import SettingsError
 from quorate.node.settings.setting import OneOf, Setting
@@ -56,7 +55,6 @@ def _parse_subjects(text: str) -> tuple[str, ...]:
 ADMIN_SETTINGS: tuple[Setting, ...] = (
     Setting(
         "admin_changes",
-        "admin_changes",
         OneOf("loopback", "always", "never"),
         "loopback",
         "WHEN",
@@ -64,17 +62,12 @@ ADMIN_SETTINGS: tuple[Setting, ...] = (
         "loopback or with a credential; always: every caller; never: nobody may change, and "
         "backups need a credential.",
     ),
-    Setting(
+    Setting.file(
         "admin_token_file",
-        "admin_token_file",
-        Path,
-        None,
-        "FILE",
         "Operators' bearer tokens for --admin-listen: TOKEN or NAME:TOKEN lines (default: none). "
         "Reloaded when it changes.",
     ),
     Setting(
-        "admin_subjects",
         "admin_subjects",
         _parse_subjects,
         "",
@@ -83,7 +76,6 @@ ADMIN_SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "admin_public",
-        "admin_public",
         _parse_public,
         None,
         "CLASS,...",
@@ -91,7 +83,6 @@ ADMIN_SETTINGS: tuple[Setting, ...] = (
         "(default: health,metrics,status; none with --admin-tls mutual).",
     ),
     Setting(
-        "admin_hosts",
         "admin_hosts",
         _parse_hosts,
         "",

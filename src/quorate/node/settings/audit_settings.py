@@ -7,23 +7,16 @@ from pathlib import Path
 from typing import Final
 
 from quorate.errors import SettingsError
-from quorate.node.settings.setting import OneOf, Setting
+from quorate.node.settings.setting import Setting
 
 AUDIT_SETTINGS: Final[tuple[Setting, ...]] = (
-    Setting(
+    Setting.file(
         "audit_log",
-        "audit_log",
-        Path,
-        None,
-        "FILE",
         "Append to this file who changed the members and ACLs, as JSON lines (default: none).",
     ),
-    Setting(
+    Setting.switch(
         "audit_data",
-        "audit_data",
-        OneOf("on", "off"),
         "off",
-        "on|off",
         "Write every other change of a znode or an object to --audit-log too, without the data.",
     ),
 )

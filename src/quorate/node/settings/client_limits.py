@@ -14,7 +14,6 @@ from typing import Any
 from quorate.errors import SettingsError
 from quorate.node.memory_limit import default_data_bytes_max, memory_limit_bytes
 from quorate.node.settings.setting import Setting
-from quorate.node.settings.units import parse_count, parse_duration_ms, parse_size_bytes
 from quorate.protocol.four_letter import ALLOWED_WORDS, WORDS
 from quorate.service.settings import OWN_TIMEOUT_MIN_MS
 
@@ -51,49 +50,39 @@ def parse_words(text: str) -> frozenset[bytes]:
     return found
 
 
-def _size(key: str, default: str, about: str) -> Setting:
-    return Setting(
-        key, f"{key.removesuffix('_max')}_bytes_max", parse_size_bytes, default, "SIZE", about
-    )
-
-
-def _count(key: str, default: str, about: str) -> Setting:
-    return Setting(key, key, parse_count, default, "N", about)
-
-
 LIMIT_SETTINGS: tuple[Setting, ...] = (
-    Setting("data_max", "data_bytes_max", parse_size_bytes, None, "SIZE",
+    Setting.size("data_max", None,
             "Refuse writes that grow the data beyond this; the smallest cap of all members holds "
             "(default: up to a third of the memory that the node may use; 0B: no cap)."),
-    _size("request_max", "1048575B", "Largest request that a client may send, and so the largest "
-          "znode (ZooKeeper: jute.maxbuffer)."),
-    _size("path_max", "64KiB", "Maximum path length of a new znode."),
-    _size("reply_max", "64MiB", "Largest reply; a list of children that is longer is refused."),
-    _count("connections_max", "10000", "Maximum number of client connections."),
-    _count("connections_per_address_max", "0",
-           "Maximum number of connections from one address (0: no separate limit)."),
-    Setting("handshake_timeout", "handshake_timeout_ms", parse_duration_ms, "10s", "TIME",
+    Setting.size("request_max", "1048575B", "Largest request that a client may send, and so the "
+            "largest znode (ZooKeeper: jute.maxbuffer)."),
+    Setting.size("path_max", "64KiB", "Maximum path length of a new znode."),
+    Setting.size("reply_max", "64MiB", "Largest reply; a list of children that is longer is refused."),
+    Setting.count("connections_max", "10000", "Maximum number of client connections."),
+    Setting.count("connections_per_address_max", "0",
+            "Maximum number of connections from one address (0: no separate limit)."),
+    Setting.duration("handshake_timeout", "10s",
             "Disconnect a client that has not sent its handshake in this time."),
-    _count("sessions_max", "200000",
-           "Refuse new sessions when the cluster has this many."),
-    Setting("session_timeout_min", "session_timeout_min_ms", parse_duration_ms, None, "TIME",
+    Setting.count("sessions_max", "200000",
+            "Refuse new sessions when the cluster has this many."),
+    Setting.duration("session_timeout_min", None,
             "Shortest session timeout granted (default: 2 ticks; 1.5s for quorate's client)."),
-    Setting("session_timeout_max", "session_timeout_max_ms", parse_duration_ms, None, "TIME",
+    Setting.duration("session_timeout_max", None,
             "Longest session timeout granted (default: 60s, or 20 ticks if --tick is given)."),
-    _size("connection_outstanding_max", "4MiB",
-          "Stop reading from a client with this many bytes of unanswered requests."),
-    _count("connection_requests_max", "10000", "Maximum queued requests per connection."),
-    _size("outstanding_max", "64MiB", "Maximum bytes of unanswered requests on this node."),
-    _size("client_buffer_max", "64MiB", "Disconnect a client with this much unread output."),
-    _count("watches_per_connection_max", "0",
-           "Maximum watches per connection (0: no separate limit)."),
-    _count("watches_max", "4000000",
-           "Maximum watches on this node; above it the client with the most is disconnected."),
-    Setting("four_letter_words", "words", parse_words,
+    Setting.size("connection_outstanding_max", "4MiB",
+            "Stop reading from a client with this many bytes of unanswered requests."),
+    Setting.count("connection_requests_max", "10000", "Maximum queued requests per connection."),
+    Setting.size("outstanding_max", "64MiB", "Maximum bytes of unanswered requests on this node."),
+    Setting.size("client_buffer_max", "64MiB", "Disconnect a client with this much unread output."),
+    Setting.count("watches_per_connection_max", "0",
+            "Maximum watches per connection (0: no separate limit)."),
+    Setting.count("watches_max", "4000000",
+            "Maximum watches on this node; above it the client with the most is disconnected."),
+    Setting("four_letter_words", parse_words,
             ",".join(sorted(word.decode() for word in ALLOWED_WORDS)), "WORD,...",
-            "Enabled four-letter words; * for all (ZooKeeper: 4lw.commands.whitelist)."),
-    _count("list_max", "2000",
-           "Maximum entries of a list from four-letter words and /commands."),
+            "Enabled four-letter words; * for all (ZooKeeper: 4lw.commands.whitelist).", "words"),
+    Setting.count("list_max", "2000",
+            "Maximum entries of a list from four-letter words and /commands."),
 )  # fmt: skip
 
 

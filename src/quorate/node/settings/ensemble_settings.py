@@ -5,9 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.cluster.addresses import parse_address
-from quorate.node.settings.setting import OneOf, Setting
+from quorate.node.settings.setting import Setting
 
-SWITCH: Final = ("on", "off")
 NOT_ADVERTISED: Final = "none"
 AS_LISTEN: Final = "listen"
 
@@ -25,28 +24,21 @@ def parse_client_address(text: str) -> str:
 ENSEMBLE_SETTINGS: Final[tuple[Setting, ...]] = (
     Setting(
         "client_address",
-        "client_address",
         parse_client_address,
         None,
         "HOST:PORT",
         "Client address advertised in /zookeeper/config, listen, or none. If it is not set, "
         "--listen is advertised only in a cluster that has client addresses there already.",
     ),
-    Setting(
+    Setting.switch(
         "reconfig",
-        "reconfig",
-        OneOf(*SWITCH),
         "on",
-        "on|off",
         "Allow membership changes by clients that may write /zookeeper/config, initially the "
         "superuser (ZooKeeper: reconfigEnabled).",
     ),
-    Setting(
+    Setting.switch(
         "read_only",
-        "read_only",
-        OneOf(*SWITCH),
         "off",
-        "on|off",
         "Without a quorum, serve reads to clients that ask for it (ZooKeeper: "
         "readonlymode.enabled).",
     ),

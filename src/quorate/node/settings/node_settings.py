@@ -51,8 +51,6 @@ from quorate.node.settings.setting import OneOf, Setting
 from quorate.node.settings.units import (
     parse_addresses,
     parse_cluster,
-    parse_count,
-    parse_duration_ms,
     parse_size_bytes,
 )
 from quorate.replication.log_state import LEVEL_MAX
@@ -81,16 +79,15 @@ def _parse_drift_percent(text: str) -> int:
 SETTINGS: tuple[Setting, ...] = (
     Setting(
         "id",
-        "node_id",
         parse_id,
         None,
         "N|auto",
         "Id of this node, from 1 (required). auto: take it from --data; with an empty directory "
         "found the cluster, join it, or replace the dead member at --peer-address.",
+        "node_id",
     ),
-    Setting("data", "data", Path, None, "DIR", "Data directory (required)."),
+    Setting("data", Path, None, "DIR", "Data directory (required)."),
     Setting(
-        "listen",
         "listen",
         parse_listen,
         "127.0.0.1:2181",
@@ -100,14 +97,12 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "peer_listen",
-        "peer_listen",
         parse_address,
         None,
         "HOST:PORT",
         "Address to listen on for peers (default: this node's address in --cluster).",
     ),
     Setting(
-        "peer_address",
         "peer_address",
         parse_address,
         None,
@@ -116,7 +111,6 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "admin_listen",
-        "admin_listen",
         parse_address,
         None,
         "HOST:PORT",
@@ -124,7 +118,6 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     *ADMIN_SETTINGS,
     Setting(
-        "cluster",
         "cluster",
         parse_cluster,
         None,
@@ -135,7 +128,6 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "join",
-        "join",
         parse_addresses,
         None,
         "HOST:PORT,...",
@@ -144,14 +136,12 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "join_as",
-        "join_as",
         OneOf(*JOIN_ROLES),
         "voter",
         "ROLE",
         "Role to join as: voter, learner or witness.",
     ),
     Setting(
-        "other_members",
         "other_members",
         parse_addresses,
         None,
@@ -161,7 +151,6 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "rejoin_ticket",
-        "rejoin_ticket",
         str,
         "",
         "TEXT",
@@ -170,56 +159,37 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "empty_data",
-        "empty_data",
         OneOf(*EMPTY_DATA),
         "begin",
         "WHAT",
         "What to do if --data is empty: begin (found or join a cluster) or refuse (protects an "
         "existing node against an unmounted volume).",
     ),
-    Setting(
-        "tick",
-        "tick_ms",
-        parse_duration_ms,
-        "2s",
-        "TIME",
-        "Session timeouts are 2 to 20 ticks; up to 60s unless this is given.",
+    Setting.duration(
+        "tick", "2s", "Session timeouts are 2 to 20 ticks; up to 60s unless this is given."
     ),
-    Setting(
-        "election_timeout",
-        "election_timeout_ms",
-        parse_duration_ms,
-        "500ms",
-        "TIME",
-        "A silent leader is replaced after one to two times this.",
+    Setting.duration(
+        "election_timeout", "500ms", "A silent leader is replaced after one to two times this."
     ),
-    Setting(
+    Setting.duration(
         "heartbeat",
-        "heartbeat_ms",
-        parse_duration_ms,
         "100ms",
-        "TIME",
         "Interval of the leader's heartbeats; at most a third of the election timeout.",
     ),
     Setting(
-        "engine",
         "engine",
         OneOf(*ENGINES),
         DEFAULT_ENGINE,
         "NAME",
         "Consensus engine, the same on all nodes: raft; or, for study, paxos or zab.",
     ),
-    Setting(
+    Setting.count(
         "feature_level_max",
-        "feature_level_max",
-        parse_count,
         str(LEVEL_MAX),
-        "N",
         "Keep the cluster's feature level from rising above this, so that nodes can go back to an "
         "earlier release. It never lowers the level.",
     ),
     Setting(
-        "reads",
         "reads",
         OneOf(*READS),
         "local",
@@ -230,79 +200,41 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "clock_drift_bound",
-        "clock_drift_percent",
         _parse_drift_percent,
         "1.1",
         "FACTOR",
         "Maximum ratio of the fastest clock rate to the slowest (for --reads lease).",
+        "clock_drift_percent",
     ),
-    Setting(
-        "drain_timeout",
-        "drain_timeout_ms",
-        parse_duration_ms,
-        "5s",
-        "TIME",
-        "Timeout for a graceful shutdown.",
-    ),
-    Setting(
-        "snapshot_every",
-        "snapshot_every_bytes",
-        parse_size_bytes,
-        "32MiB",
-        "SIZE",
-        "Minimum log growth between snapshots.",
-    ),
+    Setting.duration("drain_timeout", "5s", "Timeout for a graceful shutdown."),
+    Setting.size("snapshot_every", "32MiB", "Minimum log growth between snapshots."),
     Setting(
         "snapshot_rate",
-        "snapshot_bytes_per_second",
         parse_size_bytes,
         "32MiB",
         "SIZE",
         "Maximum snapshot bytes that a leader sends per second (0B: no limit).",
+        "snapshot_bytes_per_second",
     ),
-    Setting(
+    Setting.size(
         "log_memory",
-        "log_memory_bytes",
-        parse_size_bytes,
         "64MiB",
-        "SIZE",
         "Maximum size of the log in memory; older entries are read from disk.",
     ),
-    Setting(
-        "segment_size",
-        "segment_bytes",
-        parse_size_bytes,
-        "64MiB",
-        "SIZE",
-        "Size of a write-ahead log segment.",
+    Setting.size("segment_size", "64MiB", "Size of a write-ahead log segment."),
+    Setting.size(
+        "disk_reserve", "64MiB", "Refuse client writes when free disk space falls below this."
     ),
-    Setting(
-        "disk_reserve",
-        "disk_reserve_bytes",
-        parse_size_bytes,
-        "64MiB",
-        "SIZE",
-        "Refuse client writes when free disk space falls below this.",
-    ),
-    Setting(
-        "scrub_every",
-        "scrub_every_ms",
-        parse_duration_ms,
-        "1h",
-        "TIME",
-        "Interval between background scans for disk corruption (0s: never).",
+    Setting.duration(
+        "scrub_every", "1h", "Interval between background scans for disk corruption (0s: never)."
     ),
     *LIMIT_SETTINGS,
-    Setting(
+    Setting.size(
         "peer_buffer_max",
-        "peer_buffer_bytes_max",
-        parse_size_bytes,
         "64MiB",
-        "SIZE",
         "Maximum unsent data per peer; above it the link is dropped and redialled.",
     ),
     Setting(
-        "super_digest",
         "super_digest",
         parse_super_digest,
         "",
@@ -311,33 +243,17 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     *ENSEMBLE_SETTINGS,
     *AUDIT_SETTINGS,
-    Setting(
-        "slow_disk",
-        "slow_disk_ms",
-        parse_duration_ms,
-        "250ms",
-        "TIME",
-        "Log and count WAL writes that take longer than this.",
-    ),
-    Setting(
+    Setting.duration("slow_disk", "250ms", "Log and count WAL writes that take longer than this."),
+    Setting.switch(
         "batch_scheduling",
-        "batch_scheduling",
-        OneOf("on", "off"),
         "on",
-        "on|off",
         "Use Linux's SCHED_BATCH while many clients keep the node busy. Try off if other busy "
         "processes share its cores.",
     ),
-    Setting(
-        "profile",
-        "profile",
-        Path,
-        None,
-        "FILE",
-        "Write a CPU profile here at shutdown (folded stacks, for flame graphs).",
+    Setting.file(
+        "profile", "Write a CPU profile here at shutdown (folded stacks, for flame graphs)."
     ),
     Setting(
-        "record",
         "record",
         Path,
         None,
@@ -345,24 +261,13 @@ SETTINGS: tuple[Setting, ...] = (
         "Record this node's latest inputs here, for quorate replay. Protect the directory like "
         "--data (default: no recording).",
     ),
-    Setting(
+    Setting.size(
         "record_size",
-        "record_bytes",
-        parse_size_bytes,
         "1GiB",
-        "SIZE",
         "Maximum size of --record; at least four times the node's data and log in memory.",
     ),
+    Setting("log_level", OneOf(*LOG_LEVELS), "info", "LEVEL", "Minimum level to log."),
     Setting(
-        "log_level",
-        "log_level",
-        OneOf(*LOG_LEVELS),
-        "info",
-        "LEVEL",
-        "Minimum level to log.",
-    ),
-    Setting(
-        "log_format",
         "log_format",
         OneOf(*LOG_FORMATS),
         "text",
@@ -508,7 +413,7 @@ def complete(
     Raises:
         SettingsError: something required is missing or two settings contradict each other.
     """
-    known = dict(values)
+    known = {setting.field: values.get(setting.field) for setting in SETTINGS}
     for key in ("id", "data"):
         setting = BY_KEY[key]
         if known.get(setting.field) is None:
@@ -524,14 +429,8 @@ def complete(
         complete_auto_id(known, is_embedded=is_embedded)
     else:
         _complete_cluster(known)
-    known.setdefault("admin_listen", None)
-    known.setdefault("peer_address", None)
-    known.setdefault("sasl_users", None)
-    known.setdefault("profile", None)
-    known.setdefault("record", None)
-    known.setdefault("admin_token_file", None)
-    known.setdefault("admin_public", () if known.get("admin_tls") == "mutual" else PUBLIC_DEFAULT)
-    known.setdefault("audit_log", None)
+    if known["admin_public"] is None:
+        known["admin_public"] = () if known["admin_tls"] == "mutual" else PUBLIC_DEFAULT
     known["tls"] = take_tls_settings(known)
     known["limits"] = take_client_limits(known, is_tick_given=is_tick_given)
     listen = known.get("listen") or known["tls"].client_tls_listen

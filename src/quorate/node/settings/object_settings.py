@@ -55,7 +55,6 @@ def _parse_list(pattern: str, what: str, text: str) -> tuple[str, ...]:
 OBJECT_SETTINGS: Final[tuple[Setting, ...]] = (
     Setting(
         "objects",
-        "objects",
         parse_classes,
         "none",
         "MODULE:CLASS,...",
@@ -63,18 +62,18 @@ OBJECT_SETTINGS: Final[tuple[Setting, ...]] = (
     ),
     Setting(
         "retire_objects",
-        "retired_classes",
         partial(_parse_list, r"\w+", "the name of a class"),
         "none",
         "CLASS,...",
         "Classes of --objects that the cluster should stop using once their objects are deleted.",
+        "retired_classes",
     ),
     Setting(
         "skip_calls",
-        "skipped_calls",
         partial(_parse_list, "[0-9a-f]{12}", "the id of a call; copy it from the log of a node"),
         "none",
         "ID,...",
         "Commands that never return, as the log names them; the same on every node.",
+        "skipped_calls",
     ),
 )

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from quorate.errors import SettingsError
+from quorate.node.settings.units import parse_count, parse_duration_ms, parse_size_bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -15,19 +17,51 @@ class Setting:
 
     Attributes:
         key: its name in a file; flag and environment variable follow from it.
-        field: the attribute of NodeSettings that holds the parsed value.
         parse: text to value; raises SettingsError.
         default: as text; None when it is computed or required.
         metavar: placeholder in ``--help``.
         help: one sentence for ``--help``.
+        attribute: of NodeSettings, for the parsed value, if it is not named like the key.
     """
 
     key: str
-    field: str
     parse: Callable[[str], Any]
     default: str | None
     metavar: str
     help: str
+    attribute: str = ""
+
+    @classmethod
+    def file(cls, key: str, about: str) -> Setting:
+        """An optional file."""
+        return cls(key, Path, None, "FILE", about)
+
+    @classmethod
+    def count(cls, key: str, default: str, about: str) -> Setting:
+        """A whole number."""
+        return cls(key, parse_count, default, "N", about)
+
+    @classmethod
+    def duration(cls, key: str, default: str | None, about: str) -> Setting:
+        """A time; the field of ``tick`` is ``tick_ms``."""
+        return cls(key, parse_duration_ms, default, "TIME", about, f"{key}_ms")
+
+    @classmethod
+    def size(cls, key: str, default: str | None, about: str) -> Setting:
+        """A size; the fields are named like ``segment_bytes`` and ``reply_bytes_max``."""
+        name = key.removesuffix("_size").removesuffix("_max")
+        unit = "bytes_max" if key.endswith("_max") else "bytes"
+        return cls(key, parse_size_bytes, default, "SIZE", about, f"{name}_{unit}")
+
+    @classmethod
+    def switch(cls, key: str, default: str, about: str) -> Setting:
+        """On or off."""
+        return cls(key, OneOf("on", "off"), default, "on|off", about)
+
+    @property
+    def field(self) -> str:
+        """The attribute of NodeSettings that holds the parsed value."""
+        return self.attribute or self.key
 
     @property
     def separator(self) -> str:
