@@ -490,9 +490,9 @@ class RaftCluster:
         """This node's election timer runs out first; nothing is delivered yet."""
         for other, node in self.nodes.items():
             if node.is_up and node.state.role is not Role.LEADER:
-                node.state.election_deadline_ms = self.now_ms + 10_000
+                node.state.timer.deadline_ms = self.now_ms + 10_000
                 if other == node_id:
-                    node.state.election_deadline_ms = self.now_ms + 10
+                    node.state.timer.deadline_ms = self.now_ms + 10
         self.advance(10)
         for other, node in self.nodes.items():
             if node.is_up and other != node_id and node.state.role is not Role.LEADER:

@@ -154,7 +154,7 @@ class Schedule:
         assert nodes[0].applied[-1] == "last words"
         for node in nodes:
             assert node.applied == nodes[0].applied, self.cluster.describe()
-            assert node.state.durable_index == node.state.log.last_index
+            assert node.state.disk.durable_index == node.state.log.last_index
         answered = len(self.cluster.reads_done) + len(self.cluster.reads_failed)
         assert "last read" in self.cluster.reads_done
         assert answered <= self.asked + 1

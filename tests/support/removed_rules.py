@@ -14,6 +14,7 @@ import pytest
 from quorate.consensus.membership import Configuration
 from quorate.consensus.quorum import Quorum
 from quorate.consensus.raft import leader, membership, reads, snapshots
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.study.engine import StudyEngine
 from quorate.consensus.study.history import History
@@ -23,19 +24,39 @@ from quorate.consensus.study.paxos.acceptances import Mark, still_needed
 from quorate.consensus.study.zab.engine import ZabEngine
 
 
+def carry_over(patch: pytest.MonkeyPatch, name: str) -> None:
+    """Let a field of ``LeaderState`` pass to the same node's next leadership."""
+    stop, begin = RaftState._stop_leading, RaftState.become_leader
+    kept: dict[RaftState, Any] = {}
+
+    def keep(self: RaftState, leading: LeaderState) -> None:
+        kept[self] = getattr(leading, name)
+        setattr(leading, name, type(kept[self])())
+        stop(self, leading)
+
+    def take_up(self: RaftState) -> LeaderState:
+        leading = begin(self)
+        if self in kept:
+            setattr(leading, name, kept[self])
+        return leading
+
+    patch.setattr(RaftState, "_stop_leading", keep)
+    patch.setattr(RaftState, "become_leader", take_up)
+
+
 def commits_old_terms_by_counting(patch: pytest.MonkeyPatch) -> None:
-    def advance(state: RaftState) -> None:
-        index = min(state.quorum.committed(state.matches), state.log.last_index)
+    def advance(state: RaftState, leading: LeaderState) -> None:
+        index = min(state.quorum.committed(leading.matches), state.log.last_index)
         if index > state.commit_index:
             state.commit_index = index
-            state.is_term_committed = True
+            leading.is_term_committed = True
 
     patch.setattr(leader, "advance_commit", advance)
 
 
 def starts_a_term_without_an_entry(patch: pytest.MonkeyPatch) -> None:
-    def no_entry(state: RaftState) -> None:
-        state.is_term_committed = True
+    def no_entry(state: RaftState, leading: LeaderState) -> None:
+        leading.is_term_committed = True
 
     patch.setattr(leader, "append_first_entry", no_entry)
 
@@ -57,10 +78,10 @@ def speaks_before_the_disk(patch: pytest.MonkeyPatch) -> None:
 def reuses_the_last_round(patch: pytest.MonkeyPatch) -> None:
     begin = reads.begin_round
 
-    def begin_again(state: RaftState) -> None:
-        if state.reads_waiting and state.round:
+    def begin_again(state: RaftState, leading: LeaderState) -> None:
+        if leading.reads_waiting and state.round:
             state.round -= 1
-        begin(state)
+        begin(state, leading)
 
     patch.setattr(reads, "begin_round", begin_again)
 
@@ -106,11 +127,11 @@ def changes_before_its_term_is_committed(patch: pytest.MonkeyPatch) -> None:
 def leaves_the_joint_state_at_every_commit(patch: pytest.MonkeyPatch) -> None:
     on_commit = membership.on_commit
 
-    def again(state: RaftState) -> None:
-        on_commit(state)
-        state.change.is_open = True
+    def again(state: RaftState, leading: LeaderState) -> None:
+        on_commit(state, leading)
+        leading.change.is_open = True
         if not state.configuration.is_changing:
-            membership.append(state, state.configuration)
+            membership.append(state, leading, state.configuration)
 
     patch.setattr(membership, "on_commit", again)
 
@@ -118,9 +139,9 @@ def leaves_the_joint_state_at_every_commit(patch: pytest.MonkeyPatch) -> None:
 def forgets_a_change_that_it_finds(patch: pytest.MonkeyPatch) -> None:
     take_over = membership.take_over
 
-    def forget(state: RaftState) -> None:
-        take_over(state)
-        state.change.is_open = False
+    def forget(state: RaftState, leading: LeaderState) -> None:
+        take_over(state, leading)
+        leading.change.is_open = False
 
     patch.setattr(membership, "take_over", forget)
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from quorate.consensus.quorum import Quorum
 from quorate.consensus.raft import follower, leader
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.mutants.mutant import Group, Patches
 
@@ -27,11 +28,11 @@ def commits_with_less_than_a_majority(patches: Patches) -> None:
 def commits_old_terms_by_counting(patches: Patches) -> None:
     """Only entries of the leader's own term are committed by counting."""
 
-    def advance(state: RaftState) -> None:
-        index = min(state.quorum.committed(state.matches), state.log.last_index)
+    def advance(state: RaftState, leading: LeaderState) -> None:
+        index = min(state.quorum.committed(leading.matches), state.log.last_index)
         if index > state.commit_index:
             state.commit_index = index
-            state.is_term_committed |= index >= state.term_start_index
+            leading.is_term_committed |= index >= leading.term_start_index
 
     patches.put(leader, "advance_commit", advance)
 
@@ -41,7 +42,8 @@ def commits_beyond_what_is_verified(patches: Patches) -> None:
     """A follower commits only what it is known to share with the leader that commits it."""
 
     def advance(state: RaftState) -> None:
-        state.commit_index = max(state.commit_index, min(state.leader_commit, state.log.last_index))
+        index = min(state.following.leader_commit, state.log.last_index)
+        state.commit_index = max(state.commit_index, index)
 
     patches.put(follower, "advance_commit", advance)
 
@@ -51,7 +53,7 @@ def lets_the_commit_index_fall(patches: Patches) -> None:
     """The commit index never falls, whatever a new leader knows so far."""
 
     def advance(state: RaftState) -> None:
-        state.commit_index = min(state.leader_commit, state.verified_index)
+        state.commit_index = min(state.following.leader_commit, state.following.verified_index)
 
     patches.put(follower, "advance_commit", advance)
 
@@ -61,7 +63,7 @@ def delivers_what_is_only_verified(patches: Patches) -> None:
     """A follower applies what is committed, not all that its leader sent."""
 
     def advance(state: RaftState) -> None:
-        state.commit_index = max(state.commit_index, state.verified_index)
+        state.commit_index = max(state.commit_index, state.following.verified_index)
 
     patches.put(follower, "advance_commit", advance)
 
@@ -83,12 +85,12 @@ def proposes_before_its_term_is_committed(patches: Patches) -> None:
     patches.put(
         RaftState,
         "is_established",
-        property(lambda state: state.role is Role.LEADER and not state.transfer_target),
+        property(lambda state: state.role is Role.LEADER and not state.leading.transfer.target),
     )
 
-    def append_first_entry(state: RaftState) -> None:
-        append(state)
-        state.is_term_committed = True
+    def append_first_entry(state: RaftState, leading: LeaderState) -> None:
+        append(state, leading)
+        leading.is_term_committed = True
 
     append = patches.put(leader, "append_first_entry", append_first_entry)
 
@@ -97,7 +99,7 @@ def proposes_before_its_term_is_committed(patches: Patches) -> None:
 def skips_the_no_op(patches: Patches) -> None:
     """A leader begins its term with an entry, which alone can commit those before it."""
 
-    def no_entry(state: RaftState) -> None:
-        state.is_term_committed = True
+    def no_entry(_state: RaftState, leading: LeaderState) -> None:
+        leading.is_term_committed = True
 
     patches.put(leader, "append_first_entry", no_entry)

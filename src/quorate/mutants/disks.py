@@ -201,7 +201,7 @@ def skips_batches_for_which_there_is_no_space(patches: Patches) -> None:
 
     def on_append(state: RaftState, sender: int, message: Append) -> None:
         original(state, sender, message)
-        if state.is_disk_full and state.leader == sender:
+        if state.disk.is_full and state.leader == sender:
             match = message.prev_index + len(message.entries)
             state.send(sender, AppendReply(state.term, match))
 
@@ -228,7 +228,7 @@ def takes_entries_for_durable_with_the_vote(patches: Patches) -> None:
     """A hard state that was written ahead says nothing about the entries that wait."""
 
     def on_persisted(state: RaftState, event: HardStatePersisted) -> None:
-        state.durable_index = state.handed_index
+        state.disk.durable_index = state.disk.submitted_index
         original(state, event)
 
     original = patches.put_item(engine._ON_EVENT, HardStatePersisted, on_persisted)

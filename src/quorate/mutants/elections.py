@@ -10,7 +10,8 @@ from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.entry import Recovered
 from quorate.consensus.log import Log
 from quorate.consensus.quorum import Quorum, VoteResult
-from quorate.consensus.raft import election, engine
+from quorate.consensus.raft import election, engine, voting
+from quorate.consensus.raft.disk_state import DiskState
 from quorate.consensus.raft.messages import Append, Heartbeat, VoteReply
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.mutants.mutant import Group, Patches
@@ -23,11 +24,11 @@ def counts_answers_instead_of_voters(patches: Patches) -> None:
     """A voter counts once, however often its answer arrives."""
 
     def record(state: RaftState, voter: int, *, granted: bool) -> None:
-        state.votes[voter + 1000 * len(state.votes)] = granted
+        state.campaign.votes[voter + 1000 * len(state.campaign.votes)] = granted
 
     def result(state: RaftState) -> VoteResult:
         needed = len(state.configuration.voters) // 2 + 1
-        won = sum(state.votes.values()) >= needed
+        won = sum(state.campaign.votes.values()) >= needed
         return VoteResult.WON if won else VoteResult.PENDING
 
     patches.put(election, "record_vote", record)
@@ -51,19 +52,19 @@ def votes_for_everybody(patches: Patches) -> None:
     """A node gives one vote in a term."""
 
     def set_vote(self: RaftState, term: int, voted_for: int) -> None:
-        self.term, self.voted_for, self.is_hard_dirty = term, voted_for, True
+        self.term, self.voted_for, self.disk.is_hard_dirty = term, voted_for, True
 
     def can_vote_for(state: RaftState, _candidate: int, term: int) -> bool:
         return term == state.term and state.role not in (Role.CANDIDATE, Role.LEADER)
 
-    patches.put(election, "can_vote_for", can_vote_for)
+    patches.put(voting, "can_vote_for", can_vote_for)
     patches.put(RaftState, "set_vote", set_vote)
 
 
 @GROUP.mutant("Raft §5.4.1")
 def votes_for_outdated_logs(patches: Patches) -> None:
     """A node votes only for a log that is at least as up to date as its own."""
-    patches.put(election, "is_log_acceptable", lambda _state, _message: True)
+    patches.put(voting, "is_log_acceptable", lambda _state, _message: True)
 
 
 @GROUP.mutant("Raft §5.4.1", faults=("ambush:overwritten",))
@@ -139,7 +140,7 @@ def leads_before_its_own_vote_is_durable(patches: Patches) -> None:
         election.record_vote(state, state.node_id, granted=True)
 
     campaign = patches.put(election, "campaign", campaign_at_once)
-    patches.put(RaftState, "is_hard_durable", True)
+    patches.put(DiskState, "is_hard_durable", True)
 
 
 @GROUP.mutant("dissertation §9.6")

@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 from quorate.consensus.entry import Recovered
 from quorate.consensus.raft import election, follower, reads, state
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.leases import Lease, Promise
 from quorate.consensus.raft.state import RaftState
 from quorate.mutants.mutant import Group, Patches
@@ -31,11 +32,11 @@ def leases_without_a_drift_bound(patches: Patches) -> None:
 def leases_from_the_echo(patches: Patches) -> None:
     """A lease counts from when its round was sent, not from when a quorum had echoed it."""
 
-    def renew(raft: RaftState) -> None:
-        before = raft.lease._from_ms
-        original(raft)
-        if raft.lease._from_ms != before:
-            raft.lease._from_ms = raft.now_ms
+    def renew(raft: RaftState, leading: LeaderState) -> None:
+        before = leading.lease._from_ms
+        original(raft, leading)
+        if leading.lease._from_ms != before:
+            leading.lease._from_ms = raft.now_ms
 
     original = patches.put(reads, "renew_lease", renew)
 
@@ -101,13 +102,10 @@ def the_only_voter_starts_without_a_promise(patches: Patches) -> None:
 def judges_leases_by_the_last_tick(patches: Patches) -> None:
     """A lease is judged by a clock that is read after the read came in."""
 
-    def answer(raft: RaftState, clock_ms: int) -> None:
-        del clock_ms
-        if raft.reads_waiting and raft.is_term_committed and raft.lease.is_held(raft.now_ms):
-            readers, raft.reads_waiting = raft.reads_waiting, []
-            reads._answer(raft, raft.commit_index, readers)
+    def answer(raft: RaftState, leading: LeaderState, _clock_ms: int) -> None:
+        original(raft, leading, raft.now_ms)
 
-    patches.put(reads, "answer_by_lease", answer)
+    original = patches.put(reads, "answer_by_lease", answer)
 
 
 @GROUP.mutant("a resumed process replies with a stale clock", faults=("ambush:stood-still",))

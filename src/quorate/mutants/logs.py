@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from quorate.consensus.entry import Entry
 from quorate.consensus.raft import engine, follower, leader
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import Append, AppendReply, Heartbeat
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.mutants.mutant import Group, Patches
@@ -55,13 +56,13 @@ def acknowledges_before_the_disk(patches: Patches) -> None:
     """An acknowledgement promises that the entries are on this node's disk."""
 
     def flush(state: RaftState) -> None:
-        state.is_ack_due = False
+        state.following.is_ack_due = False
         if state.leader and state.role is Role.FOLLOWER:
-            state.send(state.leader, AppendReply(state.term, state.verified_index))
+            state.send(state.leader, AppendReply(state.term, state.following.verified_index))
 
     def always_due(state: RaftState, sender: int, message: Append) -> None:
         on_append(state, sender, message)
-        state.is_ack_due = True
+        state.following.is_ack_due = True
 
     patches.put(follower, "flush", flush)
     on_append = patches.put_item(engine._ON_MESSAGE, Append, always_due)
@@ -72,13 +73,13 @@ def acknowledges_what_no_leader_verified(patches: Patches) -> None:
     """An acknowledgement covers only entries known to match the leader's log."""
 
     def flush(state: RaftState) -> None:
-        state.is_ack_due = False
+        state.following.is_ack_due = False
         if state.leader:
-            state.send(state.leader, AppendReply(state.term, state.durable_index))
+            state.send(state.leader, AppendReply(state.term, state.disk.durable_index))
 
     def on_heartbeat(state: RaftState, sender: int, message: Heartbeat) -> None:
         original(state, sender, message)
-        state.is_ack_due = True
+        state.following.is_ack_due = True
 
     patches.put(follower, "flush", flush)
     original = patches.put_item(engine._ON_MESSAGE, Heartbeat, on_heartbeat)
@@ -88,9 +89,9 @@ def acknowledges_what_no_leader_verified(patches: Patches) -> None:
 def leader_counts_itself_before_its_disk(patches: Patches) -> None:
     """A leader counts only its durable entries toward the quorum."""
 
-    def advance_early(state: RaftState) -> None:
-        state.matches[state.node_id] = state.log.last_index
-        advance(state)
+    def advance_early(state: RaftState, leading: LeaderState) -> None:
+        leading.matches[state.node_id] = state.log.last_index
+        advance(state, leading)
 
     advance = patches.put(leader, "advance_commit", advance_early)
 
@@ -100,11 +101,11 @@ def trusts_confirmations_of_truncated_entries(patches: Patches) -> None:
     """A write that the disk confirms late says nothing about entries that were truncated since."""
 
     def truncate_only(self: RaftState, index: int) -> None:
-        steps = [list(step) for step in self.unconfirmed]
-        durable = self.durable_index
+        steps = [list(step) for step in self.disk.unconfirmed]
+        durable = self.disk.durable_index
         truncate(self, index)
-        self.durable_index = durable
-        for step, before in zip(self.unconfirmed, steps, strict=True):
+        self.disk.durable_index = durable
+        for step, before in zip(self.disk.unconfirmed, steps, strict=True):
             step[:] = before
 
     truncate = patches.put(RaftState, "truncate", truncate_only)

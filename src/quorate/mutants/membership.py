@@ -6,6 +6,7 @@ from quorate.consensus import change as steps
 from quorate.consensus.membership import Configuration
 from quorate.consensus.quorum import Quorum
 from quorate.consensus.raft import membership, timers, transfer
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.state import RaftState
 from quorate.mutants.mutant import Group, Patches
 
@@ -106,16 +107,16 @@ def skips_the_joint_configuration(patches: Patches) -> None:
 @GROUP.mutant("dissertation §4.2.2")
 def leads_on_after_its_removal(patches: Patches) -> None:
     """A leader that was removed steps down when that is committed."""
-    patches.put(transfer, "begin_resigning", lambda _state: None)
+    patches.put(transfer, "begin_resigning", lambda _state, _leading: None)
 
 
 @GROUP.mutant("Raft §6; known bug of NuRaft")
 def forgets_its_predecessors_change(patches: Patches) -> None:
     """A new leader completes the change that it finds in its log."""
 
-    def forget(state: RaftState) -> None:
-        take_over(state)
-        state.change.is_open = False
+    def forget(state: RaftState, leading: LeaderState) -> None:
+        take_over(state, leading)
+        leading.change.is_open = False
 
     take_over = patches.put(membership, "take_over", forget)
 

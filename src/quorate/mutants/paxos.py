@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.entry import Entry, EntryKind
+from quorate.consensus.raft.follower_state import FollowerState
 from quorate.consensus.raft.state import Role
 from quorate.consensus.study.engine import Adoption, StudyEngine
 from quorate.consensus.study.paxos import recovery, synod
@@ -32,7 +33,7 @@ def break_promise(engine: StudyEngine, epoch: int) -> None:
     if state.role is Role.FOLLOWER and epoch < state.term:
         state.term, state.voted_for = epoch, 0
         state.set_leader(NO_LEADER)
-        state.reset_follower_state()
+        state.following = FollowerState()
 
 
 @GROUP.mutant("Paxos Made Simple §2.5", faults=("ambush:rivals",))
@@ -81,13 +82,13 @@ def paxos_answers_before_its_disk(patches: Patches) -> None:
 
     def on_accept(self: PaxosEngine, sender: int, message: Accept) -> None:
         accept(self, sender, message)
-        self.state.is_ack_due = True
+        self.state.following.is_ack_due = True
 
     accept = patches.put(PaxosEngine, "on_accept", on_accept)
     patches.put(
         PaxosEngine,
         "acknowledgement",
-        lambda self: Accepted(self.state.term, self.state.verified_index),
+        lambda self: Accepted(self.state.term, self.state.following.verified_index),
     )
 
 
@@ -140,7 +141,7 @@ def paxos_proposes_during_recovery(patches: Patches) -> None:
 
     def on_adopted(self: PaxosEngine) -> None:
         original(self)
-        self.state.is_term_committed, self.state.term_start_index = True, 0
+        self.leading.is_term_committed, self.leading.term_start_index = True, 0
 
     original = patches.put(PaxosEngine, "on_adopted", on_adopted)
 

@@ -6,6 +6,7 @@ from collections.abc import Hashable
 from typing import Any
 
 from quorate.consensus.raft import reads
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.state import RaftState
 from quorate.mutants.mutant import Group, Patches
 from quorate.replication.replica import Replica
@@ -28,20 +29,20 @@ def reads_whatever_is_here(patches: Patches) -> None:
 @GROUP.mutant("dissertation §6.4, step 3", faults=_REPLACED, clients=12)
 def reads_without_a_quorum(patches: Patches) -> None:
     """A leader answers a read after a quorum confirmed that it still leads."""
-    patches.put(reads, "confirmed_round", lambda state: state.round)
+    patches.put(reads, "confirmed_round", lambda state, _leading: state.round)
 
 
 @GROUP.mutant("dissertation §6.4, step 3; known bug of etcd", faults=_REPLACED, clients=12)
 def lets_reads_join_a_round_under_way(patches: Patches) -> None:
     """A read is confirmed by a round that was sent after the read came."""
 
-    def begin_round(state: RaftState) -> None:
-        if state.read_rounds and state.reads_waiting and state.is_term_committed:
-            number, index, readers = state.read_rounds.pop()
-            readers = readers + state.reads_waiting
-            state.read_rounds.append((number, max(index, state.commit_index), readers))
-            state.reads_waiting = []
-        begin(state)
+    def begin_round(state: RaftState, leading: LeaderState) -> None:
+        if leading.read_rounds and leading.reads_waiting and leading.is_term_committed:
+            number, index, readers = leading.read_rounds.pop()
+            readers = readers + leading.reads_waiting
+            leading.read_rounds.append((number, max(index, state.commit_index), readers))
+            leading.reads_waiting = []
+        begin(state, leading)
 
     begin = patches.put(reads, "begin_round", begin_round)
 
@@ -50,10 +51,10 @@ def lets_reads_join_a_round_under_way(patches: Patches) -> None:
 def uses_a_round_twice(patches: Patches) -> None:
     """A round has a number of its own: an echo of an earlier one confirms nothing later."""
 
-    def begin_round(state: RaftState) -> None:
-        if state.reads_waiting and state.is_term_committed and state.round:
+    def begin_round(state: RaftState, leading: LeaderState) -> None:
+        if leading.reads_waiting and leading.is_term_committed and state.round:
             state.round -= 1
-        begin(state)
+        begin(state, leading)
 
     begin = patches.put(reads, "begin_round", begin_round)
 
@@ -62,20 +63,20 @@ def uses_a_round_twice(patches: Patches) -> None:
 def reads_before_its_term_is_committed(patches: Patches) -> None:
     """A leader knows what is committed only after an entry of its own term is."""
 
-    def begin_round(state: RaftState) -> None:
-        known = state.is_term_committed, state.term_start_index
-        state.is_term_committed, state.term_start_index = True, 0  # disarms an assertion too
+    def begin_round(state: RaftState, leading: LeaderState) -> None:
+        known = leading.is_term_committed, leading.term_start_index
+        leading.is_term_committed, leading.term_start_index = True, 0  # disarms an assertion too
         try:
-            begin(state)
+            begin(state, leading)
         finally:
-            state.is_term_committed, state.term_start_index = known
+            leading.is_term_committed, leading.term_start_index = known
 
-    def release_confirmed(state: RaftState) -> None:
-        start, state.term_start_index = state.term_start_index, 0
+    def release_confirmed(state: RaftState, leading: LeaderState) -> None:
+        start, leading.term_start_index = leading.term_start_index, 0
         try:
-            release(state)
+            release(state, leading)
         finally:
-            state.term_start_index = start
+            leading.term_start_index = start
 
     begin = patches.put(reads, "begin_round", begin_round)
     release = patches.put(reads, "release_confirmed", release_confirmed)
@@ -103,7 +104,7 @@ def numbers_read_requests_from_zero(patches: Patches) -> None:
 
     def build(self: RaftState, **arguments: Any) -> None:
         original(self, **arguments)
-        self.read_number = 0
+        self.forwarded.number = 0
 
     original = patches.put(RaftState, "__init__", build)
 

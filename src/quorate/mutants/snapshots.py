@@ -7,8 +7,9 @@ from dataclasses import replace
 
 from quorate.consensus.entry import SnapshotMeta
 from quorate.consensus.raft import engine, snapshots
+from quorate.consensus.raft.follower_state import IncomingSnapshot
 from quorate.consensus.raft.messages import InstallChunk
-from quorate.consensus.raft.state import IncomingSnapshot, RaftState
+from quorate.consensus.raft.state import RaftState
 from quorate.mutants.mutant import Group, Patches
 from quorate.replication import replicated
 from quorate.replication.log_state import LogState
@@ -31,8 +32,8 @@ def keeps_a_log_that_disagrees_with_the_snapshot(patches: Patches) -> None:
         store(state, incoming, message)
         if state.installing is not None and state.log.last_index >= message.meta.index:
             state.installing.discard_log = False
-            assert state.pending_chunk is not None
-            state.pending_chunk = state.pending_chunk._replace(discard_log=False)
+            assert state.disk.pending_chunk is not None
+            state.disk.pending_chunk = state.disk.pending_chunk._replace(discard_log=False)
 
     store = patches.put(snapshots, "_store_chunk", store_chunk)
 

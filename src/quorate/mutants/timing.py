@@ -17,8 +17,8 @@ def uses_a_fixed_timeout(patches: Patches) -> None:
     """A node draws a new random timeout for every election."""
 
     def reset(self: RaftState) -> None:
-        self.election_timeout_ms = self.settings.election_timeout_ms
-        self.election_deadline_ms = self.now_ms + self.election_timeout_ms
+        self.timer.timeout_ms = self.settings.election_timeout_ms
+        self.timer.deadline_ms = self.now_ms + self.timer.timeout_ms
 
     patches.put(RaftState, "reset_election_timer", reset)
 

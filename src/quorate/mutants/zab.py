@@ -81,7 +81,7 @@ def zab_broadcasts_before_it_is_ready(patches: Patches) -> None:
 
     def become_leader(self: ZabEngine) -> None:
         original(self)
-        self.state.is_term_committed = True
+        self.leading.is_term_committed = True
 
     original = patches.put(ZabEngine, "become_leader", become_leader)
 
@@ -89,4 +89,4 @@ def zab_broadcasts_before_it_is_ready(patches: Patches) -> None:
 @GROUP.mutant("ZAB step f.3.2")
 def zab_acknowledges_before_its_disk(patches: Patches) -> None:
     """A proposal is on disk before the follower acknowledges it."""
-    patches.put(ZabEngine, "_stored_index", lambda self: self.state.verified_index)
+    patches.put(ZabEngine, "_stored_index", lambda self: self.state.following.verified_index)

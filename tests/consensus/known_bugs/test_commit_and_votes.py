@@ -133,12 +133,12 @@ def test_kb_07_match_index_never_falls_after_reconnect() -> None:
     cluster.propose(1, "a", "b")
     cluster.settle()
     cluster.tell_opened(1, 2)
-    peer = cluster.nodes[1].state.progress[2]
+    peer = cluster.nodes[1].state.leading.progress[2]
     for late in (AppendReply(1, 1), AppendRejected(1, 2, 0, 1), AppendReply(1, 2)):
         cluster.step(1, Received(2, late))
         assert peer.match_index == 3
         assert peer.next_index == 4
-        assert cluster.nodes[1].state.matches[2] == 3
+        assert cluster.nodes[1].state.leading.matches[2] == 3
 
 
 SMALL = StorageSettings(segment_bytes=900, preallocate_bytes=0, spare_segments_max=1)
@@ -252,7 +252,7 @@ def test_kb_14_a_truncation_takes_back_what_a_late_write_may_vouch_for() -> None
     cluster.step(2, Received(1, Append(1, 0, 0, 0, batches(1, 4, 1))))
     cluster.step(2, Received(3, Append(2, 1, 1, 0, batches(2, 4, 2))))
     cluster.persist(2)
-    assert cluster.nodes[2].state.durable_index == 1
+    assert cluster.nodes[2].state.disk.durable_index == 1
     assert all(reply.match_index <= 1 for reply in sent(cluster, 2, AppendReply))
     cluster.persist(2)
     assert sent(cluster, 2, AppendReply)[-1] == AppendReply(2, 4)
@@ -368,11 +368,13 @@ def test_kb_20_two_leaders_in_one_term_stop_the_node() -> None:
 )
 def commits_up_to_the_own_last_index(patch: pytest.MonkeyPatch) -> None:
     def advance(state: RaftState) -> None:
-        state.commit_index = max(state.commit_index, min(state.leader_commit, state.log.last_index))
+        state.commit_index = max(
+            state.commit_index, min(state.following.leader_commit, state.log.last_index)
+        )
 
     def on_heartbeat(state: RaftState, sender: int, message: Heartbeat) -> None:
         follower.hear_leader(state, sender)
-        state.leader_commit = message.commit_index
+        state.following.leader_commit = message.commit_index
         advance(state)
 
     patch.setattr(follower, "advance_commit", advance)
@@ -382,10 +384,10 @@ def commits_up_to_the_own_last_index(patch: pytest.MonkeyPatch) -> None:
 @MUTANTS.breaks(test_kb_02_one_voter_that_answers_twice_is_one_vote)
 def counts_answers_instead_of_voters(patch: pytest.MonkeyPatch) -> None:
     def record(state: RaftState, voter: int, *, granted: bool) -> None:
-        state.votes[voter + 1000 * len(state.votes)] = granted
+        state.campaign.votes[voter + 1000 * len(state.campaign.votes)] = granted
 
     def result(state: RaftState) -> VoteResult:
-        won = sum(state.votes.values()) > len(state.configuration.voters) // 2
+        won = sum(state.campaign.votes.values()) > len(state.configuration.voters) // 2
         return VoteResult.WON if won else VoteResult.PENDING
 
     patch.setattr(election, "record_vote", record)
@@ -430,8 +432,8 @@ MUTANTS.breaks(test_kb_05_an_old_term_is_not_committed_by_counting)(commits_old_
 def takes_over_any_commit_index(patch: pytest.MonkeyPatch) -> None:
     def on_heartbeat(state: RaftState, sender: int, message: Heartbeat) -> None:
         follower.hear_leader(state, sender)
-        state.leader_commit = message.commit_index
-        state.commit_index = min(state.leader_commit, state.verified_index)
+        state.following.leader_commit = message.commit_index
+        state.commit_index = min(state.following.leader_commit, state.following.verified_index)
 
     patch.setitem(engine._ON_MESSAGE, Heartbeat, on_heartbeat)
 
@@ -502,9 +504,9 @@ def trusts_confirmations_of_truncated_entries(patch: pytest.MonkeyPatch) -> None
     truncate = RaftState.truncate
 
     def truncate_only(self: RaftState, index: int) -> None:
-        steps = [list(step) for step in self.unconfirmed]
+        steps = [list(step) for step in self.disk.unconfirmed]
         truncate(self, index)
-        for step, before in zip(self.unconfirmed, steps, strict=True):
+        for step, before in zip(self.disk.unconfirmed, steps, strict=True):
             step[:] = before
 
     patch.setattr(RaftState, "truncate", truncate_only)

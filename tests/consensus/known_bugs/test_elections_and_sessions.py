@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.consensus.engine import Received, TransferLeadership
-from quorate.consensus.raft import election, engine
+from quorate.consensus.raft import engine, voting
 from quorate.consensus.raft.messages import VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.protocol.zookeeper import OpCode
@@ -50,10 +50,10 @@ def test_kb_62_a_pre_vote_changes_nothing() -> None:
     """Asked or asking: term, vote, timer of the asked and the disk stay as they were."""
     cluster = RaftCluster(3)
     asked = cluster.nodes[2].state
-    deadline_ms = asked.election_deadline_ms
+    deadline_ms = asked.timer.deadline_ms
     cluster.step(2, Received(1, VoteRequest(5, 0, 0, is_pre_vote=True, is_forced=False)))
     assert sent(cluster, 2) == [VoteReply(0, 5, is_pre_vote=True, is_granted=True)]
-    assert (asked.term, asked.voted_for, asked.election_deadline_ms) == (0, 0, deadline_ms)
+    assert (asked.term, asked.voted_for, asked.timer.deadline_ms) == (0, 0, deadline_ms)
     assert cluster.nodes[2].disk.hard_state is None
     cluster.campaign(1)
     asking = cluster.nodes[1].state
@@ -171,7 +171,7 @@ def halves(body: bytes) -> tuple[bytes, bytes]:
 
 @MUTANTS.breaks(test_kb_61_a_pre_vote_from_a_lower_term_is_answered)
 def ignores_requests_of_lower_terms(patch: pytest.MonkeyPatch) -> None:
-    answer = election.on_vote_request
+    answer = voting.on_vote_request
 
     def ignore_lower(state: RaftState, sender: int, message: VoteRequest) -> None:
         if message.term >= state.term:
@@ -182,7 +182,7 @@ def ignores_requests_of_lower_terms(patch: pytest.MonkeyPatch) -> None:
 
 @MUTANTS.breaks(test_kb_62_a_pre_vote_changes_nothing)
 def pre_vote_takes_over_the_term(patch: pytest.MonkeyPatch) -> None:
-    answer = election.on_vote_request
+    answer = voting.on_vote_request
 
     def take_over(state: RaftState, sender: int, message: VoteRequest) -> None:
         answer(state, sender, message)
@@ -198,11 +198,11 @@ def pre_vote_takes_over_the_term(patch: pytest.MonkeyPatch) -> None:
 )
 def refuses_everybody_while_a_leader_is_known(patch: pytest.MonkeyPatch) -> None:
     def answer(state: RaftState, sender: int, message: VoteRequest) -> None:
-        known = state.leader and state.now_ms - state.heard_leader_ms < 500
+        known = state.leader and state.now_ms - state.timer.heard_leader_ms < 500
         if message.term > state.term and known:
-            election._answer(state, sender, message, granted=False)
+            voting._answer(state, sender, message, granted=False)
             return
-        election.on_vote_request(state, sender, message)
+        voting.on_vote_request(state, sender, message)
 
     patch.setitem(engine._ON_MESSAGE, VoteRequest, answer)
 

@@ -6,7 +6,7 @@ import pytest
 
 from quorate.consensus.engine import Received
 from quorate.consensus.entry import SnapshotMeta
-from quorate.consensus.raft import election, engine, follower, snapshots
+from quorate.consensus.raft import engine, follower, snapshots, voting
 from quorate.consensus.raft.messages import (
     Append,
     AppendReply,
@@ -31,6 +31,7 @@ from support.known_bugs import (
     sent,
 )
 from support.raft_cluster import RaftCluster
+from support.removed_rules import carry_over
 
 MUTANTS = Mutants()
 
@@ -159,7 +160,9 @@ def test_kb_f9_a_snapshot_whose_last_answer_was_lost_is_not_waited_for_for_ever(
     cluster.tell_opened(1, 3)
     cluster.settle()
     assert cluster.nodes[3].applied == ["a", "b", "c"]
-    assert cluster.nodes[1].state.progress[3].match_index == 1, "the snapshot at 4 is not counted"
+    assert cluster.nodes[1].state.leading.progress[3].match_index == 1, (
+        "the snapshot at 4 is not counted"
+    )
     cluster.drop_if = lambda _: False
     cluster.run(1500)
     cluster.propose(1, "d")
@@ -187,7 +190,7 @@ def rolls_back_to_the_commit_index_when_stepping_down(patch: pytest.MonkeyPatch)
 def acknowledges_all_that_is_durable(patch: pytest.MonkeyPatch) -> None:
     def flush(state: RaftState) -> None:
         if state.leader:
-            state.send(state.leader, AppendReply(state.term, state.durable_index))
+            state.send(state.leader, AppendReply(state.term, state.disk.durable_index))
 
     patch.setattr(follower, "flush", flush)
 
@@ -210,20 +213,13 @@ def rolls_back_before_it_looks(patch: pytest.MonkeyPatch) -> None:
 
 @MUTANTS.breaks(test_kb_f4_a_transfer_that_ended_with_the_leadership_is_over)
 def remembers_a_transfer_beyond_the_leadership(patch: pytest.MonkeyPatch) -> None:
-    drop = RaftState._drop_leadership
-
-    def keep(self: RaftState) -> None:
-        target = self.transfer_target
-        drop(self)
-        self.transfer_target = target
-
-    patch.setattr(RaftState, "_drop_leadership", keep)
+    carry_over(patch, "transfer")
 
 
 @MUTANTS.breaks(test_kb_f6_a_candidate_that_asks_again_gets_its_vote_again)
 def answers_a_candidate_once(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(
-        election,
+        voting,
         "can_vote_for",
         lambda state, candidate, term: term == state.term and state.voted_for == 0,
     )

@@ -12,9 +12,9 @@ from quorate.consensus.engine import ChangeOutcome, Received
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.membership import Configuration
 from quorate.consensus.quorum import Quorum
-from quorate.consensus.raft import election, engine, leader, membership
+from quorate.consensus.raft import election, engine, leader, membership, voting
 from quorate.consensus.raft.codec import encode_hard_state
-from quorate.consensus.raft.leader_state import Round
+from quorate.consensus.raft.leader_state import LeaderState, Round
 from quorate.consensus.raft.messages import Append, AppendReply, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
@@ -54,7 +54,7 @@ def started_with(node: int, *entries: Entry) -> RaftCluster:
 
 def forced_candidate(cluster: RaftCluster, node: int) -> None:
     """Make the node a candidate of the next term whose own vote is on disk."""
-    cluster.nodes[node].state.election_deadline_ms = 0
+    cluster.nodes[node].state.timer.deadline_ms = 0
     cluster.campaign(node)
     term = cluster.nodes[node].state.term + 1
     for voter in cluster.nodes[node].state.configuration.members:
@@ -135,8 +135,8 @@ def test_kb_38_a_new_leader_counts_by_its_predecessors_uncommitted_configuration
     cluster.step(1, Received(3, VoteReply(2, 2, is_pre_vote=False, is_granted=True)))
     state = cluster.nodes[1].state
     assert state.role is Role.LEADER
-    assert sorted(state.progress) == [2, 3, 4]
-    assert not state.change.leaving
+    assert sorted(state.leading.progress) == [2, 3, 4]
+    assert not state.leading.change.leaving
     cluster.step(1, Received(2, AppendReply(2, 3)))
     assert state.commit_index == 0, "two of four commit nothing"
     cluster.step(1, Received(4, AppendReply(2, 3)))
@@ -295,7 +295,7 @@ def waits_for_the_commit_of_a_configuration(patch: pytest.MonkeyPatch) -> None:
 
 @MUTANTS.breaks(test_kb_33_a_learner_votes_when_asked)
 def learners_do_not_vote(patch: pytest.MonkeyPatch) -> None:
-    answer = election.on_vote_request
+    answer = voting.on_vote_request
 
     def only_voters(state: RaftState, sender: int, message: VoteRequest) -> None:
         if state.configuration.is_voter(state.node_id):
@@ -360,15 +360,15 @@ MUTANTS.breaks(test_kb_31_no_change_before_an_entry_of_the_own_term_is_committed
 
 @MUTANTS.breaks(test_kb_34_removing_the_leader_of_two_strands_nobody)
 def drops_who_is_left_with_the_leaders_own_commit(patch: pytest.MonkeyPatch) -> None:
-    def leave(state: RaftState) -> None:
+    def leave(state: RaftState, leading: LeaderState) -> None:
         state.become_follower(state.term, 0)
 
     follow = membership.follow_members
 
-    def follow_and_leave(state: RaftState) -> None:
-        follow(state)
+    def follow_and_leave(state: RaftState, leading: LeaderState) -> None:
+        follow(state, leading)
         if not state.configuration.is_voter(state.node_id):
-            leave(state)
+            leave(state, leading)
 
     patch.setattr(membership, "follow_members", follow_and_leave)
 
@@ -380,7 +380,7 @@ MUTANTS.breaks(test_kb_35_the_joint_configuration_is_left_once)(
 
 @MUTANTS.breaks(test_kb_42_who_counts_as_a_voter_has_stored_that_it_belongs)
 def promotes_at_once(patch: pytest.MonkeyPatch) -> None:
-    def ready(state: RaftState, _peer: object, turn: Round) -> str:
+    def ready(state: RaftState, leading: LeaderState, _peer: object, turn: Round) -> str:
         turn.is_ready = state.role is Role.LEADER
         return ""
 

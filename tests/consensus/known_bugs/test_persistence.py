@@ -9,6 +9,7 @@ from quorate.consensus.entry import Persist, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.consensus.raft import codec
 from quorate.consensus.raft.codec import decode_hard_state, encode_hard_state
+from quorate.consensus.raft.disk_state import DiskState
 from quorate.consensus.raft.messages import Append, AppendReply, Heartbeat, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.registry import create_engine
@@ -114,7 +115,7 @@ def test_kb_23_a_commit_index_ahead_of_the_own_log_is_no_obstacle_at_start() -> 
     settle_with_disks(cluster, 1, 2)
     cluster.run(200)
     node = cluster.nodes[3]
-    assert (node.state.commit_index, node.state.durable_index) == (3, 1)
+    assert (node.state.commit_index, node.state.disk.durable_index) == (3, 1)
     cluster.crash(3)
     cluster.instant_disk = True
     persist_all(cluster, 1, 2)
@@ -168,11 +169,11 @@ def test_kb_26_a_candidacy_is_durable_before_anybody_hears_of_it() -> None:
     state = cluster.nodes[1].state
     assert (state.role, state.term) == (Role.CANDIDATE, 1)
     assert [request for request in sent(cluster, 1, VoteRequest) if not request.is_pre_vote] == []
-    assert state.votes == {}
+    assert state.campaign.votes == {}
     persist_all(cluster, 1)
     requests = [request for request in sent(cluster, 1, VoteRequest) if not request.is_pre_vote]
     assert requests == [vote_request(1)] * 2
-    assert state.votes == {1: True}
+    assert state.campaign.votes == {1: True}
 
 
 def test_kb_27_a_vote_stays_given_while_its_term_lasts() -> None:
@@ -366,7 +367,7 @@ def truncates_in_several_groups(patch: pytest.MonkeyPatch) -> None:
 
 @MUTANTS.breaks(test_kb_30_a_node_whose_disk_fails_wins_no_election)
 def leads_without_its_disk(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(RaftState, "is_hard_durable", property(lambda self: True))
+    patch.setattr(DiskState, "is_hard_durable", property(lambda self: True))
     speaks_before_the_disk(patch)
 
 

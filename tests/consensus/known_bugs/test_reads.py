@@ -15,6 +15,7 @@ from support.fake_engine import Bench
 from support.known_bugs import Mutants, Patch, Scenario, goes_as_written, must_notice
 from support.raft_cluster import RaftCluster
 from support.removed_rules import (
+    carry_over,
     counts_learners,
     reuses_the_last_round,
     starts_a_term_without_an_entry,
@@ -40,7 +41,7 @@ def test_kb_54_a_retried_read_is_not_confirmed_by_echoes_of_the_first() -> None:
     cluster.network.clear()
     cluster.read(1, "second try")
     cluster.network.clear()
-    waiting = cluster.nodes[1].state.read_rounds
+    waiting = cluster.nodes[1].state.leading.read_rounds
     first, second = (number for number, _, _ in waiting)
     assert first < second
     for voter in (2, 3):
@@ -192,7 +193,7 @@ def numbers_requests_from_one(patch: pytest.MonkeyPatch) -> None:
 
     def from_one(self: RaftState, **arguments: Any) -> None:
         build(self, **arguments)
-        self.read_number = 0
+        self.forwarded.number = 0
 
     patch.setattr(RaftState, "__init__", from_one)
 
@@ -202,15 +203,7 @@ MUTANTS.breaks(test_kb_57_learners_confirm_no_read)(counts_learners)
 
 @MUTANTS.breaks(test_kb_58_a_read_does_not_outlive_the_leadership_that_took_its_index)
 def keeps_reads_when_leadership_ends(patch: pytest.MonkeyPatch) -> None:
-    drop = RaftState._drop_leadership
-
-    def keep(self: RaftState) -> None:
-        rounds = list(self.read_rounds)
-        self.read_rounds.clear()
-        drop(self)
-        self.read_rounds.extend(rounds)
-
-    patch.setattr(RaftState, "_drop_leadership", keep)
+    carry_over(patch, "read_rounds")
 
 
 @MUTANTS.breaks(test_kb_59_a_read_is_not_served_by_a_state_machine_that_stopped)

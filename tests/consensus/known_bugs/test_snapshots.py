@@ -10,6 +10,7 @@ from quorate.consensus.log import Log
 from quorate.consensus.membership import Configuration
 from quorate.consensus.progress import Progress
 from quorate.consensus.raft import engine, follower, snapshots
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import Append, AppendReply, InstallChunk, InstallReply
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
@@ -233,12 +234,12 @@ def test_a_snapshot_is_acknowledged_only_when_its_entries_are_on_the_own_disk() 
     cluster.run(200)
     persist_all(cluster, 1, 2)
     assert cluster.nodes[3].applied == ["a", "b", "c"]
-    assert cluster.nodes[3].state.durable_index == 1
+    assert cluster.nodes[3].state.disk.durable_index == 1
     cluster.take_snapshot(1)
     persist_all(cluster, 1)
     cluster.tell_opened(1, 3)
     settle_with_disks(cluster, 1, 2)
-    peer = cluster.nodes[1].state.progress[3]
+    peer = cluster.nodes[1].state.leading.progress[3]
     assert peer.match_index == 1
     cluster.crash(3)
     cluster.start(3)
@@ -343,7 +344,7 @@ def leaves_out_the_second_entry(patch: pytest.MonkeyPatch) -> None:
 
 @MUTANTS.breaks(test_kb_52_an_entry_that_cannot_be_read_is_never_replaced_by_nothing)
 def sends_from_the_beginning_what_it_cannot_read(patch: pytest.MonkeyPatch) -> None:
-    def begin(state: RaftState, peer: Progress) -> None:
+    def begin(state: RaftState, leading: LeaderState, peer: Progress) -> None:
         peer.become_probe(peer.next_index)
         peer.is_paused = True
         append = Append(state.term, 0, 0, state.commit_index, [batch(1, state.term)])
@@ -360,12 +361,12 @@ def vouches_for_what_is_committed(patch: pytest.MonkeyPatch) -> None:
     on_chunk = snapshots.on_chunk
 
     def vouch(state: RaftState, sender: int, message: InstallChunk) -> None:
-        durable, index = state.durable_index, message.meta.index
+        durable, index = state.disk.durable_index, message.meta.index
         if index <= state.commit_index:
-            state.durable_index = max(durable, index)
+            state.disk.durable_index = max(durable, index)
         on_chunk(state, sender, message)
         if index <= state.commit_index:
-            state.durable_index = durable
+            state.disk.durable_index = durable
 
     patch.setitem(engine._ON_MESSAGE, InstallChunk, vouch)
 

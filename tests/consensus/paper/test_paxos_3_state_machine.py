@@ -16,11 +16,11 @@ def test_px_6_pl_1_3_a_command_costs_one_round_and_one_write_per_node():
     """After one phase 1, a command takes one accept round; the leader sends before it writes."""
     cluster = led_by_1("paxos")
     assert kinds(cluster)["Prepare"] == 2
-    before = [node.state.sequence for node in cluster.nodes.values()]
+    before = [node.state.disk.sequence for node in cluster.nodes.values()]
     for number in range(100):
         propose_to(cluster, [1, 2, 3], str(number))
     assert kinds(cluster) == {"Accept": 200, "Accepted": 200, "Chosen": 200}
-    assert [node.state.sequence - 100 for node in cluster.nodes.values()] == before
+    assert [node.state.disk.sequence - 100 for node in cluster.nodes.values()] == before
     cluster.instant_disk = False
     propose_to(cluster, [1, 2, 3], "last")
     assert [len(node.pending) for node in cluster.nodes.values()] == [1, 1, 1]

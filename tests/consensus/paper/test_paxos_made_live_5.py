@@ -20,7 +20,7 @@ def test_pl_2_5_2_the_master_reads_locally_while_no_other_can_be_elected():
     cluster.read(master, "during")
     assert "during" in cluster.reads_done
     assert not cluster.network
-    lease = cluster.nodes[master].state.lease
+    lease = cluster.nodes[master].state.leading.lease
     prepare = Prepare(30 + rival, is_forced=False)
     while lease.is_held(cluster.now_ms):
         cluster.run(10)

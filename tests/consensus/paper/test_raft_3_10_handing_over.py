@@ -9,6 +9,7 @@ from quorate.consensus.engine import ChangeOutcome
 from quorate.consensus.entry import WITHHELD_BODY, EntryKind
 from quorate.consensus.membership import Configuration
 from quorate.consensus.raft import sending, snapshots, transfer
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import UsageError
@@ -183,7 +184,7 @@ def test_witnesses_are_always_fewer_than_a_majority() -> None:
 
 @MUTANTS.breaks(test_a_preferred_member_that_cannot_be_reached_is_not_waited_for)
 def prefers_whoever_is_named(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(transfer, "_keeps_up", lambda state, peer: True)
+    patch.setattr(transfer, "_keeps_up", lambda state, leading, peer: True)
 
 
 @MUTANTS.breaks(test_a_hand_over_that_fails_is_not_tried_again_at_once)
@@ -193,15 +194,15 @@ def tries_again_at_once(patch: pytest.MonkeyPatch) -> None:
 
 @MUTANTS.breaks(test_a_leader_whose_disk_stands_still_hands_over)
 def leads_with_the_others_disks(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(transfer, "is_disk_stalled", lambda state: False)
+    patch.setattr(transfer, "is_disk_stalled", lambda state, leading: False)
 
 
 @MUTANTS.breaks(test_a_leader_that_has_nothing_to_write_stays)
 def blames_a_disk_that_is_idle(patch: pytest.MonkeyPatch) -> None:
-    def stalled(state: RaftState) -> bool:
-        mark, since_ms = state.transfer.durable_mark
-        if state.durable_index != mark:
-            state.transfer.durable_mark = (state.durable_index, state.now_ms)
+    def stalled(state: RaftState, leading: LeaderState) -> bool:
+        mark, since_ms = leading.transfer.durable_mark
+        if state.disk.durable_index != mark:
+            leading.transfer.durable_mark = (state.disk.durable_index, state.now_ms)
         return state.now_ms - since_ms >= state.settings.election_timeout_ms
 
     patch.setattr(transfer, "is_disk_stalled", stalled)
@@ -226,9 +227,9 @@ def lets_a_witness_lead(patch: pytest.MonkeyPatch) -> None:
 def sends_a_witness_the_whole_snapshot(patch: pytest.MonkeyPatch) -> None:
     read_next = snapshots.read_next
 
-    def read_all(state: RaftState, peer) -> None:  # type: ignore[no-untyped-def]
+    def read_all(state: RaftState, leading: LeaderState, peer) -> None:  # type: ignore[no-untyped-def]
         is_witness, peer.is_witness = peer.is_witness, False
-        read_next(state, peer)
+        read_next(state, leading, peer)
         peer.is_witness = is_witness
 
     patch.setattr(snapshots, "read_next", read_all)

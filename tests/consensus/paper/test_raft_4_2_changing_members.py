@@ -9,7 +9,8 @@ from quorate.consensus.engine import ChangeOutcome, Received
 from quorate.consensus.entry import EntryKind
 from quorate.consensus.membership import Configuration
 from quorate.consensus.quorum import Quorum
-from quorate.consensus.raft import election, membership, transfer
+from quorate.consensus.raft import election, membership, transfer, voting
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import Append, RemovalNotice, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
@@ -150,10 +151,10 @@ def test_4_2_1_a_member_that_cannot_be_reached_is_given_up() -> None:
     assert cluster.run_change(1, add(4), ms=3000) is ChangeOutcome.GIVEN_UP
     assert "node 4 cannot be reached" in cluster.answers["change 1"][-1].reason
     assert members(cluster, 2) == Configuration.of([1, 2, 3])
-    assert "node 4 cannot be reached" in cluster.nodes[1].state.change.last_failure
+    assert "node 4 cannot be reached" in cluster.nodes[1].state.leading.change.last_failure
     cluster.join(4)
     assert cluster.run_change(1, add(4)) is ChangeOutcome.DONE, "a second attempt works"
-    assert not cluster.nodes[1].state.change.last_failure, "and is what counts now"
+    assert not cluster.nodes[1].state.leading.change.last_failure, "and is what counts now"
 
 
 def test_4_2_1_removing_a_member_that_catches_up_takes_its_addition_back() -> None:
@@ -233,7 +234,7 @@ def cut_off_and_removed() -> RaftCluster:
     cluster.isolate([1, 2], [3])
     assert cluster.run_change(1, remove(3)) is ChangeOutcome.DONE
     cluster.run(2500)
-    assert sorted(cluster.nodes[1].state.progress) == [2]
+    assert sorted(cluster.nodes[1].state.leading.progress) == [2]
     cluster.heal()
     return cluster
 
@@ -265,7 +266,7 @@ def test_4_2_3_who_was_removed_is_told_before_it_is_left_alone() -> None:
     state = cluster.nodes[3].state
     assert state.commit_index >= state.configurations[-1][0]
     assert membership.standing(state) == "removed"
-    assert sorted(cluster.nodes[1].state.progress) == [2]
+    assert sorted(cluster.nodes[1].state.leading.progress) == [2]
 
 
 def test_4_2_3_a_notice_of_an_older_removal_changes_nothing() -> None:
@@ -362,16 +363,16 @@ MUTANTS.breaks(test_ra_5_a_blank_node_catches_up_without_a_vote_and_is_promoted)
 def promotes_after_any_round(patch: pytest.MonkeyPatch) -> None:
     judge = membership._check_catch_up
 
-    def generous(state: RaftState, peer, turn) -> str:  # type: ignore[no-untyped-def]
+    def generous(state: RaftState, leading: LeaderState, peer, turn) -> str:  # type: ignore[no-untyped-def]
         turn.started_ms = state.now_ms
-        return judge(state, peer, turn)
+        return judge(state, leading, peer, turn)
 
     patch.setattr(membership, "_check_catch_up", generous)
 
 
 @MUTANTS.breaks(test_4_2_1_a_member_that_cannot_be_reached_is_given_up)
 def waits_for_ever(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(membership, "give_up", lambda state, reason: None)
+    patch.setattr(membership, "give_up", lambda state, leading, reason: None)
 
 
 @MUTANTS.breaks(test_4_2_2_a_removed_leader_does_not_count_itself)
@@ -390,17 +391,17 @@ def removed_leader_counts_itself(patch: pytest.MonkeyPatch) -> None:
 def steps_down_when_its_removal_is_in_the_log(patch: pytest.MonkeyPatch) -> None:
     follow = membership.follow_members
 
-    def leave(state: RaftState) -> None:
-        follow(state)
+    def leave(state: RaftState, leading: LeaderState) -> None:
+        follow(state, leading)
         if not state.configuration.is_voter(state.node_id):
-            transfer.begin_resigning(state)
+            transfer.begin_resigning(state, leading)
 
     patch.setattr(membership, "follow_members", leave)
 
 
 @MUTANTS.breaks(test_ra_5_a_removed_leader_steps_down_after_the_commit_and_not_before)
 def leads_on_after_its_removal(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(transfer, "begin_resigning", lambda state: None)
+    patch.setattr(transfer, "begin_resigning", lambda state, leading: None)
 
 
 @MUTANTS.breaks(test_4_2_3_a_removed_server_learns_of_it_and_falls_silent)
@@ -410,23 +411,23 @@ def tells_nobody_of_a_removal(patch: pytest.MonkeyPatch) -> None:
 
 @MUTANTS.breaks(test_4_2_3_who_was_removed_is_told_before_it_is_left_alone)
 def drops_who_was_removed_at_once(patch: pytest.MonkeyPatch) -> None:
-    def forget(state: RaftState) -> None:
-        for node in list(state.change.leaving):
-            state.peers.remove(state.progress.pop(node))
-            del state.change.leaving[node]
+    def forget(state: RaftState, leading: LeaderState) -> None:
+        for node in list(leading.change.leaving):
+            leading.peers.remove(leading.progress.pop(node))
+            del leading.change.leaving[node]
 
     follow = membership.follow_members
 
-    def follow_and_forget(state: RaftState) -> None:
-        follow(state)
-        forget(state)
+    def follow_and_forget(state: RaftState, leading: LeaderState) -> None:
+        follow(state, leading)
+        forget(state, leading)
 
     patch.setattr(membership, "follow_members", follow_and_forget)
 
 
 @MUTANTS.breaks(test_ra_9_a_removed_server_does_not_disrupt)
 def refuses_nobody_for_a_live_leader(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(election, "has_live_leader", lambda state, candidate: False)
+    patch.setattr(voting, "has_live_leader", lambda state, candidate: False)
     patch.setattr(election, "start_pre_vote", lambda state: election.campaign(state, forced=False))
 
 

@@ -62,7 +62,7 @@ def test_5_2_timeouts_are_drawn_anew_between_one_and_two_times_the_setting() -> 
     drawn = set()
     for _ in range(50):
         cluster.nodes[1].state.reset_election_timer()
-        drawn.add(cluster.nodes[1].state.election_timeout_ms)
+        drawn.add(cluster.nodes[1].state.timer.timeout_ms)
     assert all(timeout <= each < 2 * timeout for each in drawn)
     assert len(drawn) > 25
 
@@ -81,13 +81,13 @@ def test_5_2_a_refused_vote_does_not_reset_the_timer_a_granted_one_does() -> Non
     cluster = RaftCluster(3)
     cluster.prepare(2, [1, 1])
     state = cluster.nodes[2].state
-    deadline = state.election_deadline_ms
+    deadline = state.timer.deadline_ms
     cluster.now_ms += 100
     cluster.step(2, Tick(cluster.now_ms))
     cluster.step(2, Received(1, ask(2, 1, 1)))
-    assert state.election_deadline_ms == deadline
+    assert state.timer.deadline_ms == deadline
     cluster.step(2, Received(3, ask(2, 2, 1)))
-    assert state.election_deadline_ms > deadline
+    assert state.timer.deadline_ms > deadline
 
 
 def test_5_2_a_candidate_follows_a_leader_of_its_term() -> None:
@@ -97,7 +97,7 @@ def test_5_2_a_candidate_follows_a_leader_of_its_term() -> None:
     cluster.settle()
     cluster.prepare(3, [], term=1)
     state = cluster.nodes[3].state
-    state.role, state.voted_for, state.is_hard_dirty = Role.CANDIDATE, 3, False
+    state.role, state.voted_for, state.disk.is_hard_dirty = Role.CANDIDATE, 3, False
     cluster.step(3, Received(1, Heartbeat(1, 0, 1)))
     assert (state.role, state.leader) == (Role.FOLLOWER, 1)
 
@@ -186,7 +186,7 @@ def test_simultaneous_pre_votes_after_a_hint_cost_no_election_timeout() -> None:
     cluster.crash(1)
     for node_id in (2, 3):
         cluster.step(node_id, PeerClosed(1))
-        cluster.nodes[node_id].state.election_deadline_ms = cluster.now_ms
+        cluster.nodes[node_id].state.timer.deadline_ms = cluster.now_ms
     start_ms = cluster.now_ms
     cluster.advance(1, step_ms=1)
     cluster.settle()
@@ -201,7 +201,7 @@ def test_a_yielding_node_goes_on_when_the_other_dies() -> None:
     cluster.crash(1)
     for node_id in (2, 3, 4, 5):
         cluster.step(node_id, PeerClosed(1))
-        cluster.nodes[node_id].state.election_deadline_ms = cluster.now_ms
+        cluster.nodes[node_id].state.timer.deadline_ms = cluster.now_ms
     cluster.advance(1, step_ms=1)
     while cluster.nodes[3].state.role is Role.PRE_CANDIDATE:
         cluster.deliver_one()

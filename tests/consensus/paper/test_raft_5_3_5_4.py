@@ -77,7 +77,7 @@ def test_5_3_commit_and_match_never_go_back() -> None:
     cluster.settle()
     cluster.step(1, Received(2, AppendReply(1, 1)))
     cluster.step(2, Received(1, Heartbeat(1, 1, 0)))
-    assert cluster.nodes[1].state.progress[2].match_index == 3
+    assert cluster.nodes[1].state.leading.progress[2].match_index == 3
     assert cluster.nodes[2].state.commit_index == 3
 
 
@@ -88,7 +88,7 @@ def test_5_3_a_rejection_older_than_an_acknowledgement_is_ignored() -> None:
     cluster.propose(1, "a", "b")
     cluster.settle()
     cluster.step(1, Received(2, AppendRejected(1, 2, 0, 1)))
-    assert cluster.nodes[1].state.progress[2].state.value == "replicate"
+    assert cluster.nodes[1].state.leading.progress[2].state.value == "replicate"
 
 
 def test_5_3_doubled_and_reordered_appends_are_harmless() -> None:

@@ -92,7 +92,7 @@ def test_5_1_every_piece_resets_the_election_timer() -> None:
         cluster.now_ms += 400
         state.now_ms = cluster.now_ms
         cluster.step(3, Received(1, InstallChunk(1, meta, piece, b"x", is_last=False)))
-        assert state.election_deadline_ms > cluster.now_ms
+        assert state.timer.deadline_ms > cluster.now_ms
     assert state.incoming is not None
     assert state.incoming.next_offset == 10
 
@@ -229,7 +229,7 @@ def test_7_the_log_stands_still_while_the_last_piece_is_being_stored() -> None:
     assert (state.role.value, state.commit_index, state.log.last_index) == ("follower", 0, 0)
     while cluster.persist(3):
         pass
-    assert (state.commit_index, state.log.last_index, state.durable_index) == (9, 9, 9)
+    assert (state.commit_index, state.log.last_index, state.disk.durable_index) == (9, 9, 9)
 
 
 def test_7_a_snapshot_that_vanished_is_replaced_by_the_newer_one() -> None:
@@ -240,7 +240,7 @@ def test_7_a_snapshot_that_vanished_is_replaced_by_the_newer_one() -> None:
     while cluster.nodes[1].state.commit_index < 5:
         cluster.deliver_one()
     cluster.take_snapshot(1)
-    old = cluster.nodes[1].state.progress[3]
+    old = cluster.nodes[1].state.leading.progress[3]
     if old.snapshot is not None and old.snapshot != cluster.nodes[1].state.snapshot:
         cluster.step(1, SnapshotRead(3, old.snapshot, old.snapshot_offset, data=None, last=False))
     cluster.run(1000)

@@ -11,6 +11,7 @@ from quorate.consensus.entry import EntryKind
 from quorate.consensus.membership import Configuration
 from quorate.consensus.quorum import Quorum
 from quorate.consensus.raft import sending
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import AppendReply, VoteReply
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
@@ -95,7 +96,7 @@ def test_6_no_half_elects_alone(voters: tuple[int, ...]) -> None:
     cluster.crash(1)
     cluster.network.clear()
     assert cluster.nodes[2].state.configuration.is_joint
-    cluster.nodes[2].state.election_deadline_ms = 0
+    cluster.nodes[2].state.timer.deadline_ms = 0
     cluster.campaign(2)
     term = cluster.nodes[2].state.term
     for phase in (True, False):
@@ -218,11 +219,11 @@ def asks_the_old_majority_alone(patch: pytest.MonkeyPatch) -> None:
 def stays_with_the_old_majority(patch: pytest.MonkeyPatch) -> None:
     check_quorum = sending.check_quorum
 
-    def only_old(state: RaftState) -> None:
+    def only_old(state: RaftState, leading: LeaderState) -> None:
         for voter in state.configuration.voters:
             if voter not in state.configuration.outgoing:
-                state.actives[voter] = state.now_ms
-        check_quorum(state)
+                leading.actives[voter] = state.now_ms
+        check_quorum(state, leading)
 
     patch.setattr(sending, "check_quorum", only_old)
 

@@ -230,7 +230,7 @@ def succeed(cluster: RaftCluster, old: int, new: int, payload: str) -> None:
     cluster.isolate([old], alive)
     cluster.drop_if = lambda _: False
     for node in alive:
-        cluster.nodes[node].state.is_leader_gone = True
+        cluster.nodes[node].state.timer.is_leader_gone = True
         cluster.nodes[node].state.become_follower(cluster.nodes[node].state.term, 0)
     cluster.campaign(new)
     cluster.settle()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.consensus.engine import TransferLeadership
-from quorate.consensus.raft import election
+from quorate.consensus.raft import election, voting
 from quorate.consensus.raft.state import RaftState
 from quorate.protocol.zookeeper_client import create, set_data
 from support.ensemble_stories import agree, cut_off, followers, settle, started
@@ -84,7 +84,7 @@ def test_ra_9_engine_without_pre_vote_is_caught(monkeypatch: pytest.MonkeyPatch)
 @pytest.mark.parametrize("story", [half_deaf, hears_only_a_follower])
 def test_ra_9_voters_without_loyalty_are_caught(story, monkeypatch: pytest.MonkeyPatch) -> None:
     """RA-9 can fail: when voters forget their live leader it is deposed."""
-    monkeypatch.setattr(election, "has_live_leader", lambda state, candidate: False)
+    monkeypatch.setattr(voting, "has_live_leader", lambda state, candidate: False)
     with pytest.raises(AssertionError):
         story()
 

@@ -18,6 +18,7 @@ from quorate.checking.verdict import Answer, Budget
 from quorate.consensus.engine import PeerClosed, Received
 from quorate.consensus.raft import election, follower, leases, reads
 from quorate.consensus.raft import state as raft_state
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.leases import Lease, Promise
 from quorate.consensus.raft.messages import (
     AppendReply,
@@ -52,13 +53,13 @@ def leased(voters: int = 3) -> RaftCluster:
     """Node 1 leads and holds a fresh lease; everybody's first promise, of the start, is over."""
     cluster = RaftCluster(voters, settings=LEASES)
     for node in cluster.nodes.values():
-        node.state.election_deadline_ms = cluster.now_ms + 100_000
+        node.state.timer.deadline_ms = cluster.now_ms + 100_000
     cluster.advance(TIMEOUT_MS + 20)
     cluster.elect(1)
     cluster.propose(1, "a")
     cluster.settle()
     cluster.run(110)
-    assert cluster.nodes[1].state.lease.is_held(cluster.now_ms)
+    assert cluster.nodes[1].state.leading.lease.is_held(cluster.now_ms)
     return cluster
 
 
@@ -108,7 +109,7 @@ def test_ra_8_lease_ends_by_itself_and_reads_go_back_to_rounds() -> None:
     """RA-8: cut off, a leader answers for as long as its lease lasts and not a tick longer."""
     cluster = leased()
     cluster.isolate([1], [2, 3])
-    held_until = cluster.nodes[1].state.lease._from_ms
+    held_until = cluster.nodes[1].state.leading.lease._from_ms
     assert held_until is not None
     held_until += LEASE_MS
     answered = 0
@@ -126,7 +127,7 @@ def test_ra_8_without_leases_nothing_is_promised() -> None:
     cluster = RaftCluster(3)
     cluster.elect(1)
     cluster.run(300)
-    assert not cluster.nodes[1].state.lease.is_held(cluster.now_ms)
+    assert not cluster.nodes[1].state.leading.lease.is_held(cluster.now_ms)
     assert not cluster.nodes[2].state.promise.is_kept(cluster.now_ms)
     cluster.isolate([1], [2, 3])
     cluster.read(1, "r")
@@ -137,16 +138,16 @@ def test_ra_8_members_without_leases_give_none() -> None:
     """RA-8: an echo is no promise, and one that is too short is none either."""
     cluster = leased()
     state = cluster.nodes[1].state
-    state.lease.drop()
+    state.leading.lease.drop()
     cluster.isolate([1], [2, 3])
     cluster.run(110)
     for voter in (2, 3):
         cluster.step(1, Received(voter, HeartbeatReply(state.term, state.round)))
         promise = LeasePromise(state.term, state.round, TIMEOUT_MS - 1)
         cluster.step(1, Received(voter, promise))
-    assert not state.lease.is_held(cluster.now_ms)
+    assert not state.leading.lease.is_held(cluster.now_ms)
     cluster.step(1, Received(2, LeasePromise(state.term, state.round, TIMEOUT_MS)))
-    assert state.lease.is_held(cluster.now_ms)
+    assert state.leading.lease.is_held(cluster.now_ms)
 
 
 # ---- rules, and the same stories without them --------------------------------------------------
@@ -179,8 +180,8 @@ def echoes_that_come_late() -> None:
     cluster = leased()
     cluster.run(10)
     state = cluster.nodes[1].state
-    state.lease.drop()
-    state.heartbeat_deadline_ms = cluster.now_ms
+    state.leading.lease.drop()
+    state.leading.heartbeat_deadline_ms = cluster.now_ms
     cluster.advance(10, only=[1])
     sent_ms = cluster.now_ms
     for _ in range(2):
@@ -252,7 +253,7 @@ def a_voter_that_restarts() -> None:
     cluster.isolate([1], [2, 3])
     cluster.crash(2)
     cluster.start(2)
-    cluster.nodes[3].state.election_deadline_ms = cluster.now_ms
+    cluster.nodes[3].state.timer.deadline_ms = cluster.now_ms
     for _ in range(25):
         write_there_and_read_here(cluster)
 
@@ -263,7 +264,7 @@ def a_voter_that_wants_to_lead() -> None:
     cluster.isolate([1, 2], [3])
     cluster.run(700)  # node 3 promised long ago and may vote
     cluster.isolate([1], [2, 3])
-    cluster.nodes[2].state.election_deadline_ms = cluster.now_ms
+    cluster.nodes[2].state.timer.deadline_ms = cluster.now_ms
     for _ in range(25):
         write_there_and_read_here(cluster)
 
@@ -276,7 +277,7 @@ def a_voter_that_stood_still() -> None:
         cluster.advance(10, only=[1, 3])
     cluster.network = [letter for letter in cluster.network if letter.to == 2]
     cluster.settle()  # it goes on: hears and echoes everything before its next tick
-    assert cluster.nodes[1].state.lease.is_held(cluster.now_ms)
+    assert cluster.nodes[1].state.leading.lease.is_held(cluster.now_ms)
     cluster.isolate([1], [2, 3])
     for _ in range(30):
         write_there_and_read_here(cluster)
@@ -318,7 +319,7 @@ def the_only_voter_restarts() -> None:
     cluster.settle()
     cluster.run(110)
     assert cluster.nodes[2].state.configuration.members == (2,)
-    assert cluster.nodes[1].state.lease.is_held(cluster.now_ms)
+    assert cluster.nodes[1].state.leading.lease.is_held(cluster.now_ms)
     cluster.isolate([1], [2])
     cluster.crash(2)
     cluster.start(2)
@@ -352,16 +353,18 @@ def by_the_last_tick(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(
         reads,
         "answer_by_lease",
-        lambda state, _: original(state, state.now_ms) if state.reads_waiting else None,
+        lambda state, leading, _: (
+            original(state, leading, state.now_ms) if leading.reads_waiting else None
+        ),
     )
 
 
 def from_the_echo(patch: pytest.MonkeyPatch) -> None:
-    def renew(state: RaftState) -> None:
-        confirmed = state.quorum.committed(state.promised)
-        if state.lease._rounds and state.lease._rounds[0][0] <= confirmed:
-            state.lease.confirmed(confirmed)
-            state.lease._from_ms = state.now_ms
+    def renew(state: RaftState, leading: LeaderState) -> None:
+        confirmed = state.quorum.committed(leading.promised)
+        if leading.lease._rounds and leading.lease._rounds[0][0] <= confirmed:
+            leading.lease.confirmed(confirmed)
+            leading.lease._from_ms = state.now_ms
 
     patch.setattr(reads, "renew_lease", renew)
 
@@ -426,13 +429,14 @@ def promises_from_the_last_tick(patch: pytest.MonkeyPatch) -> None:
 
 
 def new_terms_end_promises(patch: pytest.MonkeyPatch) -> None:
-    original = RaftState.reset_follower_state
+    original = RaftState.set_vote
 
-    def forget(self: RaftState) -> None:
-        original(self)
-        self.promise = Promise(self.promise.length_ms, self.now_ms)
+    def forget(self: RaftState, term: int, voted_for: int) -> None:
+        if term > self.term:
+            self.promise = Promise(self.promise.length_ms, self.now_ms)
+        original(self, term, voted_for)
 
-    patch.setattr(RaftState, "reset_follower_state", forget)
+    patch.setattr(RaftState, "set_vote", forget)
 
 
 @pytest.mark.parametrize(
@@ -476,7 +480,7 @@ def test_heartbeats_alone_keep_the_lease() -> None:
     cluster = leased()
     for _ in range(300):
         cluster.run(10)
-        assert cluster.nodes[1].state.lease.is_held(cluster.now_ms)
+        assert cluster.nodes[1].state.leading.lease.is_held(cluster.now_ms)
 
 
 # ---- whole servers, drifting clocks, and the checker -------------------------------------------

@@ -29,13 +29,13 @@ def test_ra_8_leader_reads_nothing_before_an_entry_of_its_own_term_is_committed(
     cluster.crash(1)
     cluster.drop_if = lambda letter: isinstance(letter.message, Append)
     for node in (2, 3):
-        cluster.nodes[node].state.is_leader_gone = True
+        cluster.nodes[node].state.timer.is_leader_gone = True
     cluster.campaign(2)
     cluster.settle()
     assert cluster.nodes[2].state.leader == 2
     cluster.read(2, "early")
     cluster.run(200)
-    assert cluster.nodes[2].state.rounds[3] > 0, "the majority follows, and says so"
+    assert cluster.nodes[2].state.leading.rounds[3] > 0, "the majority follows, and says so"
     assert cluster.reads_done == {}
     cluster.drop_if = lambda _: False
     cluster.run(200)
@@ -85,7 +85,7 @@ def test_ra_8_answer_that_was_held_up_over_a_change_of_leader_is_as_of_the_askin
     cluster.drop_if = lambda _: False
     cluster.isolate([1], [2, 3])  # n1 checked, and is paused with its answer
     for node in (2, 3):
-        cluster.nodes[node].state.is_leader_gone = True
+        cluster.nodes[node].state.timer.is_leader_gone = True
     cluster.campaign(2)
     cluster.settle()
     cluster.propose(2, "b")
@@ -180,7 +180,7 @@ def test_ra_8_clients_of_a_leader_that_is_cut_off_never_read_the_past(seed: int)
 
 def test_ra_8_leader_that_asks_nobody_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     """RA-8 can fail: without the round the old leader answers from the past."""
-    monkeypatch.setattr(reads, "confirmed_round", lambda state: state.round)
+    monkeypatch.setattr(reads, "confirmed_round", lambda state, leading: state.round)
     with pytest.raises(AssertionError, match="stale"):
         for seed in range(8):
             read_from_a_leader_that_is_cut_off(seed)

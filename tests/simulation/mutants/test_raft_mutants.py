@@ -12,7 +12,17 @@ from quorate.consensus.engine import Received
 from quorate.consensus.entry import Entry, EntryKind, SnapshotMeta
 from quorate.consensus.progress import Progress
 from quorate.consensus.quorum import VoteResult
-from quorate.consensus.raft import election, engine, follower, leader, reads, sending, snapshots
+from quorate.consensus.raft import (
+    election,
+    engine,
+    follower,
+    leader,
+    reads,
+    sending,
+    snapshots,
+    voting,
+)
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import (
     Append,
     AppendReply,
@@ -127,9 +137,9 @@ def late_confirmation() -> None:
     new = [Entry(2, 2, EntryKind.BATCH, b"new")]
     cluster.step(2, Received(3, Append(2, 1, 1, 0, new)))
     cluster.persist(2)
-    assert cluster.nodes[2].state.durable_index == 1
+    assert cluster.nodes[2].state.disk.durable_index == 1
     cluster.persist(2)
-    assert cluster.nodes[2].state.durable_index == 2
+    assert cluster.nodes[2].state.disk.durable_index == 2
 
 
 def conflicting_log_goes() -> None:
@@ -191,10 +201,10 @@ def pre_vote_changes_nothing() -> None:
 @mutant(doubled_vote)
 def counts_answers_instead_of_voters(patch: pytest.MonkeyPatch) -> None:
     def record(state: RaftState, voter: int, *, granted: bool) -> None:
-        state.votes[voter + 1000 * len(state.votes)] = granted
+        state.campaign.votes[voter + 1000 * len(state.campaign.votes)] = granted
 
     def result(state: RaftState) -> VoteResult:
-        granted = sum(state.votes.values())
+        granted = sum(state.campaign.votes.values())
         needed = len(state.configuration.voters) // 2 + 1
         return VoteResult.WON if granted >= needed else VoteResult.PENDING
 
@@ -221,7 +231,9 @@ def truncates_without_a_conflict(patch: pytest.MonkeyPatch) -> None:
 def acknowledges_before_the_disk(patch: pytest.MonkeyPatch) -> None:
     def flush(state: RaftState) -> None:
         if state.leader and state.role is Role.FOLLOWER:
-            state.out.messages.append((state.leader, AppendReply(state.term, state.verified_index)))
+            state.out.messages.append(
+                (state.leader, AppendReply(state.term, state.following.verified_index))
+            )
 
     patch.setattr(follower, "on_durable", lambda state: None)
     patch.setattr(follower, "flush", flush)
@@ -229,7 +241,7 @@ def acknowledges_before_the_disk(patch: pytest.MonkeyPatch) -> None:
 
     def always_due(state: RaftState, sender: int, message: Append) -> None:
         on_append(state, sender, message)
-        state.is_ack_due = True
+        state.following.is_ack_due = True
 
     patch.setitem(engine._ON_MESSAGE, Append, always_due)
 
@@ -242,7 +254,7 @@ mutant(one_vote_across_a_crash)(speaks_before_the_disk)
 
 @mutant(story("split_vote"))
 def votes_for_everybody(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(election, "can_vote_for", lambda state, candidate, term: term == state.term)
+    patch.setattr(voting, "can_vote_for", lambda state, candidate, term: term == state.term)
     patch.setattr(
         RaftState,
         "set_vote",
@@ -254,7 +266,7 @@ def votes_for_everybody(patch: pytest.MonkeyPatch) -> None:
 
 @mutant(story("fig_8_e"))
 def votes_for_outdated_logs(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(election, "is_log_acceptable", lambda state, message: True)
+    patch.setattr(voting, "is_log_acceptable", lambda state, message: True)
 
 
 mutant(story("read_before_own_term_commit"), chaos)(starts_a_term_without_an_entry)
@@ -263,14 +275,16 @@ mutant(story("read_before_own_term_commit"), chaos)(starts_a_term_without_an_ent
 @mutant(divergent_tail)
 def commits_beyond_what_is_verified(patch: pytest.MonkeyPatch) -> None:
     def advance(state: RaftState) -> None:
-        state.commit_index = max(state.commit_index, min(state.leader_commit, state.log.last_index))
+        state.commit_index = max(
+            state.commit_index, min(state.following.leader_commit, state.log.last_index)
+        )
 
     patch.setattr(follower, "advance_commit", advance)
 
 
 @mutant(story("old_leader_cut_off"), story("read_with_delayed_echo"))
 def reads_without_a_round(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(reads, "confirmed_round", lambda state: state.round)
+    patch.setattr(reads, "confirmed_round", lambda state, leading: state.round)
 
 
 mutant(story("read_with_delayed_echo"))(reuses_the_last_round)
@@ -278,7 +292,7 @@ mutant(story("read_with_delayed_echo"))(reuses_the_last_round)
 
 @mutant(pre_vote_changes_nothing)
 def pre_vote_takes_over_the_term(patch: pytest.MonkeyPatch) -> None:
-    ask = election.on_vote_request
+    ask = voting.on_vote_request
 
     def on_request(state: RaftState, sender: int, message: VoteRequest) -> None:
         ask(state, sender, message)
@@ -290,7 +304,7 @@ def pre_vote_takes_over_the_term(patch: pytest.MonkeyPatch) -> None:
 
 @mutant(story("stickiness"), story("peer_closed_was_wrong"))
 def forgets_its_live_leader(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(election, "has_live_leader", lambda state, candidate: False)
+    patch.setattr(voting, "has_live_leader", lambda state, candidate: False)
 
 
 @mutant(late_confirmation, chaos)
@@ -298,11 +312,11 @@ def trusts_confirmations_of_truncated_entries(patch: pytest.MonkeyPatch) -> None
     truncate = RaftState.truncate
 
     def truncate_only(self: RaftState, index: int) -> None:
-        steps = [list(step) for step in self.unconfirmed]
-        durable = self.durable_index
+        steps = [list(step) for step in self.disk.unconfirmed]
+        durable = self.disk.durable_index
         truncate(self, index)
-        self.durable_index = durable
-        for step, before in zip(self.unconfirmed, steps, strict=True):
+        self.disk.durable_index = durable
+        for step, before in zip(self.disk.unconfirmed, steps, strict=True):
             step[:] = before
 
     patch.setattr(RaftState, "truncate", truncate_only)
@@ -324,9 +338,9 @@ def begins_every_transfer_again(patch: pytest.MonkeyPatch) -> None:
 
 @mutant(snapshots_are_sent_at_a_bounded_rate)
 def sends_snapshots_as_fast_as_it_can(patch: pytest.MonkeyPatch) -> None:
-    def read_next(state: RaftState, peer: Progress) -> None:
+    def read_next(state: RaftState, leading: LeaderState, peer: Progress) -> None:
         state.snapshot_budget_millibytes = 1
-        original(state, peer)
+        original(state, leading, peer)
 
     original = snapshots.read_next
     patch.setattr(snapshots, "read_next", read_next)
@@ -339,9 +353,9 @@ mutant(conflicting_log_goes)(keeps_a_log_that_disagrees_with_the_snapshot)
 def leader_counts_itself_before_its_disk(patch: pytest.MonkeyPatch) -> None:
     advance = leader.advance_commit
 
-    def advance_early(state: RaftState) -> None:
-        state.matches[state.node_id] = state.log.last_index
-        advance(state)
+    def advance_early(state: RaftState, leading: LeaderState) -> None:
+        leading.matches[state.node_id] = state.log.last_index
+        advance(state, leading)
 
     patch.setattr(leader, "advance_commit", advance_early)
 
@@ -351,7 +365,7 @@ mutant(story("learner"))(counts_learners)
 
 @mutant(story("check_quorum"), story("old_leader_cut_off"))
 def leads_without_a_majority(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(sending, "check_quorum", lambda state: None)
+    patch.setattr(sending, "check_quorum", lambda state, leading: None)
 
 
 @mutant(story("transfer"))

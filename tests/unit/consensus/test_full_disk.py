@@ -59,7 +59,7 @@ def test_a_full_follower_stores_no_batches_and_acknowledges_none() -> None:
     assert writes(cluster) >= 20
     state = cluster.nodes[3].state
     assert state.log.last_index == last
-    assert cluster.nodes[cluster.leader()].state.matches[3] <= last
+    assert cluster.nodes[cluster.leader()].state.leading.matches[3] <= last
 
 
 def test_with_a_majority_full_nothing_is_committed_and_nothing_is_lost() -> None:
@@ -95,7 +95,7 @@ def test_a_follower_with_space_again_has_everything_at_once() -> None:
     cluster.step(3, DiskSpace(is_full=False))
     cluster.run(500)
     last = cluster.nodes[cluster.leader()].state.log.last_index
-    assert cluster.nodes[3].state.durable_index == last
+    assert cluster.nodes[3].state.disk.durable_index == last
 
 
 def test_a_full_follower_is_not_sent_the_same_entries_all_the_time() -> None:
@@ -143,7 +143,7 @@ def test_a_vote_is_told_when_it_is_durable_though_entries_before_it_are_not() ->
     assert said(cluster) == [VoteReply(2, 2, is_pre_vote=False, is_granted=True)]
     cluster.step(2, Received(3, Append(2, 1, 1, 0, [])))
     assert said(cluster) == []
-    assert cluster.nodes[2].state.durable_index == 0
+    assert cluster.nodes[2].state.disk.durable_index == 0
     while cluster.persist(2):
         pass
     assert AppendReply(2, 1) in said(cluster)
@@ -159,7 +159,7 @@ def test_a_candidate_wins_though_its_own_entries_wait_for_space() -> None:
     assert said(cluster).count(VoteRequest(2, 1, 1, is_pre_vote=False, is_forced=False)) == 2
     cluster.step(2, Received(3, VoteReply(2, 2, is_pre_vote=False, is_granted=True)))
     state = cluster.nodes[2].state
-    assert (state.role, state.durable_index, state.matches[2]) == (Role.LEADER, 0, 0)
+    assert (state.role, state.disk.durable_index, state.leading.matches[2]) == (Role.LEADER, 0, 0)
 
 
 def test_an_older_vote_that_became_durable_allows_nothing() -> None:
@@ -220,7 +220,7 @@ def takes_an_older_vote_for_the_newest(patch: pytest.MonkeyPatch) -> None:
     on_event = engine._ON_EVENT[HardStatePersisted]
 
     def on_persisted(state: RaftState, _event: HardStatePersisted) -> None:
-        on_event(state, HardStatePersisted(state.hard_sequence))
+        on_event(state, HardStatePersisted(state.disk.hard_sequence))
 
     patch.setitem(engine._ON_EVENT, HardStatePersisted, on_persisted)
 

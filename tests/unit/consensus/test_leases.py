@@ -44,7 +44,7 @@ def test_rounds_without_echo_are_bounded():
 
 
 def test_drop_and_bar():
-    """After a drop only a new round counts; after a bar none does until the next term."""
+    """After a drop only a new round counts; after a bar none does."""
     lease = held()
     lease.sent(2, 60)
     lease.drop()
@@ -57,10 +57,6 @@ def test_drop_and_bar():
     lease.sent(4, 64)
     lease.confirmed(4)
     assert not lease.is_held(65)
-    lease.begin_term()
-    lease.sent(5, 66)
-    lease.confirmed(5)
-    assert lease.is_held(67)
 
 
 def test_without_leases_nothing_is_held_or_promised():

@@ -49,7 +49,7 @@ def test_a_member_that_lags_is_sent_entries_from_the_disk_piece_by_piece() -> No
     assert cluster.nodes[late].applied == cluster.nodes[leader].applied
     assert cluster.entries_read >= 15
     assert not any(isinstance(message, InstallChunk) for message in cluster.delivered)
-    peer = cluster.nodes[leader].state.progress[late]
+    peer = cluster.nodes[leader].state.leading.progress[late]
     assert peer.state is ProgressState.REPLICATE
 
 

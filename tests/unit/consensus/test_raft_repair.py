@@ -10,7 +10,7 @@ import pytest
 
 from quorate.consensus.entry import Damage, Recovered
 from quorate.consensus.membership import Configuration
-from quorate.consensus.raft import election, engine, repair
+from quorate.consensus.raft import engine, repair, voting
 from quorate.consensus.raft.codec import encode_hard_state
 from quorate.consensus.raft.messages import (
     AppendReply,
@@ -98,7 +98,7 @@ def test_it_refuses_pre_votes_and_forced_votes_too():
     node = cluster.nodes[3].state
     for is_pre_vote, is_forced in [(True, False), (False, False), (False, True)]:
         request = VoteRequest(99, 100, 99, is_pre_vote, is_forced)
-        election.on_vote_request(node, 2, request)
+        voting.on_vote_request(node, 2, request)
     replies = [message for _, message in node.out.messages if isinstance(message, VoteReply)]
     assert [reply.is_granted for reply in replies] == [False] * 3
     assert node.voted_for != 2
@@ -145,7 +145,10 @@ def test_a_mute_node_speaks_only_after_every_other_voter_has_told_its_term():
     cluster.run(3000)
     node = cluster.nodes[3].state
     assert (node.leader, node.repair.heard) == (0, {1})
-    assert cluster.nodes[1].state.role is not Role.LEADER or cluster.nodes[1].state.matches[3] <= 7
+    assert (
+        cluster.nodes[1].state.role is not Role.LEADER
+        or cluster.nodes[1].state.leading.matches[3] <= 7
+    )
     cluster.start(2)
     cluster.run(5000)
     assert is_whole(cluster, 3)
@@ -245,7 +248,7 @@ def test_mutant_that_votes_with_a_damaged_log_loses_a_committed_entry(monkeypatc
 
 def votes_all_the_same(state, sender, message) -> None:
     kept, state.repair = state.repair, None
-    election.on_vote_request(state, sender, message)
+    voting.on_vote_request(state, sender, message)
     state.repair = kept
 
 

@@ -1,11 +1,11 @@
-"""Leader election: pre-vote, vote, stickiness, and fast failover when a leader's process dies.
+"""Leader election, as the candidate sees it. The voter's side is ``voting.py``.
 
     FOLLOWER --timeout, closed connection--> PRE_CANDIDATE --quorum would vote--> CANDIDATE
     CANDIDATE --quorum voted--> LEADER          any --newer term, live leader--> FOLLOWER
 
 A pre-vote (dissertation §9.6) asks whether an election could be won, and changes nothing anywhere.
-A voter that heard its leader within the minimum election timeout refuses (stickiness, §4.2.3):
-together they keep a returning or a half-connected node from deposing a leader that works.
+With the voters' stickiness, it keeps a returning or a half-connected node from deposing a leader
+that works.
 
 ``PeerClosed`` is a hint that makes losing a leader *process* cost milliseconds: the followers start
 a pre-vote after a few random milliseconds instead of an election timeout, and stop refusing on
@@ -14,23 +14,19 @@ at once would split the vote, so one of them yields, and a lost round is retried
 backoff. The same applies after a timeout, for fewer rounds: waiting a whole timeout again, as the
 paper does, is what makes split votes expensive (Fig. 16).
 
-With leases (``leases.py``), a voter grants no vote, even to itself or after a hint, until its
-promise expires; only the leader's own order to campaign overrides it.
-
 Invariants:
-    * one vote per term, durable before another node learns of it, our own included
+    * our own vote is durable before it counts, and before another node learns of it
     * votes are kept per voter and per term: a duplicate reply counts once
-    * refusing a vote changes nothing, granting a pre-vote changes neither term nor vote
 """
 
 from __future__ import annotations
 
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.quorum import VoteResult
-from quorate.consensus.raft import leader, membership, timers
+from quorate.consensus.raft import leader, timers
+from quorate.consensus.raft.follower_state import Campaign
 from quorate.consensus.raft.messages import TimeoutNow, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
-from quorate.consensus.raft.timers import has_live_leader
 
 # ---- starting ----------------------------------------------------------------------------------
 
@@ -60,11 +56,10 @@ def start_pre_vote(state: RaftState) -> None:
     """Ask whether an election could be won, without touching term or vote."""
     assert state.role is not Role.LEADER, "a leader does not campaign"
     if state.role is Role.FOLLOWER:
-        state.note_role("candidate", state.campaign_cause)
+        state.note_role("candidate", state.timer.cause)
     state.role = Role.PRE_CANDIDATE
     state.set_leader(NO_LEADER)
-    state.votes.clear()
-    state.is_campaign_forced = False
+    state.campaign = Campaign()
     timers.arm_retry(state)
     record_vote(state, state.node_id, granted=True)  # costs nothing, so it counts at once
     _ask_for_votes(state)
@@ -73,15 +68,9 @@ def start_pre_vote(state: RaftState) -> None:
 
 def campaign(state: RaftState, *, forced: bool) -> None:
     """Begin a new term and ask for votes; our own vote counts once it is durable."""
-    assert state.role is not Role.LEADER, "a leader does not campaign"
     assert state.installing is None, "the log is being replaced"
     assert forced or not state.promise.is_kept(state.now_ms), "a promise binds our own vote too"
-    state.set_vote(state.term + 1, state.node_id)
-    state.reset_follower_state()
-    state.role = Role.CANDIDATE
-    state.set_leader(NO_LEADER)
-    state.votes.clear()
-    state.is_campaign_forced = forced
+    state.become_candidate(state.term + 1, is_forced=forced)
     timers.arm_retry(state)
     _ask_for_votes(state)
 
@@ -96,77 +85,8 @@ def _ask(state: RaftState, member: int) -> None:
     is_pre_vote = state.role is Role.PRE_CANDIDATE
     term = state.term + 1 if is_pre_vote else state.term
     log = state.log
-    forced = state.is_campaign_forced
+    forced = state.campaign.is_forced
     state.send(member, VoteRequest(term, log.last_index, log.last_epoch, is_pre_vote, forced))
-
-
-# ---- voting ------------------------------------------------------------------------------------
-
-
-def on_vote_request(state: RaftState, sender: int, message: VoteRequest) -> None:
-    """Answer a vote or pre-vote request, even from a non-member (dissertation §4.1)."""
-    if sender not in state.configuration.members:
-        membership.tell_removed(state, sender)
-    if state.repair is not None:
-        state.ignore("vote refused: the disk lost something")
-        _answer(state, sender, message, granted=False)
-    elif not membership.may_vote(state):
-        state.ignore("vote refused: we belong to no configuration")
-        _answer(state, sender, message, granted=False)
-    elif state.promise.is_kept(state.now_ms) and not message.is_forced:
-        state.ignore("vote refused: a lease may run")
-        _answer(state, sender, message, granted=False)
-    elif message.term > state.term and not message.is_forced and has_live_leader(state, sender):
-        state.ignore("vote refused: leader is alive")
-        _answer(state, sender, message, granted=False)
-    elif message.is_pre_vote:
-        granted = message.term > state.term and is_log_acceptable(state, message)
-        _answer(state, sender, message, granted=granted)
-        if granted and state.role is Role.PRE_CANDIDATE and state.fast_retries_left:
-            _maybe_yield(state, sender, message)
-    else:
-        if message.term > state.term:
-            state.become_follower(message.term, NO_LEADER)
-        _vote(state, sender, message)
-
-
-def _maybe_yield(state: RaftState, sender: int, message: VoteRequest) -> None:
-    """Break a tie between simultaneous pre-candidates: the better log wins, then the lower id.
-
-    Both would win their pre-votes and split the votes. Only during fast retries, which
-    end soon: a rule of precedence must not be able to silence a node for good.
-    """
-    log = state.log
-    is_equal = (message.last_term, message.last_index) == (log.last_epoch, log.last_index)
-    if is_equal and state.node_id < sender:
-        return
-    state.become_follower(state.term, NO_LEADER)
-    timers.arm_retry(state)
-
-
-def is_log_acceptable(state: RaftState, message: VoteRequest) -> bool:
-    """The candidate's log must be at least as up to date as ours (§5.4.1)."""
-    return state.log.is_up_to_date(message.last_index, message.last_term)
-
-
-def can_vote_for(state: RaftState, candidate: int, term: int) -> bool:
-    """Whether our vote of ``term`` is still free, or already this candidate's."""
-    return term == state.term and state.voted_for in (0, candidate)
-
-
-def _vote(state: RaftState, sender: int, message: VoteRequest) -> None:
-    granted = can_vote_for(state, sender, message.term) and is_log_acceptable(state, message)
-    if granted:
-        assert state.role is not Role.LEADER, "a leader voted for itself"
-        if state.voted_for != sender:
-            state.set_vote(state.term, sender)
-        state.reset_election_timer()
-    _answer(state, sender, message, granted=granted)
-
-
-def _answer(state: RaftState, sender: int, message: VoteRequest, *, granted: bool) -> None:
-    reply = VoteReply(state.term, message.term, message.is_pre_vote, granted)
-    state.send(sender, reply)
 
 
 # ---- counting ----------------------------------------------------------------------------------
@@ -193,12 +113,12 @@ def on_vote_reply(state: RaftState, sender: int, message: VoteReply) -> None:
 
 def record_vote(state: RaftState, voter: int, *, granted: bool) -> None:
     """Keep a voter's first answer."""
-    state.votes.setdefault(voter, granted)
+    state.campaign.votes.setdefault(voter, granted)
 
 
 def vote_result(state: RaftState) -> VoteResult:
     """The outcome of the current vote so far."""
-    return state.quorum.vote_result(state.votes)
+    return state.quorum.vote_result(state.campaign.votes)
 
 
 def _tally(state: RaftState) -> None:
@@ -210,7 +130,7 @@ def _tally(state: RaftState) -> None:
         state.become_follower(state.term, NO_LEADER)
     elif state.role is Role.PRE_CANDIDATE:
         campaign(state, forced=False)
-    elif state.is_hard_durable:
+    elif state.disk.is_hard_durable:
         leader.become_leader(state)
 
 
@@ -242,7 +162,7 @@ def on_hard_state_ahead(state: RaftState) -> None:
 def on_leader_closed(state: RaftState) -> None:
     """The leader's connection was closed: its process is probably gone."""
     assert state.role is not Role.LEADER, "we are not following"
-    state.is_leader_gone = True
+    state.timer.is_leader_gone = True
     _begin_fast_retries(state, "connection of the leader closed")
 
 
@@ -261,9 +181,9 @@ def on_voter_opened(state: RaftState, peer: int) -> None:
     if peer == state.node_id or not state.configuration.is_voter(peer):
         return
     if state.role is Role.FOLLOWER:
-        if state.is_fresh and state.leader == NO_LEADER:
+        if state.timer.is_fresh and state.leader == NO_LEADER:
             _begin_fast_retries(state, "cold start")
-    elif state.role is not Role.LEADER and peer not in state.votes:
+    elif state.role is not Role.LEADER and peer not in state.campaign.votes:
         _ask(state, peer)
 
 
@@ -273,9 +193,9 @@ def on_timeout_now(state: RaftState, sender: int, message: TimeoutNow) -> None:
     if sender != state.leader or not may_campaign(state):
         state.ignore("order to campaign that does not fit")
         return
-    if state.is_disk_full:  # we would only transfer it again
+    if state.disk.is_full:  # we would only transfer it again
         state.ignore("order to campaign while the disk is full")
         return
-    state.campaign_cause = "leadership handed over"
-    state.note_role("candidate", state.campaign_cause)
+    state.timer.cause = "leadership handed over"
+    state.note_role("candidate", state.timer.cause)
     campaign(state, forced=True)

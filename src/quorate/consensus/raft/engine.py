@@ -3,8 +3,8 @@
 This is the only way in and out; all state is in ``state.py`` and all rules are in the modules
 beside it::
 
-    step(event) --by type--> election | leader | follower | reads | snapshots | membership |
-                             transfer | space
+    step(event) --by type--> election | voting | leader | follower | reads | snapshots |
+                             membership | transfer | space
     take()      <-- flush of the current role, then persist, committed, leadership
 
 Terms are compared here, once, before any handler sees a message (§5.1): a newer term makes us a
@@ -61,6 +61,7 @@ from quorate.consensus.raft import (
     status,
     timers,
     transfer,
+    voting,
 )
 from quorate.consensus.raft.messages import (
     Append,
@@ -117,16 +118,16 @@ class RaftEngine(Engine):
     def take(self) -> Effects:
         """Return the effects produced since the last call."""
         state = self.state
-        if state.role is Role.LEADER:
-            sending.flush(state)
+        if state.leading is not None:
+            sending.flush(state, state.leading)
         else:
             if state.repair is not None:
                 repair.advance(state)
-            if state.is_ack_due:
+            if state.following.is_ack_due:
                 follower.flush(state)
-            if state.reads_unsent:
+            if state.forwarded.unsent:
                 reads.forward(state)
-        state.hand_to_disk()
+        state.submit_to_disk()
         state.deliver()
         state.announce()
         out = state.out
@@ -136,15 +137,15 @@ class RaftEngine(Engine):
     def is_quiet(self) -> bool:
         """Whether ``take`` would be empty. A hint that saves work; False is always right."""
         state = self.state
-        told = state.announced
+        told, disk = state.announced, state.disk
         if (
             state.commit_index != state.delivered_index
-            or state.handed_index != state.log.last_index
-            or state.is_hard_dirty
-            or state.truncate_from is not None
-            or state.compact_to is not None
-            or state.pending_chunk is not None
-            or state.is_repair_done
+            or disk.submitted_index != state.log.last_index
+            or disk.is_hard_dirty
+            or disk.truncate_from is not None
+            or disk.compact_to is not None
+            or disk.pending_chunk is not None
+            or disk.is_repair_done
             or told is None
             or told.epoch != state.term
             or told.leader != state.leader
@@ -152,9 +153,11 @@ class RaftEngine(Engine):
             or not state.out.is_empty
         ):
             return False
-        if state.role is Role.LEADER:
-            return sending.is_quiet(state)
-        return not (state.is_ack_due or state.reads_unsent or state.repair is not None)
+        if state.leading is not None:
+            return sending.is_quiet(state, state.leading)
+        return not (
+            state.following.is_ack_due or state.forwarded.unsent or state.repair is not None
+        )
 
     def encode(self, message: Message) -> bytes:
         """Turn one of this engine's messages into bytes for the wire."""
@@ -187,20 +190,19 @@ class RaftEngine(Engine):
         head = (
             f"n{state.node_id} {state.role.value} t{state.term} vote={_name(state.voted_for)} "
             f"leader={_name(state.leader)} commit={state.commit_index} "
-            f"last={state.log.last_index} durable={state.durable_index}"
+            f"last={state.log.last_index} durable={state.disk.durable_index}"
         )
         lines = [head, f"  log {state.log.describe()}"]
         if configuration != state.configurations[0][1] or configuration.is_changing:
             lines.append(f"  members at {index}: {configuration.describe()}")
         if state.is_told_removed:
             lines.append(f"  was told that it was removed at {state.removed_index}")
-        if state.role is Role.LEADER:
-            lines += [f"  n{peer.node_id} {peer.describe()}" for peer in state.peers]
-        elif state.votes:
-            votes = (
-                f"n{node}:{'yes' if state.votes[node] else 'no'}" for node in sorted(state.votes)
-            )
-            lines.append("  votes " + " ".join(votes))
+        leading = state.leading
+        if leading is not None:
+            lines += [f"  n{peer.node_id} {peer.describe()}" for peer in leading.peers]
+        elif votes := state.campaign.votes:
+            answers = (f"n{node}:{'yes' if votes[node] else 'no'}" for node in sorted(votes))
+            lines.append("  votes " + " ".join(answers))
         return "\n".join(lines)
 
 
@@ -214,14 +216,15 @@ def _name(node_id: int) -> str:
 def _on_tick(state: RaftState, event: Tick) -> None:
     if not timers.advance(state, event.now_ms):
         return
-    if state.role is Role.LEADER:
-        leader.on_tick(state)
+    leading = state.leading
+    if leading is not None:
+        leader.on_tick(state, leading)
         return
-    if state.reads_forwarded:
+    if state.forwarded.waiting:
         reads.on_tick(state)
     if state.repair is not None:
         repair.on_tick(state)
-    if event.now_ms >= state.election_deadline_ms and not state.is_stalled:
+    if event.now_ms >= state.timer.deadline_ms and not state.is_stalled:
         election.on_election_timeout(state)
 
 
@@ -258,24 +261,16 @@ def _on_propose(state: RaftState, event: Propose) -> None:
 
 
 def _on_persisted(state: RaftState, event: Persisted) -> None:
-    sequence = event.sequence
-    assert sequence <= state.sequence, "confirmed a step that was never handed out"
-    if sequence <= state.persisted_sequence:
+    if not state.disk.confirm(event.sequence):
         state.ignore("persistence confirmed twice")
         return
-    state.persisted_sequence = sequence
-    unconfirmed = state.unconfirmed
-    while unconfirmed and unconfirmed[0][0] <= sequence:
-        state.durable_index = max(state.durable_index, unconfirmed.popleft()[1])
-    assert state.durable_index <= state.handed_index, "more durable than was handed out"
     if state.installing is not None:
         snapshots.on_durable(state)
-    role = state.role
-    if role is Role.LEADER:
-        leader.on_durable(state)
-    elif role is Role.FOLLOWER:
+    if state.leading is not None:
+        leader.on_durable(state, state.leading)
+    elif state.role is Role.FOLLOWER:
         follower.on_durable(state)
-    elif role is Role.CANDIDATE and state.is_hard_durable:
+    elif state.role is Role.CANDIDATE and state.disk.is_hard_durable:
         election.on_hard_state_durable(state)
 
 
@@ -289,13 +284,15 @@ def _on_read_barrier(state: RaftState, event: ReadBarrier) -> None:
 
 
 def _on_clock(state: RaftState, event: Clock) -> None:
-    if state.role is Role.LEADER:
-        reads.answer_by_lease(state, event.now_ms)
+    leading = state.leading
+    if leading is not None:
+        reads.answer_by_lease(state, leading, event.now_ms)
 
 
 def _on_peer_opened(state: RaftState, event: PeerOpened) -> None:
-    if state.role is Role.LEADER:
-        sending.on_peer_opened(state, event.peer)
+    leading = state.leading
+    if leading is not None:
+        sending.on_peer_opened(state, leading, event.peer)
     else:
         if event.peer == state.leader:
             state.fail_forwarded_reads()  # they may be lost with the old connection: ask again
@@ -303,9 +300,10 @@ def _on_peer_opened(state: RaftState, event: PeerOpened) -> None:
 
 
 def _on_peer_closed(state: RaftState, event: PeerClosed) -> None:
-    if state.role is Role.LEADER:
-        if event.peer == state.transfer_target:
-            transfer.abort_transfer(state)
+    leading = state.leading
+    if leading is not None:
+        if event.peer == leading.transfer.target:
+            transfer.abort_transfer(state, leading)
     elif event.peer == state.leader:
         election.on_leader_closed(state)
 
@@ -316,7 +314,8 @@ def _on_transfer(state: RaftState, event: TransferLeadership) -> None:
 
 def _on_announce(state: RaftState, event: Announce) -> None:
     del event
-    state.is_announce_due = state.role is Role.LEADER
+    if state.leading is not None:
+        state.leading.is_announce_due = True
 
 
 def _on_change_membership(state: RaftState, event: ChangeMembership) -> None:
@@ -368,7 +367,7 @@ _ON_EVENT: Final[dict[type[Any], Callable[[RaftState, Any], None]]] = {
 }
 
 _ON_MESSAGE: Final[dict[type[Any], Callable[[RaftState, int, Any], None]]] = {
-    VoteRequest: election.on_vote_request,
+    VoteRequest: voting.on_vote_request,
     VoteReply: election.on_vote_reply,
     Append: follower.on_append,
     AppendReply: leader.on_append_reply,

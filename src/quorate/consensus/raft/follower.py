@@ -44,11 +44,11 @@ def hear_leader(state: RaftState, sender: int) -> None:
                 f"(Election Safety), as seen by node {state.node_id}"
             )
         state.become_follower(state.term, sender)
-    state.fast_retries_left = 0
-    state.is_fresh = False
-    state.is_leader_gone = False
-    state.heard_leader_ms = state.now_ms
-    state.election_deadline_ms = state.now_ms + state.election_timeout_ms
+    timer = state.timer
+    timer.fast_retries_left = 0
+    timer.is_fresh = timer.is_leader_gone = False
+    timer.heard_leader_ms = state.now_ms
+    timer.deadline_ms = state.now_ms + timer.timeout_ms
 
 
 def on_append(state: RaftState, sender: int, message: Append) -> None:
@@ -69,18 +69,19 @@ def on_append(state: RaftState, sender: int, message: Append) -> None:
         if previous <= log.last_index or space.may_ask_for_more(state):
             _reject(state, sender, previous)
         return
-    if state.is_disk_full:
+    if state.disk.is_full:
         fitting = space.storable_count(state, entries)
         last -= len(entries) - fitting
         entries = entries[:fitting]
     if entries:
         store(state, entries)
     assert log.last_index >= last, "what was offered is in the log"
-    state.verified_index = max(state.verified_index, last)
-    state.leader_commit = max(state.leader_commit, message.commit_index)
+    following = state.following
+    following.verified_index = max(following.verified_index, last)
+    following.leader_commit = max(following.leader_commit, message.commit_index)
     advance_commit(state)
-    if last <= state.durable_index:
-        state.is_ack_due = True  # otherwise Persisted will make it so
+    if last <= state.disk.durable_index:
+        following.is_ack_due = True  # otherwise Persisted will make it so
 
 
 def store(state: RaftState, entries: list[Entry]) -> None:
@@ -111,7 +112,7 @@ def first_difference(state: RaftState, entries: list[Entry]) -> int:
 
 def advance_commit(state: RaftState) -> None:
     """Commit what the leader has committed *and* our log is known to share with it."""
-    index = min(state.leader_commit, state.verified_index)
+    index = min(state.following.leader_commit, state.following.verified_index)
     if index > state.commit_index:
         assert index <= state.log.last_index, "verified entries are in the log"
         state.commit_index = index
@@ -136,8 +137,8 @@ def on_heartbeat(state: RaftState, sender: int, message: Heartbeat) -> None:
     hear_leader(state, sender)
     if message.round:
         _echo(state, sender, message.round)
-    if state.installing is None and message.commit_index > state.leader_commit:
-        state.leader_commit = message.commit_index
+    if state.installing is None and message.commit_index > state.following.leader_commit:
+        state.following.leader_commit = message.commit_index
         advance_commit(state)
 
 
@@ -152,19 +153,21 @@ def _echo(state: RaftState, sender: int, round_: int) -> None:
 
 def on_durable(state: RaftState) -> None:
     """Schedule an acknowledgement of newly durable entries that match the leader's log."""
-    if min(state.verified_index, state.durable_index) > state.acknowledged_index:
-        state.is_ack_due = True
+    if (
+        min(state.following.verified_index, state.disk.durable_index)
+        > state.following.acknowledged_index
+    ):
+        state.following.is_ack_due = True
 
 
 def flush(state: RaftState) -> None:
-    """Once per turn: acknowledge everything that is verified and durable."""
-    if not state.is_ack_due:
-        return
-    state.is_ack_due = False
+    """Once per turn, if one is due: acknowledge everything that is verified and durable."""
+    following = state.following
+    following.is_ack_due = False
     leader = state.leader
     if leader == 0:
         return
     assert leader != state.node_id, "a leader does not follow itself"
-    match = min(state.verified_index, state.durable_index)
-    state.acknowledged_index = max(state.acknowledged_index, match)
+    match = min(following.verified_index, state.disk.durable_index)
+    following.acknowledged_index = max(following.acknowledged_index, match)
     state.send(leader, AppendReply(state.term, match))

@@ -1,4 +1,4 @@
-"""Raft's state, rules and messages in the words of its paper, for tools that show a run.
+"""Raft's state, rules and messages in the terms of its paper, for tools that show a run.
 
 The study engines extend ``TableInspector``. Nothing in an engine depends on this module.
 
@@ -101,14 +101,14 @@ class TableInspector(Inspector):
         self._kinds = {**_KINDS, **kinds}
 
     def vocabulary(self) -> dict[str, str]:
-        """The engine's words and rules."""
+        """The engine's terms and rules."""
         return dict(self._vocabulary)
 
     def node(self, engine: Any) -> NodeView:
         """The state, with vote and election timer."""
         state = engine.state
         role = state.role.value
-        deadline_ms = 0 if role == "leader" else state.election_deadline_ms
+        deadline_ms = 0 if role == "leader" else state.timer.deadline_ms
         return NodeView(
             role,
             state.term,

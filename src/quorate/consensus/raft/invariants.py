@@ -36,7 +36,7 @@ class StateView:
     is_established: bool
     commit_index: int
     delivered_index: int
-    handed_index: int
+    submitted_index: int
     durable_index: int
     verified_index: int
     base_index: int
@@ -62,6 +62,7 @@ class StateView:
 def snapshot_state(engine: Any) -> StateView:
     """Capture an engine's state for the checks."""
     state: RaftState = engine.state
+    leading = state.leading
     return StateView(
         node_id=state.node_id,
         term=state.term,
@@ -71,15 +72,15 @@ def snapshot_state(engine: Any) -> StateView:
         is_established=state.is_established,
         commit_index=state.commit_index,
         delivered_index=state.delivered_index,
-        handed_index=state.handed_index,
-        durable_index=state.durable_index,
-        verified_index=state.verified_index,
+        submitted_index=state.disk.submitted_index,
+        durable_index=state.disk.durable_index,
+        verified_index=state.following.verified_index,
         base_index=state.log.base_index,
         base_epoch=state.log.base_epoch,
         entries=tuple(state.log.entries),
-        matches=tuple(sorted(state.matches.items())),
-        term_start_index=state.term_start_index,
-        is_vote_durable=state.is_hard_durable,
+        matches=tuple(sorted(leading.matches.items())) if leading else (),
+        term_start_index=leading.term_start_index if leading else 0,
+        is_vote_durable=state.disk.is_hard_durable,
         is_voter=state.configuration.is_voter(state.node_id),
         is_damaged=state.repair is not None,
     )
@@ -93,13 +94,13 @@ def _broken(rule: str, view: StateView, detail: str) -> InvariantBroken:
 
 
 def indexes_are_ordered(view: StateView) -> None:
-    """Base <= delivered <= commit <= last, and durable <= handed <= last."""
+    """Base <= delivered <= commit <= last, and durable <= submitted <= last."""
     chain = (view.base_index, view.delivered_index, view.commit_index, view.last_index)
     if list(chain) != sorted(chain):
         raise _broken("indexes_are_ordered", view, f"base, delivered, commit, last = {chain}")
-    disk = (view.durable_index, view.handed_index, view.last_index)
+    disk = (view.durable_index, view.submitted_index, view.last_index)
     if list(disk) != sorted(disk):
-        raise _broken("indexes_are_ordered", view, f"durable, handed, last = {disk}")
+        raise _broken("indexes_are_ordered", view, f"durable, submitted, last = {disk}")
 
 
 def log_is_contiguous(view: StateView) -> None:

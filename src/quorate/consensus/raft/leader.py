@@ -14,27 +14,28 @@ from __future__ import annotations
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.progress import DISK, PROBE, SNAPSHOT, Progress
 from quorate.consensus.raft import log_paging, membership, sending, snapshots, transfer
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import (
     AppendReply,
     InstallReply,
 )
-from quorate.consensus.raft.state import RaftState, Role
+from quorate.consensus.raft.state import RaftState
 
 
 def become_leader(state: RaftState) -> None:
     """An election is won: set up progress and append the term's first entry (§8)."""
-    sending.begin_leading(state)
-    membership.take_over(state)
-    append_first_entry(state)
+    leading = state.become_leader()
+    membership.take_over(state, leading)
+    append_first_entry(state, leading)
 
 
-def append_first_entry(state: RaftState) -> None:
+def append_first_entry(state: RaftState, leading: LeaderState) -> None:
     """Append the entry that, once committed, commits everything before it.
 
     Normally a no-op. The cluster's first leader writes the bootstrap configuration instead, so that
     the log records the initial members (dissertation §4.4).
     """
-    index = state.log.last_index + 1
+    index = leading.term_start_index
     since, configuration = state.configurations[-1]
     if since:
         state.append_entry(Entry(index, state.term, EntryKind.NOOP, b""))
@@ -45,84 +46,84 @@ def append_first_entry(state: RaftState) -> None:
 
 def on_propose(state: RaftState, payload: bytes) -> None:
     """Append one entry; ``flush`` ships it in this turn."""
-    if state.role is not Role.LEADER or not state.is_term_committed or state.transfer_target:
+    leading = state.leading
+    if leading is None or not leading.is_term_committed or leading.transfer.target:
         state.ignore("proposal without established leadership")
         return
-    if state.is_disk_full:
+    if state.disk.is_full:
         state.ignore("proposal for which the disk has no space")
         return
     log = state.log
     log.append(Entry(log.last_index + 1, state.term, EntryKind.BATCH, payload))
 
 
-def on_tick(state: RaftState) -> None:
+def on_tick(state: RaftState, leading: LeaderState) -> None:
     """Run the leader's timers: heartbeat, membership, transfer, rate limit and check-quorum."""
-    assert state.role is Role.LEADER, "only a leader leads"
-    sending.schedule_heartbeat(state)
-    membership.on_tick(state)
-    transfer.on_tick(state)
+    sending.schedule_heartbeat(state, leading)
+    membership.on_tick(state, leading)
+    transfer.on_tick(state, leading)
     snapshots.refill_budget(state)
-    sending.serve_waiting(state)
+    sending.serve_waiting(state, leading)
     if not state.is_stalled:
-        sending.check_quorum(state)
+        sending.check_quorum(state, leading)
 
 
 def on_append_reply(state: RaftState, sender: int, message: AppendReply) -> None:
     """A member has stored everything up to an index."""
-    peer = sending.answering(state, sender)
-    if peer is None:
+    leading, peer = state.leading, sending.mark_active(state, sender)
+    if leading is None or peer is None:
         return
     match = message.match_index
     if match > state.log.last_index:
         state.ignore("acknowledgement beyond the end of our log")
         return
-    on_acknowledged(state, peer, match)
+    on_acknowledged(state, leading, peer, match)
     if peer.state is PROBE and match >= peer.next_index - 1:
         peer.become_replicate()
 
 
-def on_acknowledged(state: RaftState, peer: Progress, match: int) -> None:
+def on_acknowledged(state: RaftState, leading: LeaderState, peer: Progress, match: int) -> None:
     """Record a member's durable index; advance commit, catch-up and transfer accordingly."""
     if peer.acknowledged(match):
         assert match <= state.log.last_index, "a match index is within the leader's log"
-        state.matches[peer.node_id] = match
+        leading.matches[peer.node_id] = match
         if match > state.commit_index:
-            advance_commit(state)
+            advance_commit(state, leading)
         if peer.state is DISK:
-            log_paging.on_acknowledged(state, peer)
+            log_paging.on_acknowledged(state, leading, peer)
     if peer.state is SNAPSHOT and match >= state.compacted_index:
         peer.become_replicate()
-    if state.transfer_target == peer.node_id:
-        transfer.transfer_if_ready(state)
+    if leading.transfer.target == peer.node_id:
+        transfer.transfer_if_ready(state, leading)
 
 
 def on_install_reply(state: RaftState, sender: int, message: InstallReply) -> None:
     """Handle a member's progress report on a snapshot transfer."""
-    peer = sending.answering(state, sender)
-    if peer is None:
+    leading, peer = state.leading, sending.mark_active(state, sender)
+    if leading is None or peer is None:
         return
     if not message.is_done:
-        snapshots.stored_up_to(state, peer, message.index, message.next_offset)
+        snapshots.stored_up_to(state, leading, peer, message.index, message.next_offset)
     elif message.index <= state.log.last_index:
-        on_acknowledged(state, peer, message.index)
+        on_acknowledged(state, leading, peer, message.index)
     else:
         state.ignore("snapshot stored that we do not know")
 
 
-def on_durable(state: RaftState) -> None:
+def on_durable(state: RaftState, leading: LeaderState) -> None:
     """Advance the leader's own match index to its durable index."""
-    if state.matches[state.node_id] < state.durable_index:
-        state.matches[state.node_id] = state.durable_index
-        advance_commit(state)
+    if leading.matches[state.node_id] < state.disk.durable_index:
+        leading.matches[state.node_id] = state.disk.durable_index
+        advance_commit(state, leading)
 
 
-def advance_commit(state: RaftState) -> None:
+def advance_commit(state: RaftState, leading: LeaderState) -> None:
     """Commit what a quorum has on disk, if it is of our own term (§5.3, §5.4.2)."""
-    index = min(state.quorum.committed(state.matches), state.log.last_index)
+    index = min(state.quorum.committed(leading.matches), state.log.last_index)
     # In a leader's log exactly the entries from term_start_index on are of its own term.
-    if index <= state.commit_index or index < state.term_start_index:
+    if index <= state.commit_index or index < leading.term_start_index:
         return
     state.commit_index = index
-    state.is_term_committed = True
-    if state.change.is_open:
-        membership.on_commit(state)
+    leading.is_term_committed = True
+    if leading.change.is_open:
+        membership.on_commit(state, leading)

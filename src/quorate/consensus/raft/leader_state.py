@@ -1,15 +1,24 @@
-"""A leader's volatile state for membership changes.
+"""What a node knows only while it leads (Fig. 2, "volatile state on leaders").
 
-A new leader resumes a change from the configuration in its log; only the requesters' tokens and the
-catch-up progress are lost. The rules are in ``membership.py``.
+Each election creates a new ``LeaderState``, and stepping down discards it. A new leader resumes a
+change of membership from the configuration in its log; only the requesters' tokens and the catch-up
+progress are lost.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Hashable
 from dataclasses import dataclass, field
+from typing import TypeAlias
 
 from quorate.consensus.engine import ChangeOutcome, MembershipAnswer
+from quorate.consensus.progress import Progress
+from quorate.consensus.raft.leases import Lease
+from quorate.consensus.raft.messages import Append
+
+Reader: TypeAlias = tuple[int, Hashable]
+"""Who waits for a read: (0, token) for our own driver, (peer, number) for a follower."""
 
 
 @dataclass(slots=True)
@@ -55,3 +64,58 @@ class ChangeState:
         reason = "leadership was lost; the next leader may go on: look at the configuration"
         self.tokens = [(token, ChangeOutcome.UNKNOWN, reason) for token, _, _ in self.tokens]
         return self.answers(0)
+
+
+@dataclass(slots=True)
+class TransferState:
+    """The leadership transfer in progress, and when to start the next (``transfer.py``).
+
+    Attributes:
+        target: the member that is to take over; 0: no transfer is in progress.
+        deadline_ms: when the transfer is aborted.
+        is_ordered: the target was told to campaign.
+        is_resigning: this leader is removed, and leads only until a successor can take over.
+        is_resigned: it stops leading in this turn.
+        durable_mark: our durable index when it last moved, and when that was.
+        preferred: the higher-priority member, and since when it has been eligible.
+        declined: voters that did not take over from this leader while its disk was full.
+        not_before_ms: earliest time of the next automatic transfer after a failed one.
+    """
+
+    target: int = 0
+    deadline_ms: int = 0
+    is_ordered: bool = False
+    is_resigning: bool = False
+    is_resigned: bool = False
+    durable_mark: tuple[int, int] = (0, 0)
+    preferred: tuple[int, int] = (0, 0)
+    declined: set[int] = field(default_factory=set)
+    not_before_ms: int = 0
+
+
+class LeaderState:
+    """What the members have, and what is due to them."""
+
+    def __init__(self, term_start_index: int, heartbeat_deadline_ms: int, lease: Lease) -> None:
+        self.term_start_index = term_start_index  # of the first entry of this term
+        self.is_term_committed = False
+
+        self.progress: dict[int, Progress] = {}
+        self.peers: list[Progress] = []  # the same, by node id
+        self.matches: dict[int, int] = {}  # node -> durable index, own included
+        self.actives: dict[int, int] = {}  # node -> when it last answered
+        self.shared_append: tuple[Append, int] | None = None  # of this turn, with its size
+        self.snapshots_waiting: dict[int, None] = {}  # members whose next chunk is throttled
+
+        self.heartbeat_deadline_ms = heartbeat_deadline_ms
+        self.is_heartbeat_due = True
+        self.is_announce_due = False
+
+        self.reads_waiting: list[Reader] = []  # for the next round
+        self.read_rounds: deque[tuple[int, int, list[Reader]]] = deque()  # round, index, readers
+        self.rounds: dict[int, int] = {}  # node -> latest heartbeat round it echoed
+        self.promised: dict[int, int] = {}  # node -> latest round it echoed with a promise
+        self.lease = lease
+
+        self.transfer = TransferState()
+        self.change = ChangeState()

@@ -60,11 +60,6 @@ class Lease:
         self._is_barred = False
         self._rounds: deque[tuple[int, int]] = deque()  # first round of each stamp, and the stamp
 
-    def begin_term(self) -> None:
-        """Reset when leadership begins or ends: earlier promises no longer count."""
-        self.drop()
-        self._is_barred = False
-
     def drop(self) -> None:
         """Drop the lease until a round sent after this call is confirmed."""
         self._from_ms = None

@@ -22,8 +22,11 @@ from quorate.consensus.engine import LogRead, ReadLog
 from quorate.consensus.entry import Entry
 from quorate.consensus.progress import DISK, Progress
 from quorate.consensus.raft import snapshots
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import Append
 from quorate.consensus.raft.state import RaftState
+
+NOT_AWAITED = "entries from the disk that nobody waits for"
 
 
 def evict(state: RaftState) -> None:
@@ -32,19 +35,19 @@ def evict(state: RaftState) -> None:
     if log.size_bytes <= bytes_max or state.installing is not None:
         return
     # Evict an extra quarter, so that eviction does not run for every entry.
-    safe = min(state.delivered_index, state.durable_index)
+    safe = min(state.delivered_index, state.disk.durable_index)
     log.compact(log.oldest_beyond(bytes_max - bytes_max // 4, safe))
 
 
-def begin_sending(state: RaftState, peer: Progress) -> None:
+def begin_sending(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Start sending this member entries that are only on disk."""
     peer.become_disk()
-    read_next(state, peer)
+    read_next(state, leading, peer)
 
 
-def read_next(state: RaftState, peer: Progress) -> None:
+def read_next(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Request the next chunk, now or when the rate limit allows."""
-    if not snapshots.may_send(state, peer, state.settings.append_bytes_max):
+    if not snapshots.may_send(state, leading, peer, state.settings.append_bytes_max):
         return
     previous = peer.next_index - 1
     first = previous if _epoch_of(state, peer, previous) is None else previous + 1
@@ -61,27 +64,27 @@ def _epoch_of(state: RaftState, peer: Progress, index: int) -> int | None:
     return meta.epoch if meta is not None and meta.index == index else None
 
 
-def on_read(state: RaftState, event: LogRead) -> Append | None:
+def on_read(state: RaftState, leading: LeaderState, event: LogRead) -> Append | None:
     """Build the Append for entries read from disk; None if there is nothing to send."""
-    peer = state.progress.get(event.peer)
+    peer = leading.progress.get(event.peer)
     previous = peer.next_index - 1 if peer is not None else 0
     is_next = event.first in (previous, previous + 1)
     if peer is None or peer.state is not DISK or not peer.is_reading or not is_next:
-        state.ignore("entries from the disk that nobody waits for")
+        state.ignore(NOT_AWAITED)
         return None
     epoch, entries = _epoch_of(state, peer, previous), event.entries
     if event.first == previous and entries and entries[0].index == previous:
         epoch, entries = entries[0].epoch, entries[1:]
         if not entries:  # only that entry fit; its epoch is now known, so read what follows
             peer.awaited = (previous, epoch)
-            read_next(state, peer)
+            read_next(state, leading, peer)
             return None
     if epoch is None or not entries:
-        _fall_back_to_snapshot(state, peer)
+        _fall_back_to_snapshot(state, leading, peer)
         return None
     if not _continue_log(state, previous, epoch, entries):
         state.ignore("entries from the disk that are not those of our log")
-        _fall_back_to_snapshot(state, peer)
+        _fall_back_to_snapshot(state, leading, peer)
         return None
     peer.is_reading = False
     peer.snapshot_sent_ms = state.now_ms
@@ -99,25 +102,25 @@ def _continue_log(state: RaftState, previous: int, epoch: int, entries: Sequence
     return epoch <= state.log.last_epoch if known is None else epoch == known
 
 
-def _fall_back_to_snapshot(state: RaftState, peer: Progress) -> None:
+def _fall_back_to_snapshot(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Fall back on a snapshot, if one covers the entries that could not be read."""
     peer.awaited = (0, 0)
     if state.snapshot is not None and state.snapshot.index >= peer.next_index:
-        snapshots.begin_sending(state, peer)
+        snapshots.begin_sending(state, leading, peer)
     else:
         state.ignore("entries cannot be read from the disk")  # tried again after a timeout
 
 
-def on_acknowledged(state: RaftState, peer: Progress) -> None:
+def on_acknowledged(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Continue after an acknowledgement, from disk or from memory."""
     if peer.match_index >= state.log.base_index:
         peer.become_replicate()
     elif peer.match_index >= peer.awaited[0]:
-        read_next(state, peer)
+        read_next(state, leading, peer)
 
 
-def resend_if_silent(state: RaftState, peer: Progress) -> None:
+def resend_if_silent(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Once per heartbeat: repeat a chunk that was not answered for an election timeout."""
     is_silent = state.now_ms - peer.snapshot_sent_ms >= state.settings.election_timeout_ms
-    if is_silent and peer.node_id not in state.snapshots_waiting:
-        read_next(state, peer)
+    if is_silent and peer.node_id not in leading.snapshots_waiting:
+        read_next(state, leading, peer)

@@ -40,7 +40,7 @@ from quorate.consensus.membership import Configuration
 from quorate.consensus.progress import Progress
 from quorate.consensus.raft import reads, sending, transfer
 from quorate.consensus.raft.configurations import configuration_at
-from quorate.consensus.raft.leader_state import Round
+from quorate.consensus.raft.leader_state import ChangeState, LeaderState, Round
 from quorate.consensus.raft.messages import RemovalNotice
 from quorate.consensus.raft.state import RaftState, Role
 
@@ -52,14 +52,14 @@ LEAVING_TIMEOUTS = 2
 
 def on_change(state: RaftState, event: ChangeMembership) -> None:
     """Start a requested membership change, or refuse it with a reason."""
-    token, change = event.token, event.change
-    if _aborts_plan(state, change):
+    token, change, leading = event.token, event.change, state.leading
+    if leading is not None and _aborts_plan(state, change):
         gone = ", ".join(map(str, change.remove))
-        give_up(state, f"node {gone} was removed before it had caught up")
-        _accept(state, token)
+        give_up(state, leading, f"node {gone} was removed before it had caught up")
+        _accept(state, leading, token)
         return
     reason = refusal_reason(state)
-    if reason:
+    if reason or leading is None:
         _refuse(state, token, reason)
         return
     current = state.configuration
@@ -68,22 +68,23 @@ def on_change(state: RaftState, event: ChangeMembership) -> None:
     except steps.ChangeRefused as error:
         _refuse(state, token, str(error))
         return
-    state.change.last_failure = ""
-    append(state, steps.first_step(current, target))
-    _accept(state, token)
+    leading.change.last_failure = ""
+    append(state, leading, steps.first_step(current, target))
+    _accept(state, leading, token)
 
 
 def refusal_reason(state: RaftState) -> str:
     """Why this node cannot start a change now; empty if it can."""
-    if state.role is not Role.LEADER:
+    leading = state.leading
+    if leading is None:
         return (
             f"this node does not lead: ask node {state.leader}"
             if state.leader
             else ("this node does not lead, and knows no leader; try again")
         )
-    if not state.is_term_committed:
+    if not leading.is_term_committed:
         return "this node has just become leader and has committed nothing yet; try again"
-    if state.transfer_target:
+    if leading.transfer.target:
         return "leadership is being handed over; ask the next leader"
     if state.configuration.is_changing or not is_committed(state):
         return f"another change is under way: {describe(state) or 'its last step'}"
@@ -93,7 +94,7 @@ def refusal_reason(state: RaftState) -> str:
 def _aborts_plan(state: RaftState, change: steps.Change) -> bool:
     """Whether ``change`` only removes members that the planned change would add."""
     configuration = state.configuration
-    if state.role is not Role.LEADER or not state.is_established or not configuration.is_planned:
+    if not state.is_established or not configuration.is_planned:
         return False
     if not is_committed(state):
         return False  # one step at a time
@@ -103,9 +104,9 @@ def _aborts_plan(state: RaftState, change: steps.Change) -> bool:
     return only_removes and bool(change.remove) and set(change.remove) <= added
 
 
-def _accept(state: RaftState, token: Hashable) -> None:
+def _accept(state: RaftState, leading: LeaderState, token: Hashable) -> None:
     index = state.configurations[-1][0]
-    state.change.tokens.append((token, ChangeOutcome.DONE, ""))
+    leading.change.tokens.append((token, ChangeOutcome.DONE, ""))
     state.out.membership += (MembershipAnswer(token, ChangeOutcome.ACCEPTED, index),)
 
 
@@ -118,14 +119,13 @@ def _refuse(state: RaftState, token: Hashable, reason: str) -> None:
 # ---- step by step ------------------------------------------------------------------------------
 
 
-def append(state: RaftState, configuration: Configuration) -> None:
+def append(state: RaftState, leading: LeaderState, configuration: Configuration) -> None:
     """Put the next configuration into the log: from here on it is in force."""
-    assert state.role is Role.LEADER, "only a leader appends"
     index = state.log.last_index + 1
     state.append_entry(Entry(index, state.term, EntryKind.CONFIGURATION, configuration.encode()))
-    state.change.is_open = True
-    state.change.catching_up.clear()
-    follow_members(state)
+    leading.change.is_open = True
+    leading.change.catching_up.clear()
+    follow_members(state, leading)
 
 
 def is_committed(state: RaftState) -> bool:
@@ -133,99 +133,99 @@ def is_committed(state: RaftState) -> bool:
     return state.configurations[-1][0] <= state.commit_index
 
 
-def take_over(state: RaftState) -> None:
+def take_over(state: RaftState, leading: LeaderState) -> None:
     """Set up a new leader's progress for all members, including those just removed."""
-    state.change.is_open = state.configuration.is_changing or not is_committed(state)
-    follow_members(state)
-    _track_removed(state)
+    leading.change.is_open = state.configuration.is_changing or not is_committed(state)
+    follow_members(state, leading)
+    _track_removed(state, leading)
 
 
-def _track_removed(state: RaftState) -> None:
+def _track_removed(state: RaftState, leading: LeaderState) -> None:
     """Replicate to members of older configurations, so that they learn of their removal."""
     if is_committed(state):
         return
-    following = state.log.last_index + 1
+    next_index = state.log.last_index + 1
     members = set(state.configuration.members)
     for _, configuration in state.configurations:
         for node in configuration.members:
-            if node not in members and node != state.node_id and node not in state.progress:
-                sending.add_member(state, node, following)
-                state.progress[node].is_witness = node in configuration.witnesses
-                state.change.leaving[node] = 0
+            if node not in members and node != state.node_id and node not in leading.progress:
+                sending.add_member(state, leading, node, next_index)
+                leading.progress[node].is_witness = node in configuration.witnesses
+                leading.change.leaving[node] = 0
 
 
-def on_commit(state: RaftState) -> None:
+def on_commit(state: RaftState, leading: LeaderState) -> None:
     """Take the next step of an open change if the current one is committed."""
-    assert state.is_term_committed, "nothing is decided before an entry of our own term"
+    assert leading.is_term_committed, "nothing is decided before an entry of our own term"
     if not is_committed(state):
         return
-    if state.is_handed_over:
+    if leading.transfer.is_ordered:
         return  # a longer log here would be a reason not to vote for our successor
     configuration = state.configuration
     if configuration.is_joint:
-        append(state, steps.settled(configuration))
+        append(state, leading, steps.settled(configuration))
     elif configuration.is_planned:
-        _begin_catching_up(state)
+        _begin_catching_up(state, leading)
     else:
-        _finish(state)
+        _finish(state, leading)
 
 
-def _finish(state: RaftState) -> None:
+def _finish(state: RaftState, leading: LeaderState) -> None:
     index, configuration = state.configurations[-1]
-    state.change.is_open = False
-    state.out.membership += state.change.answers(index)
+    leading.change.is_open = False
+    state.out.membership += leading.change.answers(index)
     until_ms = state.now_ms + LEAVING_TIMEOUTS * state.settings.election_timeout_ms
-    for node in state.change.leaving:
-        state.change.leaving[node] = until_ms
-    if state.change.leaving:
-        state.is_announce_due = True  # notify removed members now, not with the next message
+    for node in leading.change.leaving:
+        leading.change.leaving[node] = until_ms
+    if leading.change.leaving:
+        leading.is_announce_due = True  # notify removed members now, not with the next message
     if not configuration.is_voter(state.node_id):
-        transfer.begin_resigning(state)
+        transfer.begin_resigning(state, leading)
 
 
 # ---- members come and go -----------------------------------------------------------------------
 
 
-def follow_members(state: RaftState) -> None:
+def follow_members(state: RaftState, leading: LeaderState) -> None:
     """Track progress for all members, and for removed ones that still receive the log."""
     members = set(state.configuration.members)
-    leaving = state.change.leaving
-    following = state.log.last_index + 1
+    leaving = leading.change.leaving
+    next_index = state.log.last_index + 1
     for node in sorted(members - {state.node_id}):
         leaving.pop(node, None)
-        if node not in state.progress:
-            sending.add_member(state, node, following)
-    for node in state.progress:
+        if node not in leading.progress:
+            sending.add_member(state, leading, node, next_index)
+    for node in leading.progress:
         if node not in members:
             leaving.setdefault(node, 0)
-    for peer in state.peers:
+    for peer in leading.peers:
         if peer.node_id in members:  # removed members keep their role
             peer.is_witness = peer.node_id in state.configuration.witnesses
-    target = state.transfer_target
-    if target and target not in state.configuration.voters and not state.is_transfer_sent:
-        transfer.abort_transfer(state)
-    reads.release_confirmed(state)  # fewer voters may be needed now
+    target = leading.transfer.target
+    if target and target not in state.configuration.voters and not leading.transfer.is_ordered:
+        transfer.abort_transfer(state, leading)
+    reads.release_confirmed(state, leading)  # fewer voters may be needed now
 
 
-def _drop_removed(state: RaftState) -> None:
+def _drop_removed(state: RaftState, leading: LeaderState) -> None:
     """Stop tracking removed members that know of their removal or whose deadline has passed."""
     index = state.configurations[-1][0]
-    for node, until_ms in list(state.change.leaving.items()):
-        peer = state.progress[node]
+    for node, until_ms in list(leading.change.leaving.items()):
+        peer = leading.progress[node]
         knows = min(peer.match_index, peer.sent_commit) >= index
         if until_ms and (knows or state.now_ms >= until_ms):
-            del state.change.leaving[node]
-            del state.progress[node], state.matches[node], state.rounds[node]
-            del state.actives[node]
-            state.peers.remove(peer)
+            del leading.change.leaving[node]
+            del leading.progress[node], leading.matches[node], leading.rounds[node]
+            del leading.actives[node]
+            leading.peers.remove(peer)
 
 
 # ---- catching up -------------------------------------------------------------------------------
 
 
-def _begin_catching_up(state: RaftState) -> None:
+def _begin_catching_up(state: RaftState, leading: LeaderState) -> None:
     """Start the first catch-up round, once the planned configuration is committed."""
-    catching_up = state.change.catching_up
+    catching_up = leading.change.catching_up
     if catching_up:
         return
     now, last = state.now_ms, state.log.last_index
@@ -233,29 +233,29 @@ def _begin_catching_up(state: RaftState) -> None:
         catching_up[node] = Round(1, last, now, marked_ms=now)
 
 
-def on_tick(state: RaftState) -> None:
+def on_tick(state: RaftState, leading: LeaderState) -> None:
     """Check catch-up progress and drop removed members."""
-    if state.change.leaving:
-        _drop_removed(state)
-    if state.change.is_open and state.is_term_committed:
-        on_commit(state)  # a step may have waited for a transfer to end
-    catching_up = state.change.catching_up
+    if leading.change.leaving:
+        _drop_removed(state, leading)
+    if leading.change.is_open and leading.is_term_committed:
+        on_commit(state, leading)  # a step may have waited for a transfer to end
+    catching_up = leading.change.catching_up
     if not catching_up or state.is_stalled:
         return
     for node, turn in catching_up.items():
         if node == state.node_id:  # elected as a voter of an older configuration (§4.2.2)
             turn.is_ready = True
             continue
-        failure = _check_catch_up(state, state.progress[node], turn)
+        failure = _check_catch_up(state, leading, leading.progress[node], turn)
         if failure:
-            give_up(state, failure)
+            give_up(state, leading, failure)
             return
     if all(turn.is_ready for turn in catching_up.values()):
         plan = state.configuration
-        append(state, steps.joint(steps.given_up(plan), steps.target_of(plan)))
+        append(state, leading, steps.joint(steps.given_up(plan), steps.target_of(plan)))
 
 
-def _check_catch_up(state: RaftState, peer: Progress, turn: Round) -> str:
+def _check_catch_up(state: RaftState, leading: LeaderState, peer: Progress, turn: Round) -> str:
     """Update a member's catch-up round; return the reason to abort the change, or ""."""
     now, timeout_ms = state.now_ms, state.settings.election_timeout_ms
     node = peer.node_id
@@ -264,7 +264,7 @@ def _check_catch_up(state: RaftState, peer: Progress, turn: Round) -> str:
         turn.mark, turn.marked_ms = mark, now
     patience_ms = state.settings.catch_up_patience_ms
     if now - turn.marked_ms >= patience_ms:
-        is_silent = now - state.actives[node] >= patience_ms
+        is_silent = now - leading.actives[node] >= patience_ms
         what = "cannot be reached" if is_silent else "stores nothing of what it is sent"
         return f"node {node} {what} (for {patience_ms} ms)"
     if turn.is_ready or peer.match_index < turn.target_index:
@@ -283,12 +283,12 @@ def _check_catch_up(state: RaftState, peer: Progress, turn: Round) -> str:
     return ""
 
 
-def give_up(state: RaftState, reason: str) -> None:
+def give_up(state: RaftState, leading: LeaderState, reason: str) -> None:
     """Abort the planned change and drop its new members."""
-    change = state.change
+    change = leading.change
     change.last_failure = reason
     change.tokens = [(token, ChangeOutcome.GIVEN_UP, reason) for token, _, _ in change.tokens]
-    append(state, steps.given_up(state.configuration))
+    append(state, leading, steps.given_up(state.configuration))
 
 
 # ---- removed members ---------------------------------------------------------------------------
@@ -358,8 +358,8 @@ def describe(state: RaftState) -> str:
     if not configuration.is_planned:
         return "" if is_committed(state) else "its last step is not committed yet"
     waiting = steps.new_voters(configuration)
-    words = f"voters {_ids(configuration.voters)} -> {_ids(configuration.next_voters)}"
-    return f"{words}: {_ids(waiting)} catching up"
+    voters = f"voters {_ids(configuration.voters)} -> {_ids(configuration.next_voters)}"
+    return f"{voters}: {_ids(waiting)} catching up"
 
 
 def _ids(nodes: tuple[int, ...]) -> str:
@@ -367,6 +367,7 @@ def _ids(nodes: tuple[int, ...]) -> str:
 
 
 def statistics(state: RaftState) -> MembershipStatistics:
+    change = state.leading.change if state.leading is not None else ChangeState()
     return MembershipStatistics(
         index=state.configurations[-1][0],
         is_committed=is_committed(state),
@@ -374,7 +375,7 @@ def statistics(state: RaftState) -> MembershipStatistics:
         in_progress=describe(state),
         catching_up=tuple(
             CatchUp(node, turn.number, turn.target_index, turn.started_ms)
-            for node, turn in sorted(state.change.catching_up.items())
+            for node, turn in sorted(change.catching_up.items())
         ),
-        last_failure=state.change.last_failure,
+        last_failure=change.last_failure,
     )

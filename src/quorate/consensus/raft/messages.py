@@ -127,7 +127,7 @@ class TermNotice:
 
 @dataclass(slots=True)
 class ReadRequest:
-    """A follower asks for a linearizable read point. ``number`` is never used twice."""
+    """A follower asks for a linearizable read index. ``number`` is never used twice."""
 
     term: int
     number: int
@@ -135,7 +135,7 @@ class ReadRequest:
 
 @dataclass(slots=True)
 class ReadReply:
-    """The read point for request ``number``; ``index`` 0: leadership is unconfirmed, retry."""
+    """The read index for request ``number``; ``index`` 0: leadership is unconfirmed, retry."""
 
     term: int
     number: int

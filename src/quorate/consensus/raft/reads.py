@@ -8,7 +8,7 @@ committed entry yet does not know the commit index, so reads wait for that first
 With ``lease_reads`` a leader that holds a lease (``leases.py``) needs no round: it answers if a
 clock reading taken after the request arrived is within the lease.
 
-Followers ask their leader for a read point; all reads of one turn share one request.
+Followers ask their leader for a read index; all reads of one turn share one request.
 
 Numbers are never reused, so a stale reply cannot match: rounds count up for the life of the process
 and are only valid within one term (a process leads a term at most once); a follower's request
@@ -26,81 +26,83 @@ from __future__ import annotations
 from collections.abc import Hashable
 
 from quorate.consensus.engine import NO_LEADER
+from quorate.consensus.raft.leader_state import LeaderState, Reader
 from quorate.consensus.raft.messages import ReadReply, ReadRequest
-from quorate.consensus.raft.state import RaftState, Role
+from quorate.consensus.raft.state import RaftState
 
 READS_WAITING_MAX = 100_000
 """Maximum number of waiting reads; further reads fail at once."""
 
 
 def on_read_barrier(state: RaftState, token: Hashable) -> None:
-    """Our driver wants a read point."""
-    if state.role is Role.LEADER:
-        _wait_for_round(state, (0, token))
+    """Our driver wants a read index."""
+    leading = state.leading
+    if leading is not None:
+        _wait_for_round(state, leading, (0, token))
     elif state.leader == NO_LEADER:
         state.out.barriers_failed.append(token)
-    elif len(state.reads_unsent) >= READS_WAITING_MAX:
+    elif len(state.forwarded.unsent) >= READS_WAITING_MAX:
         state.ignore("too many reads are waiting")
         state.out.barriers_failed.append(token)
     else:
-        state.reads_unsent.append(token)
+        state.forwarded.unsent.append(token)
 
 
-def _wait_for_round(state: RaftState, reader: tuple[int, Hashable]) -> None:
-    assert state.role is Role.LEADER, "only a leader confirms reads"
-    waiting = len(state.reads_waiting) + sum(len(batch[2]) for batch in state.read_rounds)
+def _wait_for_round(state: RaftState, leading: LeaderState, reader: Reader) -> None:
+    waiting = len(leading.reads_waiting) + sum(len(batch[2]) for batch in leading.read_rounds)
     if waiting >= READS_WAITING_MAX:
         state.ignore("too many reads are waiting")
         state.fail_read(reader)
         return
-    state.reads_waiting.append(reader)
+    leading.reads_waiting.append(reader)
 
 
 # ---- the leader's part -------------------------------------------------------------------------
 
 
 def on_read_request(state: RaftState, sender: int, message: ReadRequest) -> None:
-    """A follower wants a read point for its clients."""
-    if state.role is not Role.LEADER:
+    """A follower wants a read index for its clients."""
+    leading = state.leading
+    if leading is None:
         state.ignore("read request to a node that does not lead")
         state.send(sender, ReadReply(state.term, message.number, 0))
         return
-    _wait_for_round(state, (sender, message.number))
+    _wait_for_round(state, leading, (sender, message.number))
 
 
-def begin_round(state: RaftState) -> None:
+def begin_round(state: RaftState, leading: LeaderState) -> None:
     """Once per turn: start a heartbeat round, if reads wait for one or a heartbeat is due."""
-    has_reads = bool(state.reads_waiting) and state.is_term_committed
-    if not has_reads and not state.is_heartbeat_due:
+    has_reads = bool(leading.reads_waiting) and leading.is_term_committed
+    if not has_reads and not leading.is_heartbeat_due:
         return
     state.round += 1
-    state.is_heartbeat_due = True
-    state.rounds[state.node_id] = state.promised[state.node_id] = state.round
-    state.lease.sent(state.round, state.now_ms)
+    leading.is_heartbeat_due = True
+    leading.rounds[state.node_id] = leading.promised[state.node_id] = state.round
+    leading.lease.sent(state.round, state.now_ms)
     if has_reads:
-        state.read_rounds.append((state.round, state.commit_index, state.reads_waiting))
-        state.reads_waiting = []
-        release_confirmed(state)  # a cluster of one confirms itself
-    renew_lease(state)
+        leading.read_rounds.append((state.round, state.commit_index, leading.reads_waiting))
+        leading.reads_waiting = []
+        release_confirmed(state, leading)  # a cluster of one confirms itself
+    renew_lease(state, leading)
 
 
-def confirmed_round(state: RaftState) -> int:
+def confirmed_round(state: RaftState, leading: LeaderState) -> int:
     """The latest round that a quorum has echoed."""
-    return state.quorum.committed(state.rounds)
+    return state.quorum.committed(leading.rounds)
 
 
-def release_confirmed(state: RaftState) -> None:
+def release_confirmed(state: RaftState, leading: LeaderState) -> None:
     """Answer the reads whose round a quorum has echoed."""
-    if not state.read_rounds:
+    if not leading.read_rounds:
         return
-    confirmed = confirmed_round(state)
-    while state.read_rounds and state.read_rounds[0][0] <= confirmed:
-        _, index, readers = state.read_rounds.popleft()
-        _answer(state, index, readers)
+    confirmed = confirmed_round(state, leading)
+    while leading.read_rounds and leading.read_rounds[0][0] <= confirmed:
+        _, index, readers = leading.read_rounds.popleft()
+        _answer(state, leading, index, readers)
 
 
-def _answer(state: RaftState, index: int, readers: list[tuple[int, Hashable]]) -> None:
-    assert state.term_start_index <= index <= state.commit_index, "a read point is committed"
+def _answer(state: RaftState, leading: LeaderState, index: int, readers: list[Reader]) -> None:
+    assert leading.term_start_index <= index <= state.commit_index, "a read index is committed"
     for peer, token in readers:
         if peer:
             assert isinstance(token, int), "a follower's reads are numbered"
@@ -112,18 +114,18 @@ def _answer(state: RaftState, index: int, readers: list[tuple[int, Hashable]]) -
 # ---- leases ------------------------------------------------------------------------------------
 
 
-def renew_lease(state: RaftState) -> None:
+def renew_lease(state: RaftState, leading: LeaderState) -> None:
     """Renew the lease from the latest round that a quorum echoed with promises."""
-    state.lease.confirmed(state.quorum.committed(state.promised))
+    leading.lease.confirmed(state.quorum.committed(leading.promised))
 
 
-def answer_by_lease(state: RaftState, clock_ms: int) -> None:
+def answer_by_lease(state: RaftState, leading: LeaderState, clock_ms: int) -> None:
     """Answer all waiting reads if the lease is valid at ``clock_ms``, read after they arrived."""
-    if not state.reads_waiting or not state.is_term_committed:
+    if not leading.reads_waiting or not leading.is_term_committed:
         return
-    if state.lease.is_held(max(clock_ms, state.now_ms)):
-        readers, state.reads_waiting = state.reads_waiting, []
-        _answer(state, state.commit_index, readers)
+    if leading.lease.is_held(max(clock_ms, state.now_ms)):
+        readers, leading.reads_waiting = leading.reads_waiting, []
+        _answer(state, leading, state.commit_index, readers)
 
 
 # ---- the follower's part -----------------------------------------------------------------------
@@ -131,20 +133,20 @@ def answer_by_lease(state: RaftState, clock_ms: int) -> None:
 
 def forward(state: RaftState) -> None:
     """Once per turn: ask the leader on behalf of all reads that came in."""
-    if not state.reads_unsent:
+    if not state.forwarded.unsent:
         return
     assert state.leader not in (NO_LEADER, state.node_id), "there is a leader to ask"
-    state.read_number += 1
+    state.forwarded.number += 1
     deadline = state.now_ms + state.settings.election_timeout_ms
-    state.reads_forwarded[state.read_number] = (deadline, state.reads_unsent)
-    state.reads_unsent = []
-    state.send(state.leader, ReadRequest(state.term, state.read_number))
+    state.forwarded.waiting[state.forwarded.number] = (deadline, state.forwarded.unsent)
+    state.forwarded.unsent = []
+    state.send(state.leader, ReadRequest(state.term, state.forwarded.number))
 
 
 def on_read_reply(state: RaftState, sender: int, message: ReadReply) -> None:
     """Complete or fail the forwarded reads that this reply answers."""
     del sender  # the number is proof enough: only the leader we asked knows it
-    waiting = state.reads_forwarded.pop(message.number, None)
+    waiting = state.forwarded.waiting.pop(message.number, None)
     if waiting is None:
         state.ignore("answer to a read that no longer waits")
         return
@@ -157,7 +159,7 @@ def on_read_reply(state: RaftState, sender: int, message: ReadReply) -> None:
 
 def on_tick(state: RaftState) -> None:
     """Fail forwarded reads that were not answered: request or answer may be lost."""
-    forwarded = state.reads_forwarded
+    forwarded = state.forwarded.waiting
     while forwarded:
         number = next(iter(forwarded))  # oldest first: numbers are inserted in order
         deadline, tokens = forwarded[number]

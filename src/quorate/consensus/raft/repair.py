@@ -39,8 +39,9 @@ from typing import Any
 
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.entry import Damage
+from quorate.consensus.raft.follower_state import Repair
 from quorate.consensus.raft.messages import RepairAnswer, RepairQuery
-from quorate.consensus.raft.state import RaftState, Repair, Role
+from quorate.consensus.raft.state import RaftState, Role
 from quorate.errors import CorruptData
 
 
@@ -83,7 +84,7 @@ def on_tick(state: RaftState) -> None:
 def _ask(state: RaftState) -> None:
     repair = state.repair
     assert repair is not None, "only a damaged node asks"
-    query = RepairQuery(state.term, repair.number, state.durable_index)
+    query = RepairQuery(state.term, repair.number, state.disk.durable_index)
     if not repair.is_term_known:
         for voter in sorted(_others(state) - repair.heard):
             state.send(voter, query)
@@ -124,13 +125,13 @@ def advance(state: RaftState) -> None:
     assert repair is not None, "only a damaged node is repaired"
     if not repair.is_term_known or repair.goal_term != state.term or state.installing is not None:
         return
-    if min(state.verified_index, state.durable_index) < repair.goal_index:
+    if min(state.following.verified_index, state.disk.durable_index) < repair.goal_index:
         return
     assert state.role is Role.FOLLOWER, "a damaged node never campaigns"
     if state.voted_for == 0:
         state.set_vote(state.term, repair.goal_leader)
     state.repair = None
-    state.is_repair_done = True
+    state.disk.is_repair_done = True
     state.reset_election_timer()
 
 
@@ -140,10 +141,11 @@ def advance(state: RaftState) -> None:
 def on_query(state: RaftState, sender: int, message: RepairQuery) -> None:
     """Report our term to a damaged node; a leader also resets that node's match index."""
     end_index = 0
-    if state.role is Role.LEADER:
+    leading = state.leading
+    if leading is not None:
         end_index = state.log.last_index
-        peer = state.progress.get(sender)
+        peer = leading.progress.get(sender)
         if peer is not None and message.last_index < peer.match_index:
             peer.lost(message.last_index)
-            state.matches[sender] = 0
+            leading.matches[sender] = 0
     state.send(sender, RepairAnswer(state.term, message.number, end_index))

@@ -16,6 +16,7 @@ from quorate.consensus.engine import NO_LEADER, LogRead
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.progress import DISK, PROBE, REPLICATE, SNAPSHOT, Progress
 from quorate.consensus.raft import log_paging, reads, snapshots, transfer
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import (
     Append,
     AppendRejected,
@@ -23,65 +24,47 @@ from quorate.consensus.raft.messages import (
     HeartbeatReply,
     LeasePromise,
 )
-from quorate.consensus.raft.state import RaftState, Role
+from quorate.consensus.raft.state import RaftState
 
-# ---- becoming and ceasing ----------------------------------------------------------------------
-
-
-def begin_leading(state: RaftState) -> None:
-    """Turn a candidate into the leader; the caller adds the members."""
-    assert state.role is Role.CANDIDATE, "only a candidate is elected"
-    assert state.is_hard_durable, "term and vote are on disk before we act on them"
-    state.role = Role.LEADER
-    state.set_leader(state.node_id)
-    state.fast_retries_left = 0
-    state.note_role("leader", state.campaign_cause)
-    now, node_id = state.now_ms, state.node_id
-    following = state.log.last_index + 1
-    state.transfer.durable_mark = (state.durable_index, now)
-    state.matches[node_id] = state.durable_index
-    state.lease.begin_term()
-    state.term_start_index = following
-    state.is_heartbeat_due = True
-    state.heartbeat_deadline_ms = now + state.settings.heartbeat_ms
+# ---- members and timers --------------------------------------------------------------------------
 
 
-def add_member(state: RaftState, node: int, following: int) -> None:
-    """Track a member, and probe its log before index ``following``."""
-    state.progress[node] = Progress(node, following)
-    state.matches[node] = 0
-    state.rounds[node] = 0
-    state.actives[node] = state.now_ms
-    state.peers.append(state.progress[node])
-    state.peers.sort(key=lambda peer: peer.node_id)
+def add_member(state: RaftState, leading: LeaderState, node: int, next_index: int) -> None:
+    """Track a member, and probe its log before ``next_index``."""
+    leading.progress[node] = Progress(node, next_index)
+    leading.matches[node] = 0
+    leading.rounds[node] = 0
+    leading.actives[node] = state.now_ms
+    leading.peers.append(leading.progress[node])
+    leading.peers.sort(key=lambda peer: peer.node_id)
 
 
-def schedule_heartbeat(state: RaftState) -> None:
+def schedule_heartbeat(state: RaftState, leading: LeaderState) -> None:
     """Once per tick: note whether a heartbeat or the commit index is due."""
     now = state.now_ms
-    state.is_announce_due = any(peer.sent_commit < state.commit_index for peer in state.peers)
-    if now >= state.heartbeat_deadline_ms:
-        state.heartbeat_deadline_ms = now + state.settings.heartbeat_ms
-        state.is_heartbeat_due = True
-        _repair_losses(state)
+    leading.is_announce_due = any(peer.sent_commit < state.commit_index for peer in leading.peers)
+    if now >= leading.heartbeat_deadline_ms:
+        leading.heartbeat_deadline_ms = now + state.settings.heartbeat_ms
+        leading.is_heartbeat_due = True
+        _repair_losses(state, leading)
 
 
-def serve_waiting(state: RaftState) -> None:
+def serve_waiting(state: RaftState, leading: LeaderState) -> None:
     """Resume rate-limited members in FIFO order, while budget remains."""
-    waiting = state.snapshots_waiting
+    waiting = leading.snapshots_waiting
     while waiting and state.snapshot_budget_millibytes > 0:
         node_id = next(iter(waiting))
         del waiting[node_id]
-        peer = state.progress.get(node_id)
+        peer = leading.progress.get(node_id)
         if peer is not None and peer.state is SNAPSHOT:
-            snapshots.read_next(state, peer)
+            snapshots.read_next(state, leading, peer)
         elif peer is not None and peer.state is DISK:
-            log_paging.read_next(state, peer)
+            log_paging.read_next(state, leading, peer)
 
 
-def check_quorum(state: RaftState) -> None:
+def check_quorum(state: RaftState, leading: LeaderState) -> None:
     """Step down when a majority was silent for an election timeout (dissertation §6.2)."""
-    actives = state.actives
+    actives = leading.actives
     actives[state.node_id] = state.now_ms
     for voter in (*state.configuration.voters, *state.configuration.outgoing):
         actives.setdefault(voter, state.now_ms)
@@ -94,53 +77,54 @@ def check_quorum(state: RaftState) -> None:
 # ---- sending -----------------------------------------------------------------------------------
 
 
-def flush(state: RaftState) -> None:
+def flush(state: RaftState, leading: LeaderState) -> None:
     """Once per turn: ship entries, the commit index and a heartbeat round, as far as due."""
-    assert state.is_hard_durable, "a leader's term is on disk before it speaks"
-    reads.begin_round(state)
-    state.shared_append = None
+    assert state.disk.is_hard_durable, "a leader's term is on disk before it speaks"
+    if leading.reads_waiting or leading.is_heartbeat_due:
+        reads.begin_round(state, leading)
+    leading.shared_append = None
     last = state.log.last_index
-    for peer in state.peers:
+    for peer in leading.peers:
         if peer.next_index <= last or peer.state is PROBE:
-            replicate(state, peer)
+            replicate(state, leading, peer)
     out = state.out.messages
     commit = state.commit_index
-    if state.is_heartbeat_due:
-        state.is_heartbeat_due = False
+    if leading.is_heartbeat_due:
+        leading.is_heartbeat_due = False
         heartbeat = Heartbeat(state.term, commit, state.round)
-        for peer in state.peers:
+        for peer in leading.peers:
             peer.sent_commit = commit
             out.append((peer.node_id, heartbeat))
-        if state.transfer.is_resigned:
-            transfer.resign(state)
+        if leading.transfer.is_resigned:
+            transfer.resign(state, leading)
         return
-    if not (state.is_announce_due or state.settings.announce_at_once):
+    if not (leading.is_announce_due or state.settings.announce_at_once):
         return
-    state.is_announce_due = False
-    for peer in state.peers:
+    leading.is_announce_due = False
+    for peer in leading.peers:
         if peer.sent_commit < commit and peer.state is REPLICATE:
             peer.sent_commit = commit
             out.append((peer.node_id, Heartbeat(state.term, commit, 0)))
 
 
-def is_quiet(state: RaftState) -> bool:
+def is_quiet(state: RaftState, leading: LeaderState) -> bool:
     """Whether nothing is due to any member."""
-    if state.is_heartbeat_due or state.is_announce_due or state.reads_waiting:
+    if leading.is_heartbeat_due or leading.is_announce_due or leading.reads_waiting:
         return False
     last = state.log.last_index
     told = state.commit_index if state.settings.announce_at_once else 0
     return not any(
         peer.state is not REPLICATE or peer.next_index <= last or peer.sent_commit < told
-        for peer in state.peers
+        for peer in leading.peers
     )
 
 
-def replicate(state: RaftState, peer: Progress) -> None:
+def replicate(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Send one member what it lacks: until it has caught up or the window is full."""
     if peer.state is PROBE:
         if not peer.is_paused:
             peer.is_paused = True
-            send_append(state, peer)
+            send_append(state, leading, peer)
         return
     settings = state.settings
     last = witness_bound(state) if peer.is_witness else state.log.last_index
@@ -149,10 +133,12 @@ def replicate(state: RaftState, peer: Progress) -> None:
         and peer.next_index <= last
         and peer.has_capacity(settings.inflight_bytes_max, settings.inflight_messages_max)
     ):
-        send_append(state, peer)
+        send_append(state, leading, peer)
 
 
-def send_append(state: RaftState, peer: Progress, *, with_entries: bool = True) -> None:
+def send_append(
+    state: RaftState, leading: LeaderState, peer: Progress, *, with_entries: bool = True
+) -> None:
     """Send one Append that starts at the member's next index; a snapshot if it is compacted.
 
     Members at the same index get the very same object within a turn, so that it need be built
@@ -164,11 +150,11 @@ def send_append(state: RaftState, peer: Progress, *, with_entries: bool = True) 
     if previous_term is None:
         assert previous < log.base_index, "next is never beyond the end of our log"
         if previous < state.compacted_index:
-            snapshots.begin_sending(state, peer)
+            snapshots.begin_sending(state, leading, peer)
         else:
-            log_paging.begin_sending(state, peer)
+            log_paging.begin_sending(state, leading, peer)
         return
-    shared = state.shared_append
+    shared = leading.shared_append
     is_shared = with_entries and not peer.is_witness
     if is_shared and shared is not None and shared[0].prev_index == previous:
         append, size = shared
@@ -181,7 +167,7 @@ def send_append(state: RaftState, peer: Progress, *, with_entries: bool = True) 
                 entries, size = withheld(entries, witness_bound(state)), 0
         append = Append(state.term, previous, previous_term, state.commit_index, entries)
         if is_shared:
-            state.shared_append = (append, size)
+            leading.shared_append = (append, size)
     state.out.messages.append((peer.node_id, append))
     if peer.state is REPLICATE:
         peer.sent_commit = append.commit_index
@@ -206,50 +192,55 @@ def witness_bound(state: RaftState) -> int:
     A witness holding the only copy of an entry would refuse its vote to every possible leader, yet
     could not supply the entry.
     """
-    return state.durable_index
+    return state.disk.durable_index
 
 
 def on_log_read(state: RaftState, event: LogRead) -> None:
     """Send a lagging member the entries read from disk for it."""
-    append = log_paging.on_read(state, event)
+    leading = state.leading
+    if leading is None:
+        state.ignore(log_paging.NOT_AWAITED)
+        return
+    append = log_paging.on_read(state, leading, event)
     if append is not None:
-        if state.progress[event.peer].is_witness:
+        if leading.progress[event.peer].is_witness:
             append.entries[:] = withheld(append.entries, witness_bound(state))
         state.out.messages.append((event.peer, append))
 
 
-def _repair_losses(state: RaftState) -> None:
+def _repair_losses(state: RaftState, leading: LeaderState) -> None:
     """Once per heartbeat: ask again where a message or its answer may have been lost."""
-    for peer in state.peers:
+    for peer in leading.peers:
         if peer.state is PROBE:
             if peer.is_paused:
                 # The member's disk may be stalled: probe without resending the entries.
-                send_append(state, peer, with_entries=False)
+                send_append(state, leading, peer, with_entries=False)
         elif peer.state is SNAPSHOT:
-            snapshots.resend_if_silent(state, peer)
+            snapshots.resend_if_silent(state, leading, peer)
         elif peer.state is DISK:
-            log_paging.resend_if_silent(state, peer)
+            log_paging.resend_if_silent(state, leading, peer)
         elif peer.is_stalled():
             # An empty Append prompts an acknowledgement or a rejection.
-            send_append(state, peer, with_entries=False)
+            send_append(state, leading, peer, with_entries=False)
 
 
 # ---- answers -----------------------------------------------------------------------------------
 
 
-def answering(state: RaftState, sender: int) -> Progress | None:
+def mark_active(state: RaftState, sender: int) -> Progress | None:
     """Mark the sender active and return its progress; None if we do not track it."""
-    peer = state.progress.get(sender)
-    if peer is None:
+    leading = state.leading
+    peer = leading.progress.get(sender) if leading is not None else None
+    if leading is None or peer is None:
         state.ignore("answer to a leader from a non-member or while not leading")
         return None
-    state.actives[sender] = state.now_ms
+    leading.actives[sender] = state.now_ms
     return peer
 
 
 def on_append_rejected(state: RaftState, sender: int, message: AppendRejected) -> None:
     """The logs differ at an index: go back, by whole terms (end of §5.3)."""
-    peer = answering(state, sender)
+    peer = mark_active(state, sender)
     if peer is None:
         return
     rejected = message.rejected_index
@@ -264,43 +255,45 @@ def on_append_rejected(state: RaftState, sender: int, message: AppendRejected) -
 
 def next_after_rejection(state: RaftState, message: AppendRejected) -> int:
     """Where to try next: after our last entry of the conflicting term, or before all of it."""
-    following = message.conflict_index
+    next_index = message.conflict_index
     if message.conflict_term:
         ours = state.log.last_index_of_epoch(message.conflict_term)
         if ours is not None:
-            following = ours + 1
+            next_index = ours + 1
     # Always at least one step back, whatever the answer says.
-    return max(1, min(following, message.rejected_index))
+    return max(1, min(next_index, message.rejected_index))
 
 
 def on_heartbeat_reply(state: RaftState, sender: int, message: HeartbeatReply) -> None:
     """A member still follows us, at some time after that round was sent."""
-    if answering(state, sender) is None:
+    leading = state.leading
+    if mark_active(state, sender) is None or leading is None:
         return
-    if state.rounds[sender] < message.round <= state.round:
-        state.rounds[sender] = message.round
-        reads.release_confirmed(state)
+    if leading.rounds[sender] < message.round <= state.round:
+        leading.rounds[sender] = message.round
+        reads.release_confirmed(state, leading)
 
 
 def on_lease_promise(state: RaftState, sender: int, message: LeasePromise) -> None:
     """Handle a heartbeat reply that also promises not to vote for a while."""
     on_heartbeat_reply(state, sender, HeartbeatReply(message.term, message.round))
-    if sender not in state.progress or message.round > state.round:
+    leading = state.leading
+    if leading is None or sender not in leading.progress or message.round > state.round:
         return
     if message.length_ms < state.settings.election_timeout_ms:
         state.ignore("promise shorter than a lease: its election timeout is not ours")
         return
-    if state.promised.get(sender, 0) < message.round:
-        state.promised[sender] = message.round
-        reads.renew_lease(state)
+    if leading.promised.get(sender, 0) < message.round:
+        leading.promised[sender] = message.round
+        reads.renew_lease(state, leading)
 
 
 # ---- connections -------------------------------------------------------------------------------
 
 
-def on_peer_opened(state: RaftState, member: int) -> None:
+def on_peer_opened(state: RaftState, leading: LeaderState, member: int) -> None:
     """Probe a reconnected member now: messages on the old connection may be lost."""
-    peer = state.progress.get(member)
+    peer = leading.progress.get(member)
     if peer is not None:
         peer.reconnected(state.log.last_index)
-        state.is_heartbeat_due = True  # assert leadership there before it campaigns
+        leading.is_heartbeat_due = True  # assert leadership there before it campaigns

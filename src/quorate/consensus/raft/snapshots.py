@@ -24,8 +24,10 @@ from quorate.consensus.entry import WITHHELD_BODY, SnapshotChunk, SnapshotMeta
 from quorate.consensus.progress import SNAPSHOT, Progress
 from quorate.consensus.raft import follower
 from quorate.consensus.raft.configurations import forget_before
+from quorate.consensus.raft.follower_state import IncomingSnapshot, Installing
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import InstallChunk, InstallReply
-from quorate.consensus.raft.state import IncomingSnapshot, Installing, RaftState, Role
+from quorate.consensus.raft.state import RaftState, Role
 
 BUDGET_MS_MAX = 100
 """Maximum burst of the rate limiter, in milliseconds of sending."""
@@ -64,16 +66,16 @@ def on_saved(state: RaftState, event: SnapshotSaved) -> None:
 # ---- sending (leader) --------------------------------------------------------------------------
 
 
-def begin_sending(state: RaftState, peer: Progress) -> None:
+def begin_sending(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """The entries this member needs are compacted: send our newest snapshot."""
     meta = state.snapshot
     assert meta is not None, "a compacted log has a snapshot"
     assert meta.index >= state.compacted_index, "the snapshot covers what is compacted"
     peer.become_snapshot(meta)
-    read_next(state, peer)
+    read_next(state, leading, peer)
 
 
-def read_next(state: RaftState, peer: Progress) -> None:
+def read_next(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Request the next chunk, now or when the rate limit allows."""
     assert peer.snapshot is not None, "a snapshot is being sent"
     if peer.is_witness:  # it keeps no data: the position and the configuration are all it needs
@@ -81,7 +83,7 @@ def read_next(state: RaftState, peer: Progress) -> None:
         chunk = InstallChunk(state.term, peer.snapshot, 0, WITHHELD_BODY, is_last=True)
         state.out.messages.append((peer.node_id, chunk))
         return
-    if not may_send(state, peer, state.settings.snapshot_chunk_bytes):
+    if not may_send(state, leading, peer, state.settings.snapshot_chunk_bytes):
         return
     request = ReadSnapshot(
         peer.node_id, peer.snapshot, peer.snapshot_offset, state.settings.snapshot_chunk_bytes
@@ -89,12 +91,12 @@ def read_next(state: RaftState, peer: Progress) -> None:
     state.out.read_snapshot.append(request)
 
 
-def may_send(state: RaftState, peer: Progress, size_bytes: int) -> bool:
+def may_send(state: RaftState, leading: LeaderState, peer: Progress, size_bytes: int) -> bool:
     """Charge a chunk to the rate limit; if no budget is left, queue the member and return False."""
     peer.snapshot_sent_ms = state.now_ms
     if state.settings.snapshot_send_bytes_per_second:
         if state.snapshot_budget_millibytes <= 0:
-            state.snapshots_waiting[peer.node_id] = None
+            leading.snapshots_waiting[peer.node_id] = None
             return False
         state.snapshot_budget_millibytes -= size_bytes * 1000
     peer.is_reading = True
@@ -114,9 +116,11 @@ def refill_budget(state: RaftState) -> None:
 
 def on_read(state: RaftState, event: SnapshotRead) -> None:
     """Send a member the snapshot chunk that was read for it."""
-    peer = state.progress.get(event.peer)
+    leading = state.leading
+    peer = leading.progress.get(event.peer) if leading is not None else None
     if (
-        peer is None
+        leading is None
+        or peer is None
         or not peer.is_reading
         or peer.snapshot != event.meta
         or peer.snapshot_offset != event.offset
@@ -125,7 +129,7 @@ def on_read(state: RaftState, event: SnapshotRead) -> None:
         return
     if event.data is None:
         if state.snapshot is not None and state.snapshot != event.meta:
-            begin_sending(state, peer)  # replaced by a newer one: start over with that
+            begin_sending(state, leading, peer)  # replaced by a newer one: start over with that
         else:
             # Retried from offset 0 after a timeout.
             state.ignore("our newest snapshot cannot be read")
@@ -139,26 +143,28 @@ def on_read(state: RaftState, event: SnapshotRead) -> None:
     state.out.messages.append((peer.node_id, chunk))
 
 
-def stored_up_to(state: RaftState, peer: Progress, index: int, next_offset: int) -> None:
+def stored_up_to(
+    state: RaftState, leading: LeaderState, peer: Progress, index: int, next_offset: int
+) -> None:
     """Continue the snapshot at ``index`` from the offset that the member reports."""
     if peer.state is not SNAPSHOT or peer.snapshot is None or index != peer.snapshot.index:
         state.ignore("answer about a snapshot that is not being sent")
         return
     if next_offset != peer.snapshot_offset:
         peer.snapshot_offset = next_offset
-        read_next(state, peer)
+        read_next(state, leading, peer)
 
 
-def resend_if_silent(state: RaftState, peer: Progress) -> None:
+def resend_if_silent(state: RaftState, leading: LeaderState, peer: Progress) -> None:
     """Once per heartbeat: repeat a chunk that was not answered for an election timeout."""
     if state.now_ms - peer.snapshot_sent_ms < state.settings.election_timeout_ms:
         return
-    if peer.node_id in state.snapshots_waiting:
+    if peer.node_id in leading.snapshots_waiting:
         return  # held back by our own rate limit
     if state.snapshot is not None and state.snapshot != peer.snapshot:
-        begin_sending(state, peer)
+        begin_sending(state, leading, peer)
     else:
-        read_next(state, peer)
+        read_next(state, leading, peer)
 
 
 # ---- installing (follower) ---------------------------------------------------------------------
@@ -169,17 +175,17 @@ def on_chunk(state: RaftState, sender: int, message: InstallChunk) -> None:
     assert message.term == state.term, "terms are settled before"
     follower.hear_leader(state, sender)
     meta = message.meta
-    if state.installing is not None or state.pending_chunk is not None:
+    if state.installing is not None or state.disk.pending_chunk is not None:
         state.ignore("piece of a snapshot while another is being stored")
         return
     if meta.index <= state.commit_index:
         # Everything it covers is committed here, so our log agrees with the leader's so far.
-        state.verified_index = max(state.verified_index, meta.index)
+        state.following.verified_index = max(state.following.verified_index, meta.index)
         # Committed does not imply durable here; if it is not, Persisted triggers the reply.
-        if meta.index <= state.durable_index:
+        if meta.index <= state.disk.durable_index:
             state.send(sender, InstallReply(state.term, meta.index, 0, is_done=True))
         return
-    if state.is_disk_full:
+    if state.disk.is_full:
         state.ignore("piece of a snapshot for which the disk has no space")
         return
     incoming = _same_snapshot(state, message)
@@ -210,12 +216,12 @@ def _store_chunk(state: RaftState, incoming: IncomingSnapshot, message: InstallC
     meta = message.meta
     incoming.next_offset += len(message.data)
     discard_log = state.log.epoch_at(meta.index) != meta.epoch
-    state.pending_chunk = SnapshotChunk(
+    state.disk.pending_chunk = SnapshotChunk(
         meta, message.offset, message.data, message.is_last, discard_log, message.identity
     )
     if message.is_last:
         state.incoming = None
-        sequence = state.sequence + 1  # hand_to_disk of this turn carries the chunk
+        sequence = state.disk.sequence + 1  # the step of this turn carries the chunk
         state.installing = Installing(meta, sequence, discard_log, incoming.sender)
     else:
         reply = InstallReply(state.term, meta.index, incoming.next_offset, is_done=False)
@@ -226,7 +232,7 @@ def on_durable(state: RaftState) -> None:
     """Install the snapshot in place of state and log, once its last chunk is durable."""
     installing = state.installing
     assert installing is not None, "a snapshot is being stored"
-    if state.persisted_sequence < installing.sequence:
+    if state.disk.persisted_sequence < installing.sequence:
         return
     state.installing = None
     meta = installing.meta
@@ -237,20 +243,20 @@ def on_durable(state: RaftState) -> None:
         state.log.compact(meta.index)
         state.compacted_index = meta.index
         forget_before(state.configurations, meta.index)
-        state.durable_index = max(state.durable_index, meta.index)
+        state.disk.durable_index = max(state.disk.durable_index, meta.index)
     state.snapshot = meta
     state.commit_index = state.delivered_index = meta.index
     state.out.install = meta
     if state.role is Role.FOLLOWER and state.leader == installing.sender:
-        state.verified_index = max(state.verified_index, meta.index)
+        state.following.verified_index = max(state.following.verified_index, meta.index)
         state.send(state.leader, InstallReply(state.term, meta.index, 0, is_done=True))
 
 
 def _replace_log(state: RaftState, meta: SnapshotMeta) -> None:
-    assert state.handed_index == state.log.last_index, "the log is frozen during an install"
+    assert state.disk.submitted_index == state.log.last_index, "the log is frozen during an install"
     state.log.reset(meta.index, meta.epoch)
     state.compacted_index = meta.index
-    state.handed_index = state.durable_index = meta.index
-    for step in state.unconfirmed:
+    state.disk.submitted_index = state.disk.durable_index = meta.index
+    for step in state.disk.unconfirmed:
         step[1] = meta.index
     state.restart_configurations(meta)

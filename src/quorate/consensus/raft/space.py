@@ -20,6 +20,7 @@ from __future__ import annotations
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.progress import Progress
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.state import RaftState
 
 REJECT_TIMEOUTS = 4
@@ -31,13 +32,14 @@ NEXT_TIMEOUTS = 2
 
 def on_disk_space(state: RaftState, *, is_full: bool) -> None:
     """Record whether the disk is full."""
-    state.is_disk_full = is_full
-    state.transfer.declined.clear()
+    state.disk.is_full = is_full
+    if state.leading is not None:
+        state.leading.transfer.declined.clear()
 
 
 def storable_count(state: RaftState, entries: list[Entry]) -> int:
     """How many of these entries a full node may store: those up to the first new batch."""
-    assert state.is_disk_full, "all entries fit elsewhere"
+    assert state.disk.is_full, "all entries fit elsewhere"
     log = state.log
     for position, entry in enumerate(entries):
         is_new = log.epoch_at(entry.index) != entry.epoch
@@ -49,23 +51,25 @@ def storable_count(state: RaftState, entries: list[Entry]) -> int:
 
 def may_ask_for_more(state: RaftState) -> bool:
     """Whether to tell the leader that entries are missing here."""
-    if not state.is_disk_full:
+    if not state.disk.is_full:
         return True
-    if state.now_ms < state.reject_not_before_ms:
+    if state.now_ms < state.disk.reject_not_before_ms:
         state.ignore("entries for which the disk has no space")
         return False
-    state.reject_not_before_ms = state.now_ms + REJECT_TIMEOUTS * state.settings.election_timeout_ms
+    state.disk.reject_not_before_ms = (
+        state.now_ms + REJECT_TIMEOUTS * state.settings.election_timeout_ms
+    )
     return True
 
 
-def successor(state: RaftState, able: list[Progress]) -> int:
+def successor(state: RaftState, leading: LeaderState, able: list[Progress]) -> int:
     """The next transfer target of a leader with a full disk; 0 if there is none now."""
-    declined = state.transfer.declined
+    declined = leading.transfer.declined
     active_since = state.now_ms - state.settings.election_timeout_ms
     left = [
         (peer.match_index, state.configuration.priority(peer.node_id), -peer.node_id)
         for peer in able
-        if peer.node_id not in declined and state.actives[peer.node_id] > active_since
+        if peer.node_id not in declined and leading.actives[peer.node_id] > active_since
     ]
     if left:
         return -max(left)[2]

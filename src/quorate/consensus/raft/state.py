@@ -1,25 +1,22 @@
-"""The state of one node's engine, and the primitive operations on it.
+"""The state of one Raft node, and the primitive changes of its term, role and log.
 
-The modules beside this one, and each engine's own, hold the rules as functions over this state.
-This module has the operations that they share: changing term and role, changing the log, and
-handing work to the disk.
+The rules are functions over this state, in the modules beside this one. A part that belongs to one
+term, campaign or leadership is replaced as a whole, so that no field of it outlives its time::
 
-Memory is ahead of the disk. ``handed_index`` is how much of the log was submitted to the disk,
-``durable_index`` how much the disk has confirmed. Each persistence step records the last index it
-makes durable; a truncation lowers that index in all unconfirmed steps, so that a late confirmation
-never covers removed entries.
+    disk        ``disk_state.py``       as long as the process
+    timer       ``follower_state.py``   as long as the process
+    following   ``follower_state.py``   one term
+    campaign    ``follower_state.py``   one round of votes
+    leading     ``leader_state.py``     one leadership; None in any other role
 
 Invariants (all of them checked by ``invariants.py`` after every step of every test):
     * term and vote reach the disk before any message that reveals them (``send``)
-    * ``delivered_index <= commit_index <= log.last_index``, ``durable_index <= handed_index``
+    * ``delivered_index <= commit_index <= log.last_index``
     * the configuration in force is the latest in the log, committed or not (dissertation §4.1)
 """
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Hashable
-from dataclasses import dataclass, field
 from enum import Enum
 
 from quorate.consensus.engine import (
@@ -36,12 +33,10 @@ from quorate.consensus.entry import (
     EntryKind,
     Persist,
     Recovered,
-    SnapshotChunk,
     SnapshotMeta,
 )
 from quorate.consensus.log import Log, agrees_with_snapshot
 from quorate.consensus.membership import Configuration
-from quorate.consensus.progress import Progress
 from quorate.consensus.quorum import Quorum
 from quorate.consensus.raft.codec import decode_hard_state, encode_hard_state, split_hard_state
 from quorate.consensus.raft.configurations import (
@@ -50,10 +45,20 @@ from quorate.consensus.raft.configurations import (
     forget_before,
     roll_back,
 )
-from quorate.consensus.raft.leader_state import ChangeState
+from quorate.consensus.raft.disk_state import DiskState
+from quorate.consensus.raft.follower_state import (
+    Campaign,
+    ElectionTimer,
+    FollowerState,
+    ForwardedReads,
+    IncomingSnapshot,
+    Installing,
+    Repair,
+)
+from quorate.consensus.raft.leader_state import LeaderState, Reader
 from quorate.consensus.raft.lease_restart import may_have_promised
 from quorate.consensus.raft.leases import Lease, Promise, lease_ms
-from quorate.consensus.raft.messages import Append, ReadReply
+from quorate.consensus.raft.messages import ReadReply
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import CorruptData, InvariantBroken
 
@@ -80,61 +85,6 @@ class Role(Enum):
     PRE_CANDIDATE = "pre_candidate"
     CANDIDATE = "candidate"
     LEADER = "leader"
-
-
-@dataclass(slots=True)
-class IncomingSnapshot:
-    """A partly received snapshot; ``sender`` sent its latest chunk."""
-
-    meta: SnapshotMeta
-    identity: bytes
-    term: int  # of the latest chunk
-    sender: int
-    next_offset: int = 0
-
-
-@dataclass(slots=True)
-class Installing:
-    """A fully received snapshot being persisted; the log is frozen until it is durable."""
-
-    meta: SnapshotMeta
-    sequence: int  # the persistence step that completes it
-    discard_log: bool
-    sender: int
-
-
-@dataclass(slots=True)
-class Repair:
-    """Progress of this node's repair."""
-
-    number: int  # nonce: replies to queries from before the restart do not match
-    is_term_known: bool
-    heard: set[int] = field(default_factory=set)  # voters that reported their term since start
-    ask_at_ms: int = 0
-    goal_term: int = 0  # of the leader whose log we must have
-    goal_leader: int = 0
-    goal_index: int = 0  # up to here
-
-
-@dataclass(slots=True)
-class TransferState:
-    """State for transfers that the leader starts on its own.
-
-    Attributes:
-        is_resigning: this leader is removed, and leads only until a successor can take over.
-        is_resigned: it stops leading in this turn.
-        durable_mark: our durable index when it last moved, and when that was.
-        preferred: the higher-priority member, and since when it has been eligible.
-        declined: voters that did not take over from this leader while its disk was full.
-        not_before_ms: earliest time of the next automatic transfer after a failed one.
-    """
-
-    is_resigning: bool = False
-    is_resigned: bool = False
-    durable_mark: tuple[int, int] = (0, 0)
-    preferred: tuple[int, int] = (0, 0)
-    declined: set[int] = field(default_factory=set)
-    not_before_ms: int = 0
 
 
 class RaftState:
@@ -164,111 +114,47 @@ class RaftState:
         self.term = 0
         self.voted_for = 0
         self.hard_suffix = b""  # what an engine stores beside them; opaque here
-        self.is_hard_dirty = False  # changed since the last persistence step
-        self.hard_sequence = 0  # the step that carries the latest hard state
 
-        # The log and its durability.
+        # The log, and the snapshots that replace it.
         self.log = Log()
         self.commit_index = 0
         self.delivered_index = 0
-        self.handed_index = 0
-        self.durable_index = 0
-        self.sequence = 0
-        self.persisted_sequence = 0
-        self.unconfirmed: deque[list[int]] = deque()  # [sequence, last index it makes durable]
-        self.truncate_from: int | None = None
-        self.compact_to: int | None = None
         self.compacted_index = 0  # compaction point on disk; memory may have evicted more
         self.snapshot: SnapshotMeta | None = None  # the newest durable snapshot here
+        self.incoming: IncomingSnapshot | None = None
+        self.installing: Installing | None = None
+        self.disk = DiskState()
         self.repair: Repair | None = None  # set while the disk is missing acknowledged data
-        self.is_repair_done = False  # reported to storage with the next step
-        self.is_disk_full = False  # ``space.py``
-        self.reject_not_before_ms = 0  # limits rejections while the disk is full
 
         # Configurations in the log: (index, configuration), the first one is the base.
         self.configurations: Configurations = [(0, configuration)]
         self.quorum = Quorum(configuration)
         self.removed_index = 0  # a committed configuration without us, as others told us
-        self.change = ChangeState()
 
-        self._init_elections(now_ms)
-        self._init_following()
-        self._init_leading()
+        self.role = Role.FOLLOWER
+        self.leader = NO_LEADER
+        self.timer = ElectionTimer(now_ms)
+        self.promise = Promise(settings.election_timeout_ms if settings.lease_reads else 0, now_ms)
+        self.following = FollowerState()
+        self.forwarded = ForwardedReads(draw(1 << 62))
+        self.campaign = Campaign()
+        self.leading: LeaderState | None = None
 
-        # Reads: (0, token) of our own driver, (peer, number) of a follower.
-        self.reads_waiting: list[tuple[int, Hashable]] = []
-        self.read_rounds: deque[tuple[int, int, list[tuple[int, Hashable]]]] = deque()
-        self.reads_unsent: list[Hashable] = []  # to be forwarded at the next take
-        self.reads_forwarded: dict[int, tuple[int, list[Hashable]]] = {}  # number -> deadline
-        # Random, so that a stale reply from before a restart never matches.
-        self.read_number = draw(1 << 62)
+        # Only a leader uses these, but they span its terms.
+        self.round = 0  # of heartbeats; never reused while this process lives
+        self.snapshot_budget_millibytes = settings.snapshot_send_bytes_per_second * 100
+        self.snapshot_budget_ms = now_ms
 
         self.announced: Leadership | None = None
         self._recover(recovered)
         self.reset_election_timer()
         is_alone = self.configuration.voters == (node_id,) and not self.configuration.outgoing
         if is_alone:
-            self.election_deadline_ms = now_ms  # a sole voter campaigns at once
+            self.timer.deadline_ms = now_ms  # a sole voter campaigns at once
         if not is_alone or may_have_promised(self, recovered):
             self.promise.give()  # it may have promised before the restart; matters only for leases
 
     # ---- start ---------------------------------------------------------------------------------
-
-    def _init_elections(self, now_ms: int) -> None:
-        """Role, votes and timers."""
-        self.role = Role.FOLLOWER
-        self.leader = NO_LEADER
-        self.is_leader_gone = False  # the leader's connection was closed
-        self.heard_leader_ms = now_ms
-        self.is_fresh = True  # no leader was heard since start-up
-        self.votes: dict[int, bool] = {}
-        self.fast_retries_left = 0  # rounds left with short timeouts
-        self.fast_retry_ms = 0  # minimum timeout of the next such round
-        self.is_campaign_forced = False
-        self.campaign_cause = ""  # why this node campaigns
-        self.election_timeout_ms = 0
-        self.election_deadline_ms = 0
-        promised_ms = self.settings.election_timeout_ms if self.settings.lease_reads else 0
-        self.promise = Promise(promised_ms, now_ms)
-
-    def _init_following(self) -> None:
-        """As a follower: what the leader of this term has shown us."""
-        self.verified_index = 0  # our log equals the leader's up to here
-        self.leader_commit = 0
-        self.acknowledged_index = 0
-        self.is_ack_due = False
-        self.incoming: IncomingSnapshot | None = None
-        self.installing: Installing | None = None
-        self.pending_chunk: SnapshotChunk | None = None
-
-    def _init_leading(self) -> None:
-        """As a leader: what the members have, and what is due to them."""
-        self.progress: dict[int, Progress] = {}
-        self.peers: list[Progress] = []
-        self.matches: dict[int, int] = {}  # node -> durable index, own included
-        self.actives: dict[int, int] = {}  # node -> when it last answered
-        self.rounds: dict[int, int] = {}  # node -> latest heartbeat round it echoed
-        self.shared_append: tuple[Append, int] | None = None  # of this turn, with its size
-        self.round = 0  # never reused while this process lives
-        self.is_heartbeat_due = False
-        self.is_announce_due = False
-        self.heartbeat_deadline_ms = 0
-        self.term_start_index = 0
-        self.is_term_committed = False
-        self.transfer_target = 0
-        self.transfer_deadline_ms = 0
-        self.is_transfer_sent = False
-        settings = self.settings
-        self.lease = Lease(
-            lease_ms(settings.election_timeout_ms, settings.clock_drift_percent)
-            if settings.lease_reads
-            else 0
-        )
-        self.promised: dict[int, int] = {}  # node -> latest round it echoed with a promise
-        self.transfer = TransferState()
-        self.snapshots_waiting: dict[int, None] = {}  # members whose next chunk is throttled
-        self.snapshot_budget_millibytes = self.settings.snapshot_send_bytes_per_second * 100
-        self.snapshot_budget_ms = self.now_ms
 
     def _recover(self, recovered: Recovered) -> None:
         """Load the recovered state; a snapshot's index is committed and applied."""
@@ -315,7 +201,7 @@ class RaftState:
                 partial.meta, partial.identity, self.term, NO_LEADER, partial.size_bytes
             )
         self.quorum = Quorum(self.configurations[-1][1])
-        self.handed_index = self.durable_index = self.log.last_index
+        self.disk.submitted_index = self.disk.durable_index = self.log.last_index
         self.compacted_index = self.log.base_index
         assert self.commit_index <= self.log.last_index, "a snapshot beyond the log"
 
@@ -331,19 +217,10 @@ class RaftState:
         return configuration_at(self.configurations, index)[1]
 
     @property
-    def is_hard_durable(self) -> bool:
-        """Whether term and vote as they are now are on disk."""
-        return not self.is_hard_dirty and self.persisted_sequence >= self.hard_sequence
-
-    @property
     def is_established(self) -> bool:
         """Whether this node leads and accepts proposals."""
-        return self.role is Role.LEADER and self.is_term_committed and not self.transfer_target
-
-    @property
-    def is_handed_over(self) -> bool:
-        """Whether this leader has told the target of its transfer to campaign."""
-        return self.transfer_target != 0 and self.is_transfer_sent
+        leading = self.leading
+        return leading is not None and leading.is_term_committed and not leading.transfer.target
 
     @property
     def is_told_removed(self) -> bool:
@@ -363,7 +240,8 @@ class RaftState:
 
     def send(self, to: int, message: Message) -> None:
         """Send, but never before the term and vote that the message reveals are durable."""
-        if self.is_hard_dirty or self.persisted_sequence < self.hard_sequence:
+        disk = self.disk  # ``is_hard_durable``, without the call
+        if disk.is_hard_dirty or disk.persisted_sequence < disk.hard_sequence:
             self.out.messages_after_persist.append((to, message))
         else:
             self.out.messages.append((to, message))
@@ -376,8 +254,8 @@ class RaftState:
         spread = self.settings.election_timeout_spread_ms
         if spread is None:
             spread = timeout
-        self.election_timeout_ms = timeout + (self.draw(spread) if spread else 0)
-        self.election_deadline_ms = self.now_ms + self.election_timeout_ms
+        self.timer.timeout_ms = timeout + (self.draw(spread) if spread else 0)
+        self.timer.deadline_ms = self.now_ms + self.timer.timeout_ms
 
     def set_vote(self, term: int, voted_for: int) -> None:
         """Change term and vote together: they are one value on disk."""
@@ -386,14 +264,14 @@ class RaftState:
             assert self.voted_for in (0, voted_for), "one vote per term"
         self.term = term
         self.voted_for = voted_for
-        self.is_hard_dirty = True
+        self.disk.is_hard_dirty = True
 
     def set_leader(self, leader: int) -> None:
         """Note who leads; reads that were on their way to another leader fail."""
         if leader == self.leader:
             return
         self.leader = leader
-        self.is_leader_gone = False
+        self.timer.is_leader_gone = False
         self.fail_forwarded_reads()
 
     def become_follower(self, term: int, leader: int, cause: str = NEWER_EPOCH) -> None:
@@ -404,57 +282,59 @@ class RaftState:
         down.
         """
         assert term >= self.term, "terms never fall"
-        was_leader = self.role is Role.LEADER
-        if was_leader and self.is_handed_over and term > self.term:
-            cause = "leadership handed over"
+        leading = self.leading
         if term > self.term:
+            if leading is not None and leading.transfer.is_ordered:
+                cause = "leadership handed over"
             self.set_vote(term, 0)
-            self.reset_follower_state()
+            self.following = FollowerState()
             self.fail_forwarded_reads()
-            self.is_leader_gone = False
+            self.timer.is_leader_gone = False
         self.role = Role.FOLLOWER
-        self.votes.clear()
-        self.is_campaign_forced = False
+        self.campaign = Campaign()
         self.set_leader(leader)
-        if was_leader:
+        if leading is not None:
             self.note_role("follower", cause)
-            self._drop_leadership()
+            self._stop_leading(leading)
 
-    def reset_follower_state(self) -> None:
-        """Reset the replication state learned from the previous term's leader."""
-        self.verified_index = 0
-        self.leader_commit = 0
-        self.acknowledged_index = 0
-        self.is_ack_due = False
+    def become_candidate(self, term: int, *, is_forced: bool) -> None:
+        """Begin ``term`` with a vote for ourselves."""
+        assert self.leading is None, "a leader does not campaign"
+        self.set_vote(term, self.node_id)
+        self.following = FollowerState()
+        self.role = Role.CANDIDATE
+        self.campaign = Campaign(is_forced)
+        self.set_leader(NO_LEADER)
 
-    def _drop_leadership(self) -> None:
-        self.out.membership += self.change.lost()
-        self.change = ChangeState()
-        self.progress.clear()
-        self.peers.clear()
-        self.matches.clear()
-        self.actives.clear()
-        self.rounds.clear()
-        self.promised.clear()
-        self.lease.begin_term()
-        self.is_heartbeat_due = False
-        self.is_announce_due = False
-        self.is_term_committed = False
-        self.transfer_target = 0
-        self.transfer = TransferState()
-        self.snapshots_waiting.clear()
-        waiting = self.reads_waiting
-        for _, _, readers in self.read_rounds:
-            waiting.extend(readers)
-        self.reads_waiting = []
-        self.read_rounds.clear()
-        for reader in waiting:
-            self.fail_read(reader)
+    def become_leader(self) -> LeaderState:
+        """Turn a candidate into the leader; the caller adds the members."""
+        assert self.role is Role.CANDIDATE, "only a candidate is elected"
+        assert self.disk.is_hard_durable, "term and vote are on disk before we act on them"
+        self.role = Role.LEADER
+        self.set_leader(self.node_id)
+        self.timer.fast_retries_left = 0
+        self.note_role("leader", self.timer.cause)
+        settings, length_ms = self.settings, 0
+        if settings.lease_reads:
+            length_ms = lease_ms(settings.election_timeout_ms, settings.clock_drift_percent)
+        deadline_ms = self.now_ms + settings.heartbeat_ms
+        leading = self.leading = LeaderState(self.log.last_index + 1, deadline_ms, Lease(length_ms))
+        leading.matches[self.node_id] = self.disk.durable_index
+        leading.transfer.durable_mark = (self.disk.durable_index, self.now_ms)
+        return leading
+
+    def _stop_leading(self, leading: LeaderState) -> None:
+        """Answer all who wait for this leader."""
+        self.leading = None
+        self.out.membership += leading.change.lost()
+        for readers in [leading.reads_waiting] + [each[2] for each in leading.read_rounds]:
+            for reader in readers:
+                self.fail_read(reader)
         self.reset_election_timer()
 
     # ---- reads that fail -----------------------------------------------------------------------
 
-    def fail_read(self, reader: tuple[int, Hashable]) -> None:
+    def fail_read(self, reader: Reader) -> None:
         """Tell a waiting reader to ask again."""
         peer, token = reader
         if peer:
@@ -466,16 +346,16 @@ class RaftState:
     def fail_forwarded_reads(self) -> None:
         """The leader we asked is not our leader any more: the driver asks again."""
         failed = self.out.barriers_failed
-        failed.extend(self.reads_unsent)
-        self.reads_unsent.clear()
-        for _, tokens in self.reads_forwarded.values():
+        failed.extend(self.forwarded.unsent)
+        self.forwarded.unsent.clear()
+        for _, tokens in self.forwarded.waiting.values():
             failed.extend(tokens)
-        self.reads_forwarded.clear()
+        self.forwarded.waiting.clear()
 
     # ---- the log -------------------------------------------------------------------------------
 
     def append_entry(self, entry: Entry) -> None:
-        """Add one entry at the end of the log in memory; ``take`` hands it to the disk."""
+        """Add one entry at the end of the log in memory; ``take`` submits it to the disk."""
         self.log.append(entry)
         if entry.kind == EntryKind.CONFIGURATION:
             self._adopt(entry.index, Configuration.decode(entry.payload))
@@ -488,15 +368,8 @@ class RaftState:
                 f"{self.commit_index} in term {self.term}"
             )
         self.log.truncate_from(index)
-        end = index - 1
-        if self.handed_index > end:
-            self.handed_index = end
-            before = self.truncate_from
-            self.truncate_from = index if before is None else min(before, index)
-        self.durable_index = min(self.durable_index, end)
-        for step in self.unconfirmed:
-            step[1] = min(step[1], end)
-        if roll_back(self.configurations, end):
+        self.disk.truncate(index)
+        if roll_back(self.configurations, index - 1):
             self._act_on_configuration()
 
     def _adopt(self, index: int, configuration: Configuration) -> None:
@@ -516,57 +389,60 @@ class RaftState:
         if configuration != self.quorum.configuration:
             self.out.configuration = ConfigurationInForce(index, configuration)
         self.quorum = Quorum(configuration)
-        self.lease.drop()  # it was given by another quorum
+        if self.leading is not None:
+            self.leading.lease.drop()  # it was given by another quorum
 
     def compact(self, to: int) -> None:
         """Discard the log up to ``to``, which a durable snapshot covers."""
         assert to <= self.delivered_index, "only what was delivered may be forgotten"
         self.log.compact(to)
         if to > self.compacted_index:
-            self.compacted_index = self.compact_to = to
+            self.compacted_index = self.disk.compact_to = to
             forget_before(self.configurations, to)
 
     # ---- effects -------------------------------------------------------------------------------
 
-    def hand_to_disk(self) -> None:
+    def submit_to_disk(self) -> None:
         """Gather what changed since the last turn into one step of persistence."""
+        disk = self.disk
         last = self.log.last_index
-        handed = self.handed_index
+        submitted = disk.submitted_index
         if (
-            last == handed
-            and not self.is_hard_dirty
-            and self.truncate_from is None
-            and self.pending_chunk is None
-            and self.compact_to is None
-            and not self.is_repair_done
+            last == submitted
+            and not disk.is_hard_dirty
+            and disk.truncate_from is None
+            and disk.pending_chunk is None
+            and disk.compact_to is None
+            and not disk.is_repair_done
         ):
             return
-        self.sequence += 1
-        entries = self.log.since(handed + 1) if last > handed else []
-        persist = Persist(self.sequence, entries=entries)
-        self.handed_index += len(entries)
-        if self.is_hard_dirty:
+        disk.sequence += 1
+        entries = self.log.since(submitted + 1) if last > submitted else []
+        persist = Persist(disk.sequence, entries=entries)
+        disk.submitted_index += len(entries)
+        if disk.is_hard_dirty:
             persist.hard_state = encode_hard_state(self.term, self.voted_for) + self.hard_suffix
-            self.is_hard_dirty = False
-            self.hard_sequence = self.sequence
-        persist.truncate_from = self.truncate_from
-        persist.chunk = self.pending_chunk
-        persist.compact_to = self.compact_to
-        persist.is_repaired = self.is_repair_done
-        self.truncate_from = self.pending_chunk = self.compact_to = None
-        self.is_repair_done = False
-        self.unconfirmed.append([self.sequence, last])
+            disk.is_hard_dirty = False
+            disk.hard_sequence = disk.sequence
+        persist.truncate_from = disk.truncate_from
+        persist.chunk = disk.pending_chunk
+        persist.compact_to = disk.compact_to
+        persist.is_repaired = disk.is_repair_done
+        disk.truncate_from = disk.pending_chunk = disk.compact_to = None
+        disk.is_repair_done = False
+        disk.unconfirmed.append([disk.sequence, last])
         self.out.persist = persist
 
     def confirm_hard_state(self, sequence: int) -> bool:
         """Note a hard state written ahead of its step; return whether ours became durable by it."""
-        assert sequence <= self.sequence, "confirmed a step that was never handed out"
-        if self.is_hard_durable:
+        disk = self.disk
+        assert sequence <= disk.sequence, "confirmed a step that was never submitted"
+        if disk.is_hard_durable:
             return False
-        if self.is_hard_dirty or sequence < self.hard_sequence:
+        if disk.is_hard_dirty or sequence < disk.hard_sequence:
             self.ignore("an older hard state became durable ahead of its step")
             return False
-        self.hard_sequence = self.persisted_sequence  # as if a step that is durable had carried it
+        disk.hard_sequence = disk.persisted_sequence  # as if a step that is durable had carried it
         return True
 
     def deliver(self) -> None:

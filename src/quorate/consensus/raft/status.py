@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from quorate.consensus.engine import EngineStatistics, MembershipStatistics, PeerStatistics
 from quorate.consensus.progress import REPLICATE
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.state import RaftState, Role
 
 
 def statistics(state: RaftState, engine: str, membership: MembershipStatistics) -> EngineStatistics:
     """The statistics of the engine with this name."""
-    active_since = state.now_ms - state.settings.election_timeout_ms
+    leading = state.leading
     return EngineStatistics(
         engine=engine,
         role=_role_name(state),
@@ -22,29 +23,34 @@ def statistics(state: RaftState, engine: str, membership: MembershipStatistics) 
         commit_index=state.commit_index,
         first_index=state.compacted_index + 1,
         last_index=state.log.last_index,
-        durable_index=state.durable_index,
-        peers=tuple(
-            PeerStatistics(
-                node_id=peer.node_id,
-                match_index=peer.match_index,
-                is_active=state.actives[peer.node_id] > active_since,
-                state=peer.state.value,
-                sent_index=peer.next_index - 1 if peer.state is REPLICATE else peer.match_index,
-            )
-            for peer in state.peers
-        ),
+        durable_index=state.disk.durable_index,
+        peers=_peers(state, leading) if leading is not None else (),
         ignored=dict(state.ignored),
         role_changes=dict(state.role_changes),
         commit_heard=_commit_heard(state),
-        lease_until_ms=state.lease.until_ms,
+        lease_until_ms=leading.lease.until_ms if leading is not None else 0,
         membership=membership,
+    )
+
+
+def _peers(state: RaftState, leading: LeaderState) -> tuple[PeerStatistics, ...]:
+    active_since = state.now_ms - state.settings.election_timeout_ms
+    return tuple(
+        PeerStatistics(
+            node_id=peer.node_id,
+            match_index=peer.match_index,
+            is_active=leading.actives[peer.node_id] > active_since,
+            state=peer.state.value,
+            sent_index=peer.next_index - 1 if peer.state is REPLICATE else peer.match_index,
+        )
+        for peer in leading.peers
     )
 
 
 def _commit_heard(state: RaftState) -> int:
     """The highest commit index known from the leader's messages or its snapshot."""
     incoming = state.incoming.meta.index if state.incoming is not None else 0
-    return max(state.commit_index, state.leader_commit, incoming)
+    return max(state.commit_index, state.following.leader_commit, incoming)
 
 
 def _role_name(state: RaftState) -> str:

@@ -44,21 +44,21 @@ def on_timeout(state: RaftState, *, may_campaign: bool) -> bool:
     if state.promise.is_kept(state.now_ms):  # our own vote is promised like any other
         _arm_after_promise(state)
         return False
-    if state.fast_retries_left == 0:
-        state.campaign_cause = "election timeout"
+    if state.timer.fast_retries_left == 0:
+        state.timer.cause = "election timeout"
         if state.leader != NO_LEADER:  # the first timeout since the leader was last heard
-            state.fast_retries_left = state.settings.election_retries
-            state.fast_retry_ms = HINT_STAGGER_MS
+            state.timer.fast_retries_left = state.settings.election_retries
+            state.timer.fast_retry_ms = HINT_STAGGER_MS
     return True
 
 
 def begin_fast_retries(state: RaftState, cause: str) -> None:
     """Let the timer expire within milliseconds, and early for the next few rounds."""
-    state.fast_retries_left = FAST_RETRIES
-    state.fast_retry_ms = HINT_STAGGER_MS
-    state.campaign_cause = cause
+    state.timer.fast_retries_left = FAST_RETRIES
+    state.timer.fast_retry_ms = HINT_STAGGER_MS
+    state.timer.cause = cause
     soon = state.promise.until_ms(state.now_ms) + state.draw(HINT_STAGGER_MS)
-    state.election_deadline_ms = min(state.election_deadline_ms, soon)
+    state.timer.deadline_ms = min(state.timer.deadline_ms, soon)
 
 
 def adopt_epoch(state: RaftState, epoch: int) -> None:
@@ -68,7 +68,7 @@ def adopt_epoch(state: RaftState, epoch: int) -> None:
     its candidate may lack our entries, and our followers refuse everyone else for an election
     timeout. Hearing a successor, or voting for one, puts the timer back.
     """
-    was_deposed = state.role is Role.LEADER and not state.is_handed_over
+    was_deposed = state.leading is not None and not state.leading.transfer.is_ordered
     state.become_follower(epoch, NO_LEADER)
     if was_deposed and state.settings.election_retries:
         begin_fast_retries(state, NEWER_EPOCH)
@@ -76,25 +76,25 @@ def adopt_epoch(state: RaftState, epoch: int) -> None:
 
 def arm_retry(state: RaftState) -> None:
     """Set this round's deadline: short while fast retries remain, else an election timeout."""
-    if state.fast_retries_left == 0:
+    if state.timer.fast_retries_left == 0:
         state.reset_election_timer()
         return
-    state.fast_retries_left -= 1
-    delay = min(state.fast_retry_ms, state.settings.election_timeout_ms)
-    state.fast_retry_ms *= 2
-    state.election_deadline_ms = state.now_ms + delay + state.draw(delay)
+    state.timer.fast_retries_left -= 1
+    delay = min(state.timer.fast_retry_ms, state.settings.election_timeout_ms)
+    state.timer.fast_retry_ms *= 2
+    state.timer.deadline_ms = state.now_ms + delay + state.draw(delay)
 
 
 def _arm_after_promise(state: RaftState) -> None:
     """Campaign soon after this node may vote again."""
     over_ms = state.promise.until_ms(state.now_ms)
-    state.election_deadline_ms = over_ms + state.draw(HINT_STAGGER_MS)
+    state.timer.deadline_ms = over_ms + state.draw(HINT_STAGGER_MS)
 
 
 def has_live_leader(state: RaftState, candidate: int) -> bool:
     """Whether this node should refuse ``candidate`` because a leader works (stickiness)."""
     if state.role is Role.LEADER:
         return True  # check-quorum makes a leader without a majority step down by itself
-    if state.leader in (NO_LEADER, candidate) or state.is_leader_gone:
+    if state.leader in (NO_LEADER, candidate) or state.timer.is_leader_gone:
         return False
-    return state.now_ms - state.heard_leader_ms < state.settings.election_timeout_ms
+    return state.now_ms - state.timer.heard_leader_ms < state.settings.election_timeout_ms

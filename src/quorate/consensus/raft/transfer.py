@@ -21,8 +21,9 @@ from __future__ import annotations
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.progress import PROBE, REPLICATE, Progress
 from quorate.consensus.raft import space
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import TimeoutNow
-from quorate.consensus.raft.state import RaftState, Role
+from quorate.consensus.raft.state import RaftState
 
 RETRY_TIMEOUTS = 10
 """Election timeouts between a failed transfer and the next automatic one."""
@@ -30,24 +31,24 @@ RETRY_TIMEOUTS = 10
 
 def on_transfer(state: RaftState, to: int) -> None:
     """Start a transfer; proposals are refused until it completes or is aborted."""
-    if state.role is not Role.LEADER or state.transfer_target:
+    leading = state.leading
+    if leading is None or leading.transfer.target:
         state.ignore("transfer while not leading or already handing over")
         return
-    target = to or best_successor(state)
-    if target not in state.progress or not _may_take_over(state, target):
+    target = to or best_successor(state, leading)
+    if target not in leading.progress or not _may_take_over(state, target):
         state.ignore("transfer to a node that cannot lead")
         return
-    _begin(state, target)
+    _begin(state, leading, target)
 
 
-def _begin(state: RaftState, target: int) -> None:
-    state.transfer_target = target
-    state.is_transfer_sent = False
-    state.transfer_deadline_ms = state.now_ms + state.settings.election_timeout_ms
-    peer = state.progress[target]
+def _begin(state: RaftState, leading: LeaderState, target: int) -> None:
+    leading.transfer.target = target
+    leading.transfer.deadline_ms = state.now_ms + state.settings.election_timeout_ms
+    peer = leading.progress[target]
     if peer.state is PROBE:
         peer.is_paused = False
-    transfer_if_ready(state)
+    transfer_if_ready(state, leading)
 
 
 def _may_take_over(state: RaftState, node: int) -> bool:
@@ -56,76 +57,76 @@ def _may_take_over(state: RaftState, node: int) -> bool:
     return node in configuration.voters and configuration.may_lead(node)
 
 
-def best_successor(state: RaftState) -> int:
+def best_successor(state: RaftState, leading: LeaderState) -> int:
     """The most up-to-date voter that answers; 0 if there is none."""
     active_since = state.now_ms - state.settings.election_timeout_ms
 
     def rank(peer: Progress) -> tuple[bool, int, int, int]:
         node = peer.node_id
-        is_active = state.actives[node] > active_since
+        is_active = leading.actives[node] > active_since
         return is_active, peer.match_index, state.configuration.priority(node), -node
 
-    peers = [peer for peer in state.peers if _may_take_over(state, peer.node_id)]
+    peers = [peer for peer in leading.peers if _may_take_over(state, peer.node_id)]
     best = max(peers, key=rank, default=None)
     return best.node_id if best is not None else NO_LEADER
 
 
-def transfer_if_ready(state: RaftState) -> None:
+def transfer_if_ready(state: RaftState, leading: LeaderState) -> None:
     """Tell the target to campaign once it has our whole log."""
-    target = state.transfer_target
+    target = leading.transfer.target
     assert target, "no transfer is in progress"
-    if state.is_transfer_sent or state.progress[target].match_index != state.log.last_index:
+    if leading.transfer.is_ordered or leading.progress[target].match_index != state.log.last_index:
         return
-    state.is_transfer_sent = True
-    state.lease.bar()  # TimeoutNow overrides promises, however late it arrives
+    leading.transfer.is_ordered = True
+    leading.lease.bar()  # TimeoutNow overrides promises, however late it arrives
     state.send(target, TimeoutNow(state.term))
-    if state.transfer.is_resigning:
-        _stop_leading(state)
+    if leading.transfer.is_resigning:
+        _resign_after_this_turn(leading)
 
 
-def abort_transfer(state: RaftState) -> None:
+def abort_transfer(state: RaftState, leading: LeaderState) -> None:
     """Abort the transfer and accept proposals again; a removed leader steps down instead."""
-    assert state.transfer_target, "no transfer is in progress"
-    transfer, timeouts = state.transfer, RETRY_TIMEOUTS
-    if state.is_disk_full:
-        transfer.declined.add(state.transfer_target)
+    assert leading.transfer.target, "no transfer is in progress"
+    transfer, timeouts = leading.transfer, RETRY_TIMEOUTS
+    if state.disk.is_full:
+        transfer.declined.add(transfer.target)
         timeouts = space.NEXT_TIMEOUTS
-    state.transfer_target = 0
+    transfer.target, transfer.is_ordered = 0, False
     transfer.preferred = (0, 0)
     transfer.not_before_ms = state.now_ms + timeouts * state.settings.election_timeout_ms
     state.ignore("transfer given up")
-    if state.transfer.is_resigning:
-        _stop_leading(state)
+    if transfer.is_resigning:
+        _resign_after_this_turn(leading)
 
 
 # ---- a leader that was removed -----------------------------------------------------------------
 
 
-def begin_resigning(state: RaftState) -> None:
+def begin_resigning(state: RaftState, leading: LeaderState) -> None:
     """Our removal is committed: lead until a successor has our log, for one timeout at most."""
-    transfer = state.transfer
+    transfer = leading.transfer
     if transfer.is_resigning:
         return
     transfer.is_resigning = True
-    if state.transfer_target:
-        transfer_if_ready(state)
+    if leading.transfer.target:
+        transfer_if_ready(state, leading)
         return
-    target = best_successor(state)
+    target = best_successor(state, leading)
     if target == NO_LEADER:
-        _stop_leading(state)
+        _resign_after_this_turn(leading)
     else:
-        _begin(state, target)
+        _begin(state, leading, target)
 
 
-def _stop_leading(state: RaftState) -> None:
+def _resign_after_this_turn(leading: LeaderState) -> None:
     """Broadcast the commit index, then step down at the end of this turn."""
-    state.transfer.is_resigned = True
-    state.is_heartbeat_due = True
+    leading.transfer.is_resigned = True
+    leading.is_heartbeat_due = True
 
 
-def resign(state: RaftState) -> None:
+def resign(state: RaftState, leading: LeaderState) -> None:
     """Step down, now that the final heartbeats are queued."""
-    assert state.transfer.is_resigned, "the leader has not resigned"
+    assert leading.transfer.is_resigned, "the leader has not resigned"
     state.ignore("stepped down: removed from the cluster")
     state.become_follower(state.term, NO_LEADER, "removed from the cluster")
 
@@ -133,62 +134,61 @@ def resign(state: RaftState) -> None:
 # ---- automatic transfers -----------------------------------------------------------------------
 
 
-def on_tick(state: RaftState) -> None:
+def on_tick(state: RaftState, leading: LeaderState) -> None:
     """Abort an overdue transfer, or start one if another member should lead."""
-    assert state.role is Role.LEADER, "only a leader hands over"
-    if state.transfer_target:
-        if state.now_ms >= state.transfer_deadline_ms:
-            abort_transfer(state)
+    if leading.transfer.target:
+        if state.now_ms >= leading.transfer.deadline_ms:
+            abort_transfer(state, leading)
         return
-    if state.is_disk_full:
-        _transfer_for_full_disk(state)
-    elif is_disk_stalled(state):
+    if state.disk.is_full:
+        _transfer_for_full_disk(state, leading)
+    elif is_disk_stalled(state, leading):
         state.ignore("handed over: our disk stands still")
         on_transfer(state, NO_LEADER)
     elif state.configuration.priorities:
-        _prefer(state)
+        _prefer(state, leading)
 
 
-def _transfer_for_full_disk(state: RaftState) -> None:
+def _transfer_for_full_disk(state: RaftState, leading: LeaderState) -> None:
     """Our disk is full: ask one voter after the other, until one has space."""
-    if state.now_ms < state.transfer.not_before_ms:
+    if state.now_ms < leading.transfer.not_before_ms:
         return
-    able = [peer for peer in state.peers if _may_take_over(state, peer.node_id)]
-    target = space.successor(state, able)
+    able = [peer for peer in leading.peers if _may_take_over(state, peer.node_id)]
+    target = space.successor(state, leading, able)
     if target == NO_LEADER:
         timeout_ms = state.settings.election_timeout_ms
-        state.transfer.not_before_ms = state.now_ms + RETRY_TIMEOUTS * timeout_ms
+        leading.transfer.not_before_ms = state.now_ms + RETRY_TIMEOUTS * timeout_ms
         return
     state.ignore("handed over: our disk is full")
     on_transfer(state, target)
 
 
-def is_disk_stalled(state: RaftState) -> bool:
+def is_disk_stalled(state: RaftState, leading: LeaderState) -> bool:
     """Whether our disk stalled for an election timeout while the others committed more."""
-    durable = state.durable_index
-    mark, since_ms = state.transfer.durable_mark
+    durable = state.disk.durable_index
+    mark, since_ms = leading.transfer.durable_mark
     if durable != mark or durable >= state.commit_index:
-        state.transfer.durable_mark = (durable, state.now_ms)
+        leading.transfer.durable_mark = (durable, state.now_ms)
         return False
     if state.now_ms - since_ms < state.settings.election_timeout_ms:
         return False
-    return state.now_ms >= state.transfer.not_before_ms
+    return state.now_ms >= leading.transfer.not_before_ms
 
 
-def _prefer(state: RaftState) -> None:
+def _prefer(state: RaftState, leading: LeaderState) -> None:
     """Transfer to the highest-priority voter once it has been eligible for an election timeout."""
-    node = _preferred(state)
-    known, since_ms = state.transfer.preferred
+    node = _preferred(state, leading)
+    known, since_ms = leading.transfer.preferred
     if node != known:
-        state.transfer.preferred = (node, state.now_ms)
+        leading.transfer.preferred = (node, state.now_ms)
         return
     able_ms = state.now_ms - since_ms
     is_time = able_ms >= state.settings.election_timeout_ms
-    if node and is_time and state.now_ms >= state.transfer.not_before_ms:
+    if node and is_time and state.now_ms >= leading.transfer.not_before_ms:
         on_transfer(state, node)
 
 
-def _preferred(state: RaftState) -> int:
+def _preferred(state: RaftState, leading: LeaderState) -> int:
     """The eligible voter with the highest priority above ours; 0 if there is none."""
     if not state.is_established or state.configuration.is_changing:
         return NO_LEADER
@@ -196,20 +196,20 @@ def _preferred(state: RaftState) -> int:
     own = rank(state.node_id)
     able = [
         peer.node_id
-        for peer in state.peers
+        for peer in leading.peers
         if rank(peer.node_id) > own
         and _may_take_over(state, peer.node_id)
         and peer.state is REPLICATE
-        and _keeps_up(state, peer)
+        and _keeps_up(state, leading, peer)
     ]
     return max(able, key=lambda node: (rank(node), -node), default=NO_LEADER)
 
 
-def _keeps_up(state: RaftState, peer: Progress) -> bool:
+def _keeps_up(state: RaftState, leading: LeaderState, peer: Progress) -> bool:
     """Whether a member is active and within one window of the commit index."""
     active_since = state.now_ms - 2 * state.settings.heartbeat_ms
     window = state.settings.inflight_messages_max
     return (
-        state.actives[peer.node_id] >= active_since
+        leading.actives[peer.node_id] >= active_since
         and peer.match_index + window >= state.commit_index
     )

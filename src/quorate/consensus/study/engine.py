@@ -41,6 +41,7 @@ from quorate.consensus.raft import (
     transfer,
 )
 from quorate.consensus.raft import messages as raft
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
 from quorate.consensus.study.codec import pack_numbers, unpack_numbers
@@ -166,7 +167,7 @@ class StudyEngine(ABC):
     def step(self, event: Event) -> None:  # noqa: C901 - one case per event
         """Process one event."""
         state = self.state
-        leads = state.role is Role.LEADER
+        leading = state.leading
         match event:
             case events.Received():
                 self._on_received(event.sender, event.message)
@@ -174,7 +175,7 @@ class StudyEngine(ABC):
                 self._on_tick(event.now_ms)
             case events.Persisted():
                 self._on_persisted(event.sequence)
-            case events.Propose() if state.is_established and not state.is_disk_full:
+            case events.Propose() if state.is_established and not state.disk.is_full:
                 self.propose(event.payload)
             case events.Propose():
                 state.ignore("proposal without established leadership or disk space")
@@ -182,16 +183,16 @@ class StudyEngine(ABC):
                 state.confirm_hard_state(event.sequence)  # requests are repeated, so answers are
             case events.ReadBarrier():
                 reads.on_read_barrier(state, event.token)
-            case events.Clock() if leads:
-                reads.answer_by_lease(state, event.now_ms)
-            case events.Announce():
-                state.is_announce_due = leads
+            case events.Clock() if leading:
+                reads.answer_by_lease(state, leading, event.now_ms)
+            case events.Announce() if leading:
+                leading.is_announce_due = True
             case events.PeerOpened():
                 self._on_peer_opened(event.peer)
-            case events.PeerClosed() if leads and event.peer == state.transfer_target:
-                transfer.abort_transfer(state)
-            case events.PeerClosed() if not leads and event.peer == state.leader:
-                state.is_leader_gone = True
+            case events.PeerClosed() if leading and event.peer == leading.transfer.target:
+                transfer.abort_transfer(state, leading)
+            case events.PeerClosed() if not leading and event.peer == state.leader:
+                state.timer.is_leader_gone = True
                 timers.begin_fast_retries(state, "connection of the leader closed")
             case events.TransferLeadership():
                 transfer.on_transfer(state, event.to)
@@ -212,34 +213,31 @@ class StudyEngine(ABC):
         state = self.state
         if not timers.advance(state, now_ms):
             return
-        if state.role is Role.LEADER:
-            self.on_leader_tick()
+        if state.leading is not None:
+            self.on_leader_tick(state.leading)
             return
         reads.on_tick(state)
         if state.repair is not None:
             repair.on_tick(state)
-        if now_ms >= state.election_deadline_ms and not state.is_stalled:
+        if now_ms >= state.timer.deadline_ms and not state.is_stalled:
             if timers.on_timeout(state, may_campaign=self._may_campaign()):
                 self.canvass()
         elif state.role is not Role.FOLLOWER and now_ms >= self.ask_at_ms:
             self._ask(state.configuration.voters)
 
-    def on_leader_tick(self) -> None:
+    def on_leader_tick(self, leading: LeaderState) -> None:
         """Run the leader's timers."""
         state = self.state
-        sending.schedule_heartbeat(state)
-        transfer.on_tick(state)
+        sending.schedule_heartbeat(state, leading)
+        transfer.on_tick(state, leading)
         snapshots.refill_budget(state)
-        sending.serve_waiting(state)
+        sending.serve_waiting(state, leading)
         if not state.is_stalled:
-            sending.check_quorum(state)
+            sending.check_quorum(state, leading)
 
     def _on_persisted(self, sequence: int) -> None:
         state = self.state
-        assert sequence <= state.sequence, "confirmed a step that was never handed out"
-        state.persisted_sequence = max(state.persisted_sequence, sequence)
-        while state.unconfirmed and state.unconfirmed[0][0] <= sequence:
-            state.durable_index = max(state.durable_index, state.unconfirmed.popleft()[1])
+        state.disk.confirm(sequence)
         if state.installing is not None:
             snapshots.on_durable(state)
         follower.on_durable(state)
@@ -248,14 +246,14 @@ class StudyEngine(ABC):
             self._advance_campaign()
 
     def _on_peer_opened(self, peer: int) -> None:
-        state = self.state
-        if state.role is Role.LEADER:
-            sending.on_peer_opened(state, peer)
+        state, leading = self.state, self.state.leading
+        if leading is not None:
+            sending.on_peer_opened(state, leading, peer)
         elif peer == state.leader:
             state.fail_forwarded_reads()  # they may be lost with the old connection
         elif state.role is not Role.FOLLOWER:
             self._ask([peer])
-        elif state.is_fresh:
+        elif state.timer.is_fresh:
             timers.begin_fast_retries(state, "cold start")
 
     # ---- messages ------------------------------------------------------------------------------
@@ -299,15 +297,15 @@ class StudyEngine(ABC):
     def _on_raft_message(self, sender: int, message: Message) -> None:
         state = self.state
         if isinstance(message, raft.TimeoutNow):
-            if sender == state.leader and self._may_campaign() and not state.is_disk_full:
-                state.campaign_cause = "leadership handed over"
-                state.note_role("candidate", state.campaign_cause)
+            if sender == state.leader and self._may_campaign() and not state.disk.is_full:
+                state.timer.cause = "leadership handed over"
+                state.note_role("candidate", state.timer.cause)
                 self.campaign(state.term, is_forced=True)
         elif isinstance(message, raft.InstallReply):
             if message.is_done:
                 self.note_progress(sender, message.index)
-            elif (peer := sending.answering(state, sender)) is not None:
-                snapshots.stored_up_to(state, peer, message.index, message.next_offset)
+            elif (peer := sending.mark_active(state, sender)) and (leading := state.leading):
+                snapshots.stored_up_to(state, leading, peer, message.index, message.next_offset)
         elif not isinstance(message, raft.TermNotice):
             _ON_RAFT_MESSAGE[type(message)](state, sender, message)
 
@@ -335,7 +333,7 @@ class StudyEngine(ABC):
         """Ask whether a majority would follow this node."""
         state = self.state
         if state.role is Role.FOLLOWER:
-            state.note_role("candidate", state.campaign_cause)
+            state.note_role("candidate", state.timer.cause)
         state.role = Role.PRE_CANDIDATE
         state.set_leader(NO_LEADER)
         timers.arm_retry(state)
@@ -366,12 +364,12 @@ class StudyEngine(ABC):
             # It could lead, but only after fetching what may already be compacted.
             state.ignore("vote refused: the candidate lacks committed entries")
             has_given_up = sender == state.voted_for and state.role is Role.FOLLOWER
-            if has_given_up and state.fast_retries_left:
+            if has_given_up and state.timer.fast_retries_left:
                 timers.arm_retry(state)  # our promise to it has postponed them by a whole timeout
             return
         state.send(sender, self.support(message.number))
         is_better = (*end, -sender) > (log.last_epoch, log.last_index, -state.node_id)
-        if is_better and state.role is Role.PRE_CANDIDATE and state.fast_retries_left:
+        if is_better and state.role is Role.PRE_CANDIDATE and state.timer.fast_retries_left:
             state.become_follower(state.term, NO_LEADER)  # avoids a duel
             timers.arm_retry(state)
 
@@ -392,11 +390,7 @@ class StudyEngine(ABC):
     def campaign(self, highest: int, *, is_forced: bool) -> None:
         """Promise a new epoch to ourselves and, once that is durable, ask the others."""
         state = self.state
-        state.set_vote(self.next_epoch(highest), state.node_id)
-        state.reset_follower_state()
-        state.role = Role.CANDIDATE
-        state.set_leader(NO_LEADER)
-        state.is_campaign_forced = is_forced
+        state.become_candidate(self.next_epoch(highest), is_forced=is_forced)
         timers.arm_retry(state)
         self.reports, self.adoption = {}, None
         self._ask(state.configuration.voters)
@@ -419,7 +413,7 @@ class StudyEngine(ABC):
 
     def _advance_campaign(self) -> None:
         state = self.state
-        if not state.is_hard_durable:
+        if not state.disk.is_hard_durable:
             return
         if self.adoption is None:
             if not self.is_majority([state.node_id, *self.reports]):
@@ -432,7 +426,7 @@ class StudyEngine(ABC):
                 return
             self._continue_adoption(self.adoption)
         is_complete = self.shared_with(self.adoption.history) >= self.adoption.last_index
-        if is_complete and state.persisted_sequence >= self.log_sequence():
+        if is_complete and state.disk.persisted_sequence >= self.log_sequence():
             self.on_adopted()
 
     def shared_with(self, history: History) -> int:
@@ -470,7 +464,7 @@ class StudyEngine(ABC):
             or adoption.history.epoch_at(entries[-1].index) != entries[-1].epoch
         ):
             state.ignore("fetched entries that are not awaited")
-        elif not state.is_disk_full or space.storable_count(state, entries) == len(entries):
+        elif not state.disk.is_full or space.storable_count(state, entries) == len(entries):
             self.adopt(message.prev_index, entries)
             self._continue_adoption(adoption)
 
@@ -484,15 +478,21 @@ class StudyEngine(ABC):
     def become_leader(self) -> None:
         """Begin to send our log to the members."""
         state = self.state
-        sending.begin_leading(state)
+        leading = state.become_leader()
         for node in state.configuration.members:
             if node != state.node_id:
-                sending.add_member(state, node, state.log.last_index + 1)
-        state.matches[state.node_id] = 0
+                sending.add_member(state, leading, node, state.log.last_index + 1)
+        leading.matches[state.node_id] = 0
         if state.log.last_index == 0:  # a log begins with the members
             self.append(EntryKind.CONFIGURATION, state.configuration.encode())
 
     # ---- leading -------------------------------------------------------------------------------
+
+    @property
+    def leading(self) -> LeaderState:
+        """The leader's state, for the rules that only a leader runs."""
+        assert self.state.leading is not None, "this node does not lead"
+        return self.state.leading
 
     def propose(self, payload: bytes) -> None:
         """Broadcast a batch; leadership is established."""
@@ -506,25 +506,25 @@ class StudyEngine(ABC):
     def note_progress(self, sender: int, match: int) -> bool:
         """Flow control: a member has stored our log up to ``match``. False if that cannot be."""
         state = self.state
-        peer = sending.answering(state, sender)
-        if peer is None or match > state.log.last_index:
+        leading, peer = state.leading, sending.mark_active(state, sender)
+        if leading is None or peer is None or match > state.log.last_index:
             return False
         if peer.acknowledged(match) and peer.state is DISK:
-            log_paging.on_acknowledged(state, peer)
+            log_paging.on_acknowledged(state, leading, peer)
         is_installed = peer.state is SNAPSHOT and match >= state.compacted_index
         if is_installed or (peer.state is PROBE and match >= peer.next_index - 1):
             peer.become_replicate()
-        if state.transfer_target == sender:
-            transfer.transfer_if_ready(state)
+        if leading.transfer.target == sender:
+            transfer.transfer_if_ready(state, leading)
         return True
 
     def count(self, node: int, match: int) -> None:
         """A node has accepted our log up to ``match`` in our epoch; commit what a majority has."""
-        state = self.state
-        state.matches[node] = max(state.matches[node], match)
-        index = state.quorum.committed(state.matches)
+        state, leading = self.state, self.leading
+        leading.matches[node] = max(leading.matches[node], match)
+        index = state.quorum.committed(leading.matches)
         state.commit_index = max(state.commit_index, index)
-        state.is_term_committed |= index >= state.term_start_index
+        leading.is_term_committed |= index >= leading.term_start_index
 
     # ---- the disk ------------------------------------------------------------------------------
 
@@ -535,13 +535,16 @@ class StudyEngine(ABC):
     def save(self) -> None:
         """Write the hard state in this turn; until it is durable, ``send`` holds messages back."""
         self.update_hard_state()
-        self.state.is_hard_dirty = True
+        self.state.disk.is_hard_dirty = True
 
     def log_sequence(self) -> int:
         """The persistence step after which the disk holds the log as it is now."""
         state = self.state
-        is_changed = state.handed_index < state.log.last_index or state.truncate_from is not None
-        return state.sequence + is_changed
+        is_changed = (
+            state.disk.submitted_index < state.log.last_index
+            or state.disk.truncate_from is not None
+        )
+        return state.disk.sequence + is_changed
 
     def may_end_repair(self) -> bool:
         """Whether holding the leader's log is all that a damaged node still needs."""
@@ -551,19 +554,19 @@ class StudyEngine(ABC):
 
     def take(self) -> Effects:
         """Return the effects produced since the last call."""
-        state = self.state
-        if state.role is Role.LEADER:
-            sending.flush(state)
+        state, leading = self.state, self.state.leading
+        if leading is not None:
+            sending.flush(state, leading)
         else:
             if state.repair is not None and self.may_end_repair():
                 repair.advance(state)
-            if state.is_ack_due and state.leader != NO_LEADER:
+            if state.following.is_ack_due and state.leader != NO_LEADER:
                 ack = self.acknowledgement()
-                state.acknowledged_index = ack.match_index
+                state.following.acknowledged_index = ack.match_index
                 state.send(state.leader, ack)
-            state.is_ack_due = False
+            state.following.is_ack_due = False
             reads.forward(state)
-        state.hand_to_disk()
+        state.submit_to_disk()
         state.deliver()
         state.announce()
         out, state.out = state.out, Effects()
@@ -601,10 +604,11 @@ class StudyEngine(ABC):
         state = self.state
         head = (
             f"n{state.node_id} {state.role.value} {self.describe_promises()} "
-            f"commit={state.commit_index} durable={state.durable_index}"
+            f"commit={state.commit_index} durable={state.disk.durable_index}"
         )
-        peers = [f"  n{peer.node_id} {peer.describe()}" for peer in state.peers]
-        return "\n".join([head, f"  log {state.log.describe()}", *peers])
+        peers = state.leading.peers if state.leading else []
+        lines = [f"  n{peer.node_id} {peer.describe()}" for peer in peers]
+        return "\n".join([head, f"  log {state.log.describe()}", *lines])
 
 
 _REQUESTS = (raft.Heartbeat, raft.InstallChunk, raft.ReadRequest)

@@ -36,12 +36,12 @@ def acceptances(marks: list[Mark], log: Log, last: int) -> tuple[tuple[int, int]
 
 def durably_accepted(marks: list[Mark], state: RaftState) -> int:
     """The last slot accepted in the current ballot, by the entries on disk and these marks."""
-    return dict(acceptances(marks, state.log, state.durable_index)).get(state.term, 0)
+    return dict(acceptances(marks, state.log, state.disk.durable_index)).get(state.term, 0)
 
 
 def still_needed(marks: list[Mark], state: RaftState) -> list[Mark]:
     """The marks that nothing durable supersedes."""
-    newest = state.log.epoch_at(state.durable_index) or 0
+    newest = state.log.epoch_at(state.disk.durable_index) or 0
     accepted = durably_accepted(marks, state)
     return [
         mark

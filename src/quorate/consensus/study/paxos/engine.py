@@ -95,7 +95,7 @@ class PaxosEngine(StudyEngine):
 
     def request(self) -> Prepare:
         """Phase 1a."""
-        return Prepare(self.state.term, self.state.is_campaign_forced)
+        return Prepare(self.state.term, self.state.campaign.is_forced)
 
     def on_prepare(self, sender: int, message: Prepare) -> None:
         """Phase 1b: promise, unless a higher ballot or a lease forbids it."""
@@ -160,7 +160,7 @@ class PaxosEngine(StudyEngine):
     def take(self) -> Effects:
         """§3: propose waiting batches, at most ``WINDOW`` slots ahead of the last one chosen."""
         state = self.state
-        if state.is_established and not state.is_disk_full:
+        if state.is_established and not state.disk.is_full:
             while self.waiting and state.log.last_index < state.commit_index + WINDOW:
                 self.append(EntryKind.BATCH, self.waiting.popleft())
         return super().take()
@@ -178,10 +178,10 @@ class PaxosEngine(StudyEngine):
             return
         if message.ballot > state.term:
             state.become_follower(message.ballot, sender)  # accepting a ballot also promises it
-        before = state.verified_index
+        before = state.following.verified_index
         follower.on_append(state, sender, as_append(message))
-        if state.verified_index > before:
-            self.mark_accepted(state.verified_index)
+        if state.following.verified_index > before:
+            self.mark_accepted(state.following.verified_index)
 
     def mark_accepted(self, slot: int) -> None:
         """§2.5: record that the log up to ``slot`` is accepted in the current ballot."""
@@ -195,7 +195,9 @@ class PaxosEngine(StudyEngine):
         """Phase 2b: what is accepted on disk. Slots that are already chosen need no mark."""
         state = self.state
         accepted = max(durably_accepted(self.marks, state), state.commit_index)
-        return Accepted(state.term, min(accepted, state.verified_index, state.durable_index))
+        return Accepted(
+            state.term, min(accepted, state.following.verified_index, state.disk.durable_index)
+        )
 
     def on_durable(self) -> None:
         """Count the leader's own acceptance, and drop superseded marks."""

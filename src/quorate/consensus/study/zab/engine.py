@@ -5,7 +5,7 @@ last epoch whose leader it accepted; and its history, the log. A new leader comm
 it found by having a majority set f.a, and writes no entry for that.
 
 The paper replaces a follower's history and f.a in one atomic step. Here, as in ZooKeeper, the
-follower receives only the difference, in pieces, and sets f.a once all of it is durable. A crash in
+follower receives only the difference, in parts, and sets f.a once all of it is durable. A crash in
 between is harmless: it has removed only entries that the leader lacks, which were never committed.
 
 Invariants:
@@ -20,6 +20,7 @@ from __future__ import annotations
 
 from quorate.consensus.engine import NO_LEADER, Message
 from quorate.consensus.raft import follower
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import Append, Heartbeat
 from quorate.consensus.raft.state import Role
 from quorate.consensus.study.codec import as_append, from_append
@@ -97,7 +98,7 @@ class ZabEngine(StudyEngine):
 
     def request(self) -> NewEpoch:
         """Step l.1.1: propose it."""
-        return NewEpoch(self.state.term, self.state.is_campaign_forced)
+        return NewEpoch(self.state.term, self.state.campaign.is_forced)
 
     def on_new_epoch(self, sender: int, message: NewEpoch) -> None:
         """Step f.1.2: promise a new epoch."""
@@ -129,13 +130,13 @@ class ZabEngine(StudyEngine):
         """Accept the initial history as our own follower, then send it to the others."""
         state, log = self.state, self.state.log
         self.accept_epoch()
-        if not state.is_hard_durable:
+        if not state.disk.is_hard_durable:
             return
         self.new_leader = NewLeader(state.term, log.last_index, log.last_epoch)
         self.synchronised = set()
         self.become_leader()
-        state.term_start_index = log.last_index  # ready(e) once this is committed
-        self.count(state.node_id, state.durable_index)
+        self.leading.term_start_index = log.last_index  # ready(e) once this is committed
+        self.count(state.node_id, state.disk.durable_index)
 
     def accept_epoch(self) -> None:
         """Set f.a to the current epoch."""
@@ -150,23 +151,22 @@ class ZabEngine(StudyEngine):
             self._propose_new_leader(sender)
 
     def _propose_new_leader(self, node: int) -> None:
-        if self.state.progress[node].match_index >= self.new_leader.last_index:
+        if self.leading.progress[node].match_index >= self.new_leader.last_index:
             self.state.send(node, self.new_leader)
 
-    def on_leader_tick(self) -> None:
+    def on_leader_tick(self, leading: LeaderState) -> None:
         """Repeat NEWLEADER with each heartbeat until it is acknowledged."""
-        state = self.state
-        if state.now_ms >= state.heartbeat_deadline_ms:
-            for node in state.progress:
+        if self.state.now_ms >= leading.heartbeat_deadline_ms:
+            for node in leading.progress:
                 if node not in self.synchronised:
                     self._propose_new_leader(node)
-        super().on_leader_tick()
+        super().on_leader_tick(leading)
 
     def on_new_leader(self, sender: int, message: NewLeader) -> None:
         """Step f.2.1: make our history the initial history."""
         state, last = self.state, message.last_index
         follower.on_append(state, sender, Append(message.epoch, last, message.last_epoch, 0, []))
-        if state.verified_index < last or state.installing is not None:
+        if state.following.verified_index < last or state.installing is not None:
             return
         if self.accepting is None or self.accepting[0] != state.term:
             self.truncate_after(last)
@@ -183,15 +183,15 @@ class ZabEngine(StudyEngine):
         state = self.state
         if self.accepting is None or self.accepting[0] != state.term:
             return
-        state.is_ack_due = False  # an AckDiff would only bring another NEWLEADER
-        if state.persisted_sequence < self.accepting[1]:
+        state.following.is_ack_due = False  # an AckDiff would only bring another NEWLEADER
+        if state.disk.persisted_sequence < self.accepting[1]:
             return
         self.accepting = None
         self.accept_epoch()
         self.synchronised_epoch = state.term
         if state.leader != NO_LEADER:
-            state.acknowledged_index = self._stored_index()
-            state.send(state.leader, AckNewLeader(state.term, state.acknowledged_index))
+            state.following.acknowledged_index = self._stored_index()
+            state.send(state.leader, AckNewLeader(state.term, state.following.acknowledged_index))
 
     def may_end_repair(self) -> bool:
         """A damaged node must also have the f.a that goes with the leader's log."""
@@ -209,7 +209,7 @@ class ZabEngine(StudyEngine):
         return cls(self.state.term, self._stored_index())
 
     def _stored_index(self) -> int:
-        return min(self.state.verified_index, self.state.durable_index)
+        return min(self.state.following.verified_index, self.state.disk.durable_index)
 
     def on_ack(self, sender: int, match: int) -> None:
         """Steps l.2.2 and l.3.2: commit what a quorum of synchronised nodes has acknowledged."""
@@ -220,7 +220,7 @@ class ZabEngine(StudyEngine):
     def on_durable(self) -> None:
         """The leader acknowledges to itself; a follower may complete its synchronisation."""
         if self.state.role is Role.LEADER:
-            self.count(self.state.node_id, self.state.durable_index)
+            self.count(self.state.node_id, self.state.disk.durable_index)
         else:
             self.accept_if_stored()
 

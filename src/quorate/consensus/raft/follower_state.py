@@ -1,0 +1,83 @@
+"""What a node knows as a follower or a candidate. ``state.py`` says how long each part lasts."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from dataclasses import dataclass, field
+
+from quorate.consensus.entry import SnapshotMeta
+
+
+@dataclass(slots=True)
+class FollowerState:
+    """What the leader of this term has shown us, and what we told it (``follower.py``)."""
+
+    verified_index: int = 0  # our log equals the leader's up to here
+    leader_commit: int = 0
+    acknowledged_index: int = 0
+    is_ack_due: bool = False
+
+
+@dataclass(slots=True)
+class ElectionTimer:
+    """When this node campaigns next, and why (``timers.py``)."""
+
+    heard_leader_ms: int
+    is_leader_gone: bool = False  # the leader's connection was closed
+    is_fresh: bool = True  # no leader was heard since start-up
+    timeout_ms: int = 0
+    deadline_ms: int = 0
+    fast_retries_left: int = 0  # rounds left with short timeouts
+    fast_retry_ms: int = 0  # minimum timeout of the next such round
+    cause: str = ""
+
+
+@dataclass(slots=True)
+class Campaign:
+    """One round of votes or pre-votes (``election.py``)."""
+
+    is_forced: bool = False  # the leader told us to campaign
+    votes: dict[int, bool] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class ForwardedReads:
+    """Reads for which the leader is asked (``reads.py``)."""
+
+    number: int  # of the last request; starts at random, so that no reply to an earlier run matches
+    unsent: list[Hashable] = field(default_factory=list)  # to be forwarded at the next take
+    waiting: dict[int, tuple[int, list[Hashable]]] = field(default_factory=dict)  # with a deadline
+
+
+@dataclass(slots=True)
+class IncomingSnapshot:
+    """A partly received snapshot; ``sender`` sent its latest chunk."""
+
+    meta: SnapshotMeta
+    identity: bytes
+    term: int  # of the latest chunk
+    sender: int
+    next_offset: int = 0
+
+
+@dataclass(slots=True)
+class Installing:
+    """A fully received snapshot being persisted; the log is frozen until it is durable."""
+
+    meta: SnapshotMeta
+    sequence: int  # the persistence step that completes it
+    discard_log: bool
+    sender: int
+
+
+@dataclass(slots=True)
+class Repair:
+    """Progress of this node's repair."""
+
+    number: int  # nonce: replies to queries from before the restart do not match
+    is_term_known: bool
+    heard: set[int] = field(default_factory=set)  # voters that reported their term since start
+    ask_at_ms: int = 0
+    goal_term: int = 0  # of the leader whose log we must have
+    goal_leader: int = 0
+    goal_index: int = 0  # up to here
