@@ -21,7 +21,7 @@ COMMANDS = {
     "snapshot-pause": "4 min     what a snapshot of 1,000,000 znodes costs writers",
     "tenfold": "5 min     CPU and memory per item with ten times the items; idle sessions",
     "cores": "1 min     what learners and threads gain on more cores",
-    "everything": "40 min    all of these, into docs/performance.md",
+    "everything": "40 min    all of these, into bench/results and docs/performance.md",
     "page": "1 s       regenerate docs/performance.md from bench/results",
     "against": "2 min     this checkout against another: is a change faster?",
     "installed": "2 min     an installed node against this checkout",
@@ -36,8 +36,8 @@ COMMANDS = {
     "theory-figures": "2 min     the figures of docs/theory-measurements.md",
 }
 NOTES = """\
-Measure on an idle machine; comparisons say if it was not. `make bench-peers` installs ZooKeeper,
-etcd and Redis. What is judged instead of measured: python tests/faults"""
+Measure on an idle machine; comparisons report if it was not. `make bench-peers` installs ZooKeeper,
+etcd and Redis. Checks under faults and load: python tests/faults"""
 
 if __name__ == "__main__":
     sys.exit(dispatch("bench", COMMANDS, NOTES))

@@ -31,7 +31,7 @@ def dispatch(folder: str, commands: dict[str, str], notes: str, prefix: str = ""
     """
     name = sys.argv[1] if len(sys.argv) > 1 else "--help"
     lines = [f"usage: python {folder} COMMAND [options]     (details: COMMAND --help)", ""]
-    lines += [f"  {name:17} {words}" for name, words in commands.items()]
+    lines += [f"  {name:17} {summary}" for name, summary in commands.items()]
     overview = "\n".join([*lines, "", notes])
     if name in ("-h", "--help"):
         print(overview)
@@ -53,10 +53,10 @@ def dispatch(folder: str, commands: dict[str, str], notes: str, prefix: str = ""
 # ---- arguments ----------------------------------------------------------------------------------
 
 
-def parser(words: str | None) -> argparse.ArgumentParser:
+def parser(description: str | None) -> argparse.ArgumentParser:
     """A parser whose ``--help`` starts with the command's module docstring."""
     made = argparse.ArgumentParser(
-        description=words, formatter_class=argparse.RawDescriptionHelpFormatter
+        description=description, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     text = "where nodes store their data: the disk that is measured (default: the checkout's)"
     made.add_argument("--dir", type=Path, default=scratch(), help=text)
@@ -75,9 +75,11 @@ def names(known: Collection[str]) -> Callable[[str], list[str]]:
     return parse
 
 
-def comparison(words: str | None, systems: Iterable[str] = SYSTEMS) -> argparse.ArgumentParser:
+def comparison(
+    description: str | None, systems: Iterable[str] = SYSTEMS
+) -> argparse.ArgumentParser:
     """A parser for benchmarks whose results can be saved; ``systems`` is the default selection."""
-    made = parser(words)
+    made = parser(description)
     add = made.add_argument
     known, default = ",".join(SYSTEMS), list(systems)
     text = f"systems, of {known} (default: {','.join(default)})"
@@ -111,7 +113,7 @@ def finish(args: argparse.Namespace, results: Results) -> None:
     if args.json:
         print(results.lines(), end="")
     else:
-        for table in report.tables(results):
+        for table in report.tables(results) + report.goal_tables(results):
             print(f"\n{table.text()}")
         print("", *report.circumstances(results), sep="\n")
     if args.save:
@@ -163,10 +165,10 @@ class Progress:
         self._steps, self._seconds = steps, seconds
         self._done = 0
         self._begin = time.monotonic()
-        self._said = 0.0
+        self._printed_at = 0.0
         self._is_terminal = sys.stderr.isatty()
 
-    def step(self, words: str) -> None:
+    def step(self, title: str) -> None:
         """The next step begins."""
         now = time.monotonic()
         spent = now - self._begin
@@ -175,11 +177,11 @@ class Progress:
         total = self._seconds * (1 - share) + spent
         left = total * (1 - share)
         self._done += 1
-        line = f"{self._done}/{self._steps}, {left / 60:.0f} min left: {words}"
+        line = f"{self._done}/{self._steps}, {left / 60:.0f} min left: {title}"
         if self._is_terminal:
             print(f"\r\x1b[K{line}", end="", file=sys.stderr, flush=True)
-        elif now - self._said > LINE_SECONDS:
-            self._said = now
+        elif now - self._printed_at > LINE_SECONDS:
+            self._printed_at = now
             print(line, file=sys.stderr, flush=True)
 
     def done(self) -> None:

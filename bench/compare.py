@@ -70,8 +70,8 @@ def seconds_each(args: argparse.Namespace) -> float:
     left = (args.minutes * 60 - starting) / count - OVERHEAD_SECONDS
     if left < SECONDS_MIN:
         least = (starting + count * (SECONDS_MIN + OVERHEAD_SECONDS)) / 60
-        told = f"{args.minutes:g} minutes are too few for this; it will take {least:.1f}"
-        print(told, file=sys.stderr)
+        warning = f"{args.minutes:g} minutes are too few for this; it will take {least:.1f}"
+        print(warning, file=sys.stderr)
     return min(max(left, SECONDS_MIN), SECONDS_MAX)
 
 

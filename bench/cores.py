@@ -75,10 +75,10 @@ def nodes(system: Quorate) -> Iterator[Figure]:
 
 
 def cpu_us(call: Callable[[], object], times: int = 2_000) -> float:
-    begun = time.thread_time()
+    started = time.thread_time()
     for _ in range(times):
         call()
-    return (time.thread_time() - begun) / times * 1e6
+    return (time.thread_time() - started) / times * 1e6
 
 
 def tls(certificates: Path) -> Iterator[Figure]:
@@ -106,7 +106,7 @@ def tls(certificates: Path) -> Iterator[Figure]:
         )
 
 
-async def hand_over_us(times: int = 2_000) -> float:
+async def thread_round_trip_us(times: int = 2_000) -> float:
     """CPU of the loop for giving a thread an empty job and hearing back, as for the disk."""
     loop, done = asyncio.get_running_loop(), asyncio.Event()
     jobs: SimpleQueue[int] = SimpleQueue()
@@ -117,10 +117,10 @@ async def hand_over_us(times: int = 2_000) -> float:
         loop.call_soon_threadsafe(done.set)
 
     Thread(target=work).start()
-    begun = time.thread_time()
+    started = time.thread_time()
     jobs.put(times)
     await done.wait()
-    return (time.thread_time() - begun) / times * 1e6
+    return (time.thread_time() - started) / times * 1e6
 
 
 def threads() -> Iterator[Figure]:
@@ -128,12 +128,12 @@ def threads() -> Iterator[Figure]:
         from uvloop import run  # noqa: PLC0415 - optional
     except ImportError:
         run = asyncio.run
-    yield "hand over", "handing a job to a thread and back: the loop, µs", run(hand_over_us())
-    piece = b"".join(os.urandom(64) + bytes(192) for _ in range(2048))
+    yield "thread", "handing a job to a thread and back: the loop, µs", run(thread_round_trip_us())
+    chunk = b"".join(os.urandom(64) + bytes(192) for _ in range(2048))
     yield (
         "zlib",
         "compressing 512 KiB of a snapshot, µs",
-        cpu_us(lambda: compressobj(1).compress(piece), 10),
+        cpu_us(lambda: compressobj(1).compress(chunk), 10),
     )
 
 

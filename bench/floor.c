@@ -101,14 +101,14 @@ static int by_size(const void *one, const void *other) {
     return (*(double *)one > *(double *)other) - (*(double *)one < *(double *)other);
 }
 
-int main(int count, char **words) {
-    if (count != 4)
+int main(int argc, char **argv) {
+    if (argc != 4)
         errx(2, "usage: floor DIRECTORY SECONDS read|write");
-    must(chdir(words[1]), words[1]);
-    int is_write = !strcmp(words[3], "write"), links[3][2], nodes[3];
+    must(chdir(argv[1]), argv[1]);
+    int is_write = !strcmp(argv[3], "write"), links[3][2], nodes[3];
     for (int node = 0; node < 3; node++)
         connect_pair(links[node]);
-    signal(SIGCHLD, on_child_ended); /* it has said why */
+    signal(SIGCHLD, on_child_ended); /* it has printed why */
     for (int node = 0; node < 3; node++) {
         int file = is_write ? open_log() : -1;
         if ((nodes[node] = must(fork(), "fork")))
@@ -126,7 +126,7 @@ int main(int count, char **words) {
     }
     static double samples[SAMPLES_MAX];
     size_t taken = 0;
-    for (double end = now() + atof(words[2]); !taken || (now() < end && taken < SAMPLES_MAX);) {
+    for (double end = now() + atof(argv[2]); !taken || (now() < end && taken < SAMPLES_MAX);) {
         double begin = now();
         must(write(links[0][0], bytes, MESSAGE), "write");
         must(recv(links[0][0], bytes, MESSAGE, MSG_WAITALL), "recv");

@@ -2,7 +2,7 @@
 
 The speed of a virtual machine can double within a minute. So, unlike in `compare`, all systems are
 up together and take each load in turns of under a second. A rotation has new clusters and gives the
-mean of its turns. A goal is judged by the median of the ratios within each rotation.
+mean of its turns. A goal is compared with the median of the ratios within each rotation.
 """
 
 from __future__ import annotations

@@ -29,9 +29,9 @@ async def closed_loop(
     latencies, answers, end = [], [], time.perf_counter() + seconds
 
     async def caller() -> None:
-        while (begun := time.perf_counter()) < end:
+        while (started := time.perf_counter()) < end:
             answers.append(await call())
-            latencies.append(time.perf_counter() - begun)
+            latencies.append(time.perf_counter() - started)
 
     await asyncio.gather(*(caller() for _ in range(callers)))
     check_counted(answers)
@@ -70,10 +70,10 @@ def run_pysyncobj(number: int, addresses: list[str], *, is_tuned: bool) -> None:
         def call() -> None:
             def answered(value: int, _error: int) -> None:
                 answers.append(value)
-                latencies.append(time.perf_counter() - begun)
+                latencies.append(time.perf_counter() - started)
                 call()
 
-            if (begun := time.perf_counter()) < end:
+            if (started := time.perf_counter()) < end:
                 counter.inc(callback=answered)
             else:
                 ended.release()

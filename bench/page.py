@@ -21,60 +21,51 @@ from systems import ROOT, SYSTEMS
 
 PAGES = (ROOT / "docs" / "performance.md", ROOT / "docs" / "cores.md")
 IMAGES = ROOT / "docs" / "images"
-NOT_YET = "Not measured yet."
+NO_RESULTS = "No results are saved."
 COLUMNS = 3
 """Charts per row of a plot."""
 LOADS_TITLE = "connections x outstanding requests on each"
-AMOUNTS_TITLE = "amount of what the title names; 16x1: 16 connections, 1 outstanding request each"
 
 
 class Plot(NamedTuple):
-    """One SVG file: a chart for each combination of ``charts``, with a line for each system."""
+    """One SVG file: a chart for each kind of work, with a line for each system."""
 
     name: str
     unit: str
     column: str
-    charts: tuple[str, ...]
-    steps: str
-    steps_title: str
 
 
 PLOTS = {
     "compare": (
-        Plot("throughput", "operations per second", "ops_s", ("title",), "load", LOADS_TITLE),
-        Plot("latency", "p99 in milliseconds", "p99_ms", ("title",), "load", LOADS_TITLE),
-    ),
-    "growth": (
-        Plot("growth", "writes per second", "ops_s", ("what", "load"), "amount", AMOUNTS_TITLE),
+        Plot("throughput", "operations per second", "ops_s"),
+        Plot("latency", "p99 in milliseconds", "p99_ms"),
     ),
 }
+RATIOS_ONLY = ("growth",)
+"""Their absolute figures would be a second answer beside those of ``compare``."""
 
 
-def charts(plot: Plot, results: Results) -> list[tuple[str, Results]]:
+def charts(results: Results) -> list[tuple[str, Results]]:
     """Return the title and rows of each chart that has more than one point."""
-    found = []
-    for key in dict.fromkeys(tuple(r.get(c) for c in plot.charts) for r in results.rows):
-        rows = Results({}, results.where(**dict(zip(plot.charts, key, strict=True))))
-        if len(rows.values(plot.steps)) > 1:
-            found.append((", ".join(map(str, key)), rows))
-    return found
+    found = [(title, Results({}, results.where(title=title))) for title in results.values("title")]
+    return [(title, rows) for title, rows in found if len(rows.values("load")) > 1]
 
 
 def draw(plot: Plot, drawn: list[tuple[str, Results]], path: Path) -> None:
     """Draw the medians of a column, on logarithmic scales."""
     figure, axes = plots.axes(math.ceil(len(drawn) / COLUMNS), COLUMNS, 3.2, 2.5)
     for place, (title, rows) in zip(axes, drawn, strict=False):
-        steps = rows.values(plot.steps)
+        loads = rows.values("load")
         for (name, system), style in zip(SYSTEMS.items(), plots.STYLES, strict=False):
-            found = [median(rows.where(system=name, **{plot.steps: s}), plot.column) for s in steps]
+            found = [median(rows.where(system=name, load=load), plot.column) for load in loads]
             if not all(map(math.isnan, found)):
-                place.plot([short(step) for step in steps], found, label=system.title, **style)
+                place.plot(loads, found, label=system.title, **style)
         plots.scale_by_factors(place)
         place.set_title(title)
     for place in axes[len(drawn) :]:
         place.remove()
     figure.supylabel(plot.unit, fontsize="medium")
-    figure.supxlabel(plot.steps_title, fontsize="medium")
+    figure.supxlabel(LOADS_TITLE, fontsize="medium")
     handles: dict[str, Any] = {}
     for place in axes[: len(drawn)]:
         handles |= dict(zip(*reversed(place.get_legend_handles_labels()), strict=True))
@@ -82,27 +73,20 @@ def draw(plot: Plot, drawn: list[tuple[str, Results]], path: Path) -> None:
     plots.write(figure, path)
 
 
-def short(step: object) -> str:
-    """Format 1000000 as 1M, 65536 as 64Ki."""
-    for unit, letters in ((1 << 10, "Ki"), (10**6, "M"), (10**3, "k")):
-        if isinstance(step, int) and step >= unit and step % unit == 0:
-            return f"{step // unit}{letters}"
-    return str(step)
-
-
 def section(subject: str) -> str:
     """Write the plots of one subject, and return its section as Markdown."""
     path = DIRECTORY / f"{subject}.jsonl"
     if not path.exists():
-        return NOT_YET
+        return NO_RESULTS
     results = Results.read(path)
     parts = []
     for plot in PLOTS.get(subject, ()):
         image = IMAGES / f"performance-{plot.name}.svg"
-        if drawn := charts(plot, results):
+        if drawn := charts(results):
             draw(plot, drawn, image)
             parts.append(f"![{plot.unit}](images/{image.name})")
-    parts += [f"{table.title}:\n\n{table.markdown()}" for table in report.tables(results)]
+    tables = report.tables(results)[1 if subject in RATIOS_ONLY else 0 :]
+    parts += [f"{table.title}:\n\n{table.markdown()}" for table in tables]
     return "\n\n".join([*parts, f"Conditions: {'; '.join(report.circumstances(results))}."])
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from results import Results, Row, median, ratios
-from summaries import SUMMARIES
+from summaries import GOAL_TABLES, SUMMARIES
 from systems import SYSTEMS
 
 NOISE_MAX = 0.10
@@ -176,12 +176,18 @@ def combinations(results: Results, names: Iterable[str]) -> list[dict[str, Any]]
 
 
 def tables(results: Results) -> list[Table]:
-    """All tables of a run."""
+    """The measurements of a run, and what is computed from them."""
     subject = results.head["subject"]
     found = [measured(results, LAYOUTS[subject])] if subject in LAYOUTS else []
     if subject in SUMMARIES:
         found += [Table(*summary) for summary in SUMMARIES[subject](results)]
     return found
+
+
+def goal_tables(results: Results) -> list[Table]:
+    """Whether a run meets its goals. These are for developers, and stay out of the manual."""
+    goals = GOAL_TABLES.get(results.head["subject"])
+    return [Table(*summary) for summary in goals(results)] if goals else []
 
 
 def cell(column: Column, rows: list[Row]) -> str:

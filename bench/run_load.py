@@ -186,7 +186,7 @@ def warm_up(system: System) -> None:
 
 
 def sample(report: dict[str, float], servers: float, everybody: float) -> Sample:
-    """Join what the load generator and /proc say."""
+    """Join the figures of the load generator and of /proc."""
     seconds, operations = report["seconds"], report["ops"]
     others = everybody - servers - report["client_cpu"] * seconds
     names = ("ops_s", "p50_ms", "p99_ms", "p999_ms", "max_ms", "silence_ms", "client_cpu")

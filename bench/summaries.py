@@ -1,9 +1,10 @@
-"""Tables that are computed from results: goals with their verdicts, and projections."""
+"""Tables that are computed from results: ratios, projections, and goals with their verdicts."""
 
 from __future__ import annotations
 
+import math
 import statistics
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from results import Results, median, ratios
@@ -67,9 +68,9 @@ def goals(results: Results) -> list[Summary]:
             name = SYSTEMS[other].title
         if found:
             middle, is_rate = statistics.median(found), figure == "ops_s"
-            words = f"{'ops/s at least' if is_rate else 'p50 at most'} {bound:g} x {name}"
+            goal = f"{'ops/s at least' if is_rate else 'p50 at most'} {bound:g} x {name}"
             is_met = middle >= bound if is_rate else middle <= bound
-            rows.append([ours[0]["title"], load, words, spread(found), verdict(is_met)])
+            rows.append([ours[0]["title"], load, goal, spread(found), verdict(is_met)])
     return [("Goals", ["", "", "goal", "median (min-max)", ""], rows, 3)]
 
 
@@ -78,9 +79,9 @@ def pause(results: Results) -> list[Summary]:
     own = results.values("own_ms")
     if not own:
         return []
-    words = f"no gap over {PAUSE_MS_MAX} ms, less the disk's pauses"
+    goal = f"no gap over {PAUSE_MS_MAX} ms, less the disk's pauses"
     over = sum(row["own_ms"] > PAUSE_MS_MAX for row in results.rows)
-    row = [words, f"{max(own):.0f}", f"{over} of {len(results.rows):,}", verdict(not over)]
+    row = [goal, f"{max(own):.0f}", f"{over} of {len(results.rows):,}", verdict(not over)]
     title = "In {seconds:.0f} seconds with {snapshots} rounds of snapshots".format(**results.head)
     return [(title, ["goal", "longest ms", "half seconds with such a gap", ""], [row], 1)]
 
@@ -97,28 +98,56 @@ def installed(results: Results) -> list[Summary]:
     return [(title, ["setData", "ops/s", "CPU per write", "within 3 %"], rows, 1)]
 
 
-def tenfold(results: Results) -> list[Summary]:
-    """Each cost per item at both amounts, and the CPU of idle sessions."""
-    rows, idle = [], []
+def tenfold_costs(results: Results) -> Iterator[tuple[str, str, float, float]]:
+    """The items with their two amounts, the figure, and its median at each amount."""
     for what in results.values("what"):
         mine = Results({}, results.where(what=what))
         amounts = mine.values("amount")
-        label = f"{what}: {amounts[0]:,} and {amounts[1]:,}"
         for name in mine.values("figure"):
             few, many = (median(mine.where(figure=name, amount=n), "value") for n in amounts)
-            if name == "idle":
-                words = (
-                    f"{amounts[1]:,} idle sessions take less than {IDLE_PERCENT_MAX} % of a core"
-                )
-                idle.append([words, f"{many:.1f} %", verdict(many < IDLE_PERCENT_MAX)])
-            elif few > 0:
-                cells = [f"{few:,.1f}", f"{many:,.1f}", f"{many / few:.2f}"]
-                rows.append([label, name, *cells, verdict(many <= few * GROWTH_MAX)])
+            yield f"{what}: {amounts[0]:,} and {amounts[1]:,}", name, few, many
+
+
+def tenfold(results: Results) -> list[Summary]:
+    """Each cost per item at both amounts, and the CPU of idle sessions."""
+    rows = []
+    for items, name, few, many in tenfold_costs(results):
+        if name == "idle":
+            rows.append([items, "% of a core for all, idle", f"{few:.1f}", f"{many:.1f}", ""])
+        elif few > 0:
+            rows.append([items, name, f"{few:,.1f}", f"{many:,.1f}", f"{many / few:.2f}"])
     title = "Cost per item; CPU of all nodes together, memory of one"
-    found = [(title, ["", "", "few", "ten times", "ratio", "no rise"], rows, 2)]
-    if idle:
-        found.append(("With a timeout of 10 s", ["goal", "three nodes", ""], idle, 1))
-    return found
+    return [(title, ["", "", "few", "ten times", "ratio"], rows, 2)]
+
+
+def tenfold_goals(results: Results) -> list[Summary]:
+    """No cost per item rises, and idle sessions are cheap."""
+    rows = []
+    for items, name, few, many in tenfold_costs(results):
+        if name == "idle":
+            goal = f"idle: less than {IDLE_PERCENT_MAX} % of a core"
+            rows.append([items, goal, verdict(many < IDLE_PERCENT_MAX)])
+        elif few > 0:
+            rows.append([items, f"{name}: no rise", verdict(many <= few * GROWTH_MAX)])
+    return [("Goals", ["", "goal", ""], rows, 2)]
+
+
+def growth(results: Results) -> list[Summary]:
+    """The throughput of quorate at each amount, divided by that at the smallest."""
+    loads, rows = sorted(results.values("load")), []
+    for what in results.values("what"):
+        mine = Results({}, results.where(what=what, system="quorate"))
+        amounts = mine.values("amount")
+        for amount in amounts:
+            cells = []
+            for load in loads:
+                rate, base = (
+                    median(mine.where(amount=n, load=load), "ops_s") for n in (amount, amounts[0])
+                )
+                cells.append("" if math.isnan(rate) else f"{rate / base:.2f}")
+            rows.append([what, f"{amount:,}", *cells])
+    title = "quorate's setData per second, divided by that at the smallest amount"
+    return [(title, ["", "", *loads], rows, 2)]
 
 
 def cores(results: Results) -> list[Summary]:
@@ -141,10 +170,11 @@ def cores(results: Results) -> list[Summary]:
     return [(title, head, rows, 1)]
 
 
-SUMMARIES: dict[str, Callable[[Results], list[Summary]]] = {
+Summaries = dict[str, Callable[[Results], list[Summary]]]
+SUMMARIES: Summaries = {"tenfold": tenfold, "growth": growth, "cores": cores}
+GOAL_TABLES: Summaries = {
     "goals": goals,
     "snapshot": pause,
     "installed": installed,
-    "tenfold": tenfold,
-    "cores": cores,
+    "tenfold": tenfold_goals,
 }

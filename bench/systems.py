@@ -91,7 +91,7 @@ class System(ABC):
         """Start one node; does not wait."""
 
     @abstractmethod
-    def last_words(self, number: int) -> str:
+    def log_tail(self, number: int) -> str:
         """The end of a node's log."""
 
     # ---- starting and ending -------------------------------------------------------------------
@@ -121,7 +121,7 @@ class System(ABC):
 
         def serves() -> bool:
             if not self.is_running(number):
-                raise SystemExit(f"{self.title} did not start:\n{self.last_words(number)}")
+                raise SystemExit(f"{self.title} did not start:\n{self.log_tail(number)}")
             return bool(self.role(number))
 
         wait_until(serves, START_SECONDS_MAX, f"{self.title}, node {number}, serves")
@@ -214,7 +214,7 @@ class Quorate(System):
     def spawn(self, number: int) -> None:
         self.cluster.nodes[number].start()
 
-    def last_words(self, number: int) -> str:
+    def log_tail(self, number: int) -> str:
         return self.cluster.nodes[number].log[-1500:]
 
     def role(self, number: int) -> str:
@@ -263,7 +263,7 @@ class Installed(System):
                 start_new_session=True,
             )
 
-    def last_words(self, number: int) -> str:
+    def log_tail(self, number: int) -> str:
         return (self._home(number) / "log").read_text(errors="replace")[-1500:]
 
     def _home(self, number: int) -> Path:
@@ -378,7 +378,7 @@ SYSTEMS: dict[str, type[System]] = {
 
 
 def installed(wanted: Iterable[str]) -> dict[str, str]:
-    """Versions of those that are here; says what is missing and how to get it."""
+    """Versions of the installed systems; prints which are missing and how to get them."""
     versions = {}
     for name in wanted:
         system = SYSTEMS[name]

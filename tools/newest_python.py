@@ -4,7 +4,7 @@
 
 The interpreter comes from conda-forge if micromamba is on the PATH, else from uv, else from this
 machine. Only final releases count. A failure on a version that pyproject.toml names is an error;
-after one on a newer version, the next older one is tried, and the last line says so. Everything is
+after one on a newer version, the next older one is tried, which the last line notes. Everything is
 kept in ``build/newest-python``; remove that to look for a newer interpreter. Nothing is done while
 the installation matches the sources.
 """
@@ -54,9 +54,9 @@ Offer = tuple[str, Callable[[], str]]
 """A version, and a function that provides that interpreter and returns its path."""
 
 
-def say(words: str) -> None:
+def report(message: str) -> None:
     """Report progress."""
-    print(words, flush=True)  # noqa: T201
+    print(message, flush=True)  # noqa: T201
 
 
 def run(*command: str | Path, **environ: str) -> str:
@@ -120,7 +120,7 @@ def offers() -> list[Offer]:
             try:
                 return newest_first([*found, *source()])
             except subprocess.CalledProcessError:
-                say(f"{program} cannot list interpreters")
+                report(f"{program} cannot list interpreters")
     return newest_first(found)
 
 
@@ -176,7 +176,7 @@ def install() -> None:
     try:
         run(*add, "--only-binary", ":all:", f"{wheel}[fast]")
     except subprocess.CalledProcessError:
-        say("the extra 'fast' has no wheels for this Python: nodes run without it")
+        report("the extra 'fast' has no wheels for this Python: nodes run without it")
     shutil.copy(_COPY / "pyproject.toml", FINISHED)
 
 
@@ -190,7 +190,7 @@ def install_on_newest() -> list[str]:
     """Install on the first interpreter that works; return the versions that did not."""
     failed: list[str] = []
     for version, provide in offers():
-        say(f"installing quorate on Python {version}")
+        report(f"installing quorate on Python {version}")
         shutil.rmtree(PLACE, ignore_errors=True)
         PLACE.mkdir(parents=True)
         try:
@@ -211,7 +211,7 @@ def install_on_newest() -> list[str]:
 
 
 def main() -> None:
-    """Bring the installation up to date, and say what it is."""
+    """Bring the installation up to date, and print its version."""
     failed = []
     if not (_TOOLS / "bin" / "python").exists():
         failed = install_on_newest()
@@ -219,7 +219,7 @@ def main() -> None:
         install()
     version = run(INSTALLATION / "bin" / "quorate", "--version").splitlines()[-1]
     note = f"; it failed on Python {', '.join(failed)}, see above" if failed else ""
-    say(f"{INSTALLATION.relative_to(ROOT)}: {version}{note}")
+    report(f"{INSTALLATION.relative_to(ROOT)}: {version}{note}")
 
 
 if __name__ == "__main__":

@@ -31,8 +31,8 @@ def _table(headings: tuple[str, ...], rows: list[tuple[str, ...]]) -> str:
 def tables() -> dict[str, str]:
     """Each table by its name on the page."""
     faults, properties = _ask("faults"), _ask("properties")
-    kinds = [(f"`{name}`", words) for name, words in faults["kinds"].items()]
-    plots = [(f"`{name}`", words) for name, words in faults["plots"].items()]
+    kinds = [(f"`{name}`", description) for name, description in faults["kinds"].items()]
+    plots = [(f"`{name}`", description) for name, description in faults["plots"].items()]
     actions = [(f"<code>{a['usage']}</code>", a["claim"]) for a in faults["actions"].values()]
     known = [(p["kind"], p["name"], p["claim"], p["source"]) for p in properties]
     return {

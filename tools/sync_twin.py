@@ -52,8 +52,14 @@ def translate(text: str, used: Counter[str] | None = None) -> str:
 def formatted(text: str) -> str:
     """Names and lines got another length: sort and lay them out as ruff does."""
     ruff = Path(sys.executable).with_name("ruff")
-    for words in (["check", "--quiet", "--select", "I,F401", "--fix"], ["format"]):
-        command = [str(ruff), *words, "--stdin-filename", str(SOURCE / "sync" / "client.py"), "-"]
+    for arguments in (["check", "--quiet", "--select", "I,F401", "--fix"], ["format"]):
+        command = [
+            str(ruff),
+            *arguments,
+            "--stdin-filename",
+            str(SOURCE / "sync" / "client.py"),
+            "-",
+        ]
         done = subprocess.run(command, input=text, capture_output=True, text=True, check=True)
         text = done.stdout
     return text

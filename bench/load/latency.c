@@ -53,5 +53,5 @@ void count_answer(int64_t due_ns, int64_t now) {
 
 void forget_answers(void) {
     memset(counts, 0, sizeof counts);
-    answers = (struct answers){.last_ns = answers.last_ns}; /* a silence may have begun */
+    answers = (struct answers){.last_ns = answers.last_ns}; /* a silence may be under way */
 }

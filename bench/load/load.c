@@ -50,11 +50,11 @@ static enum { FILLING, LOADING, DRAINING } phase = FILLING;
 static size_t outstanding;
 static int epoll_fd;
 
-void fail(const char *words, ...) {
+void fail(const char *format, ...) {
     va_list list;
-    va_start(list, words);
+    va_start(list, format);
     fputs("load: ", stderr);
-    vfprintf(stderr, words, list);
+    vfprintf(stderr, format, list);
     fputc('\n', stderr);
     va_end(list);
     exit(1);
@@ -354,24 +354,24 @@ static void run(double warmup, double seconds, unsigned measurements) {
 
 /* ---- the command line ----------------------------------------------------------------------- */
 
-static void choose_kind(const char *word) {
+static void choose_kind(const char *name) {
     static const char *const names[] = {"create", "set", "get", "linear-get", "ping"};
     for (int number = CREATE; number <= PING; number++)
-        if (!strcmp(word, names[number])) {
+        if (!strcmp(name, names[number])) {
             kind = number;
             return;
         }
-    fail("-o takes create, set, get, linear-get or ping, not %s", word);
+    fail("-o takes create, set, get, linear-get or ping, not %s", name);
 }
 
-static void choose_protocol(const char *word) {
+static void choose_protocol(const char *name) {
     static const struct protocol *const known[] = {&zookeeper, &redis, &etcd};
     for (int number = 0; number < 3; number++)
-        if (!strcmp(word, known[number]->name)) {
+        if (!strcmp(name, known[number]->name)) {
             protocol = known[number];
             return;
         }
-    fail("-p takes zookeeper, redis or etcd, not %s", word);
+    fail("-p takes zookeeper, redis or etcd, not %s", name);
 }
 
 /* Half of it does not compress and half does, as with most of what applications store. */
@@ -386,11 +386,11 @@ static const uint8_t *make_value(size_t length) {
     return made;
 }
 
-int main(int count, char **words) {
+int main(int argc, char **argv) {
     double seconds = 5, warmup = 1;
     char *list = NULL, *servers[64], run_name[9];
     unsigned server_count = 0, measurements = 1;
-    for (int option; (option = getopt(count, words, "p:s:n:w:t:u:m:S:k:o:R:r:T:")) != -1;) {
+    for (int option; (option = getopt(argc, argv, "p:s:n:w:t:u:m:S:k:o:R:r:T:")) != -1;) {
         switch (option) {
         case 'p': choose_protocol(optarg); break;
         case 's': list = optarg; break;
@@ -410,8 +410,8 @@ int main(int count, char **words) {
     }
     if (!list || !connection_count || !options.window || !options.keys || options.value_bytes < 8)
         fail("needs -s, and at least 1 for -n, -w and -k, and 8 for -S");
-    for (char *word = strtok(list, ","); word && server_count < 64; word = strtok(NULL, ","))
-        servers[server_count++] = word;
+    for (char *item = strtok(list, ","); item && server_count < 64; item = strtok(NULL, ","))
+        servers[server_count++] = item;
     snprintf(run_name, sizeof run_name, "%08x", (unsigned)(now_ns() / 1000 ^ getpid() << 16));
     options.run = run_name;
     options.address = servers[0];

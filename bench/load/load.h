@@ -28,7 +28,7 @@ struct operation {
     uint32_t version; /* the last one that this connection gave the key */
     uint32_t id;      /* the protocol's own: xid, stream */
     int64_t floor;    /* the highest zxid or revision seen when it was sent */
-    struct buffer reply; /* for a protocol whose replies come in pieces */
+    struct buffer reply; /* for a protocol whose replies come in chunks */
 };
 
 /* Operations in the order in which their replies must come. */
@@ -45,7 +45,7 @@ struct connection {
     struct operation *operations, **idle; /* those there are, and those free to use */
     size_t place_count, idle_count;
     struct queue queue;
-    uint32_t created;   /* keys begun so far */
+    uint32_t created;   /* keys whose creation was sent */
     uint32_t *versions; /* of each key that was filled in */
     uint64_t random;
     uint64_t turn; /* at a fixed rate: the place of its next operation in the schedule */
@@ -60,7 +60,7 @@ struct connection {
 
 struct options {
     const char *address; /* HOST:PORT of the first server, for protocols that repeat it */
-    const char *run;     /* a word that no other run uses, for names */
+    const char *run;     /* a prefix that no other run uses, for names */
     uint32_t value_bytes;
     uint32_t window;
     uint32_t keys;
@@ -84,8 +84,8 @@ extern const struct protocol zookeeper, redis, etcd;
 /* The operation's reply came and was right. */
 void answered(struct connection *, struct operation *);
 
-/* Say what is wrong and end the program. */
-_Noreturn void fail(const char *words, ...) __attribute__((format(printf, 1, 2)));
+/* Print what is wrong and end the program. */
+_Noreturn void fail(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
 enum { KEY_LENGTH = 33 };
 

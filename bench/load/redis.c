@@ -25,7 +25,7 @@ static void request(struct connection *c, struct operation *op) {
         fail("pings are for ZooKeeper's sessions");
     key_name(name, c->number, op->key);
     bool is_read = op->kind == GET || op->kind == LINEAR_GET;
-    append_text(c, is_read ? "*2" : op->kind == SET ? "*3" : "*4"); /* so many words */
+    append_text(c, is_read ? "*2" : op->kind == SET ? "*3" : "*4"); /* argument count */
     append_text(c, is_read ? "\r\n$3\r\nGET\r\n" : "\r\n$3\r\nSET\r\n");
     snprintf(text, sizeof text, "$%d\r\n%.*s\r\n", KEY_LENGTH, KEY_LENGTH, (char *)name);
     append_text(c, text);
@@ -49,7 +49,7 @@ static void flush(struct connection *c) {
     c->writes_begun = 0;
 }
 
-/* What WAIT said: so many replicas have what this connection wrote. */
+/* The reply to WAIT: the number of replicas that have what this connection wrote. */
 static void replicated(struct connection *c, long replicas) {
     if (replicas < 1)
         fail("no replica has the write");
@@ -65,7 +65,7 @@ static void replies(struct connection *c) {
         size_t length = end + 1 - line;
         long number = strtol((const char *)line + MARK, NULL, 10);
         if (*line == '-' || (*line == '$' && number < 0))
-            fail("redis said %.*s", (int)length - 2, (const char *)line);
+            fail("redis answered %.*s", (int)length - 2, (const char *)line);
         if (*line == '$' && unread(in) < length + number + 2)
             return;
         struct operation *op = pop(&c->queue);

@@ -13,9 +13,9 @@ client = quorate.connect_sync(lazy=True)
 log = logging.getLogger("invoices")
 
 
-def remember(hold, begun, ended):
+def remember(hold, started, ended):
     with client.transaction(under=hold) as change:
-        change.set(PATH, json.dumps([str(begun), str(ended)]).encode())
+        change.set(PATH, json.dumps([str(started), str(ended)]).encode())
 
 
 def send_invoices():
@@ -25,8 +25,8 @@ def send_invoices():
         if hold is None:
             return
         data = client.get(PATH).data
-        begun, ended = json.loads(data) if data else (previous, previous)
-        if begun >= str(due):
+        started, ended = json.loads(data) if data else (previous, previous)
+        if started >= str(due):
             return  # another scheduler was quicker
         if ended < previous:
             log.warning("no run was completed between %s and %s", ended, due)

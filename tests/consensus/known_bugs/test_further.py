@@ -1,4 +1,4 @@
-"""Bugs found beyond the list of 66, F1 to F9 in docs/known-bugs.md."""
+"""Known bugs F1 to F9: rollbacks, acknowledgements, transfers. The list is docs/known-bugs.md."""
 
 from __future__ import annotations
 

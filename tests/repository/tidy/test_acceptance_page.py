@@ -34,5 +34,5 @@ def test_ids_are_found_in_names_and_docstrings_only() -> None:
     }
     text = acceptance.page({"RA-3": "Claim.", "RA-" + "4": "Other."}, found)
     assert "test_ra_" + "3_old_term" in text
-    assert "| Other. | not shown yet |" in text
+    assert "| Other. | not shown |" in text
     assert "| nothing to show |" in acceptance.page({"ZB-" + "0": "Groups. Not built: why."}, {})

@@ -1,4 +1,4 @@
-"""Tables, plots and the page say what the lines of JSON say."""
+"""Tables, plots and the page show what the lines of JSON hold."""
 
 from __future__ import annotations
 
@@ -57,8 +57,8 @@ def test_tables_have_medians_and_name_things_once() -> None:
 
 
 @pytest.mark.parametrize(("noise", "is_busy"), [(0.05, False), (0.3, True)])
-def test_a_busy_machine_is_told(noise: float, is_busy: bool) -> None:
-    """Figures that others disturbed say so themselves."""
+def test_a_busy_machine_is_reported(noise: float, is_busy: bool) -> None:
+    """Figures that other processes disturbed carry a warning."""
     assert (report.BUSY in report.circumstances(comparison(noise))) == is_busy
 
 
@@ -73,7 +73,7 @@ def test_results_survive_their_file(tmp_path: Path) -> None:
 def test_the_page_changes_between_its_marks_only(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The words around them stay; what is not measured says so; plots are files."""
+    """The text around them stays; missing results are noted; plots are files."""
     pytest.importorskip("matplotlib", reason="no matplotlib here: pip install -e '.[bench]'")
     monkeypatch.setattr(page, "DIRECTORY", tmp_path)
     monkeypatch.setattr(page, "IMAGES", tmp_path)
@@ -84,10 +84,21 @@ def test_the_page_changes_between_its_marks_only(
     assert "old" not in found
     assert found.startswith("Before.\n<!-- measured: compare -->\n![operations per second](images/")
     assert "<!-- end -->\nBetween.\n" in found
-    assert found.endswith(f"{page.NOT_YET}\n<!-- end -->\nAfter.\n")
+    assert found.endswith(f"{page.NO_RESULTS}\n<!-- end -->\nAfter.\n")
     assert page.filled(found) == found
     for name in ("throughput", "latency"):
         ET.parse(tmp_path / f"performance-{name}.svg")
+
+
+def test_the_pages_have_the_saved_results_and_no_goals(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """``python bench page`` would change no table, and writes no verdict."""
+    monkeypatch.setattr(page, "draw", lambda *_: None)
+    for path in page.PAGES:
+        text = path.read_text(encoding="utf-8")
+        assert page.filled(text) == text
+        assert "| met |" not in text
 
 
 def test_rows_stand_in_the_order_in_which_they_were_measured() -> None:
