@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from quorate.simulation.run import Outcome
     from quorate.testing import QuorateServer
     from quorate.testing.machines.isolated_runs import IsolatedRuns
-    from quorate.testing.machines.workload import MachineTest
+    from quorate.testing.machines.specification import MachineTest
 
 SEEDS = 50
 SHRINK_TIME = "30s"
@@ -127,7 +127,7 @@ def quorate_cluster(request: pytest.FixtureRequest) -> QuorateCluster:
 
 
 def _jobs(config: pytest.Config) -> int:
-    from quorate.fuzzing.farm import cores  # noqa: PLC0415 - lazy, see the module head
+    from quorate.fuzzing.pool import cores  # noqa: PLC0415 - lazy, see the module head
 
     jobs: int | None = config.getoption("--quorate-jobs")
     if jobs is not None:
@@ -205,7 +205,7 @@ class QuorateCluster:
         from quorate.fuzzing.trial import Failure  # noqa: PLC0415
         from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario, parse_kinds  # noqa: PLC0415
         from quorate.testing.machines.isolated_runs import IsolatedRuns  # noqa: PLC0415 - see the module head
-        from quorate.testing.machines.workload import machine_test_of  # noqa: PLC0415
+        from quorate.testing.machines.loading import machine_test_of  # noqa: PLC0415
 
         with _usage_errors_are_short():
             tested = machine_test_of(machine, **test)
@@ -249,7 +249,7 @@ class QuorateCluster:
         from quorate.simulation.scenario import SCENARIO_BYTES_MAX, parse_scenario  # noqa: PLC0415
         from quorate.testing.machines.failure_report import report_replay  # noqa: PLC0415
         from quorate.testing.machines.isolated_runs import IsolatedRuns  # noqa: PLC0415 - see check
-        from quorate.testing.machines.workload import machine_test_of  # noqa: PLC0415
+        from quorate.testing.machines.loading import machine_test_of  # noqa: PLC0415
         from quorate.user_files import read_small  # noqa: PLC0415
 
         with _usage_errors_are_short():

@@ -10,9 +10,9 @@ from functools import partial
 
 import pytest
 
+from quorate.fuzzing.pool import in_fork, in_forks
 from quorate.pytest_plugin import QuorateCluster
 from quorate.testing.machines import isolated_runs
-from quorate.testing.machines.forks import in_fork, in_forks
 from support.planted_machines import Jobs, command
 
 pytestmark = pytest.mark.process
@@ -44,7 +44,7 @@ def test_forks_run_side_by_side_and_answer_in_order():
     one.settimeout(60)
     with one, other:
         functions = [lambda: one.recv(1).decode(), lambda: 2, lambda: other.send(b"x")]
-        assert list(in_forks(functions, 2)) == ["x", 2, 1]
+        assert list(in_forks(zip("abc", functions, strict=True), 2)) == ["x", 2, 1]
 
 
 def test_a_fork_ends_with_its_time():

@@ -460,7 +460,7 @@ COINS = """
 from dataclasses import dataclass
 
 import quorate
-from quorate.testing.machines.workload import MachineTest
+from quorate.testing.machines.specification import MachineTest
 
 
 @dataclass

@@ -211,9 +211,9 @@ def test_the_simulator_on_windows(windows: System) -> None:
 def test_a_run_that_takes_too_long_is_ended_on_windows(windows: System) -> None:
     """Without an alarm signal."""
     program = (
-        "from quorate.fuzzing.farm import *\n"
-        "with Farm(Job(ScenarioOptions(duration_us=10**9), seconds_max=1), 1) as farm:\n"
-        "    print(type(next(farm.run([1]))).__name__)"
+        "from quorate.fuzzing.trial import *\n"
+        "verdict = attempt_seed(1, ScenarioOptions(duration_us=10**9), seconds_max=1)\n"
+        "print(type(verdict).__name__)"
     )
     assert windows.python("-c", program) == (0, "Failure\n")
 

@@ -1,18 +1,23 @@
 """Runs one scenario and returns an Outcome or a Failure instead of raising.
 
-The farm, the shrinker, the command line and the pytest plugin all use it.
+The shrinker, the mutants, the command line and the pytest plugin all use it.
 
 Invariant: a Failure holds the scenario that reproduces it.
 """
 
 from __future__ import annotations
 
+import _thread
+import signal
+import threading
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeAlias
 
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.model.host import WrapEngine
 from quorate.simulation.properties import Kind, Property, Violation, liveness
 from quorate.simulation.run import Outcome, Run
@@ -20,9 +25,9 @@ from quorate.simulation.scenario import Scenario, format_scenario, parse_scenari
 from quorate.simulation.units import format_duration
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.simulation.workloads.workload import Workload
-from quorate.testing.machines.replay_processes import Processes
-from quorate.testing.machines.workload import MachineTest, MachineWorkload
 
+SECONDS_MAX = 300
+"""A run that takes longer in real time counts as one that never ends."""
 SEEN_LINES_MAX = 40
 FRAMES_SHOWN = 4
 WorkloadOf: TypeAlias = Callable[[str], Workload]
@@ -127,6 +132,11 @@ def failure_of(fields: dict[str, Any]) -> Failure:
 Verdict: TypeAlias = Outcome | Failure
 
 
+def verdict_of(fields: dict[str, Any]) -> Verdict:
+    """Read back what ``as_dict`` of either kind wrote."""
+    return failure_of(fields) if "property" in fields else Outcome(**fields)
+
+
 class Overdue(BaseException):
     """A run exceeded its real-time limit. Not an Exception, so that no handler swallows it."""
 
@@ -179,22 +189,48 @@ def attempt(
         )
 
 
-def never_began(scenario: Scenario, error: Overdue) -> Failure:
-    """The verdict for a timeout during scenario generation or set-up.
+def attempt_seed(
+    seed: int,
+    options: ScenarioOptions,
+    workload_of: WorkloadOf = workload_named,
+    seconds_max: float = SECONDS_MAX,
+) -> Verdict:
+    """Draw the scenario of a seed and run it, within a limit of real time; in the main thread."""
+    workload = options.workload or "cells"
+    scenario = Scenario(seed, workload, clients=options.clients, duration_us=options.duration_us)
+    try:
+        with time_limit(seconds_max):
+            scenario = draw_scenario(seed, options, workload_of)
+            return attempt(scenario, workload_of=workload_of)
+    except Overdue as error:  # outside the run, for example in the user's command generator
+        return _never_began(scenario, error)
 
-    Args:
-        scenario: as far as it is known.
-        error: tells where time was spent.
-    """
+
+@contextmanager
+def time_limit(seconds: float) -> Iterator[None]:
+    """Raise ``Overdue`` in the block if it takes longer; in the main thread."""
+
+    def on_alarm(*_: object) -> None:
+        raise Overdue
+
+    alarm = getattr(signal, "SIGALRM", signal.SIGTERM)  # nobody can send SIGTERM on Windows
+    with ExitStack() as stack:
+        stack.callback(signal.signal, alarm, signal.signal(alarm, on_alarm))
+        if hasattr(signal, "setitimer"):
+            signal.setitimer(signal.ITIMER_REAL, seconds)
+            stack.callback(signal.setitimer, signal.ITIMER_REAL, 0)
+        else:  # unlike a signal, this does not end a blocking call
+            timer = threading.Timer(seconds, _thread.interrupt_main, [alarm])
+            timer.start()
+            stack.callback(timer.cancel)
+        yield
+
+
+def _never_began(scenario: Scenario, error: Overdue) -> Failure:
     frames = traceback.extract_tb(error.__traceback__)[-FRAMES_SHOWN:-1]  # omit the signal handler
     where = " > ".join(f"{Path(frame.filename).name}:{frame.lineno}" for frame in frames)
     try:
         TimeoutChecker().runs_come_to_an_end(f"before it began, in {where}")
     except Violation as violation:
         return Failure(scenario, violation.property, violation.detail, 0, 0, f"{0:08x}")
-    raise AssertionError("the judge has only one answer")
-
-
-def workload_of_machine(test: MachineTest, processes: Processes | None = None) -> WorkloadOf:
-    """Make workloads of a user's machine, whatever the scenario calls it."""
-    return lambda _: MachineWorkload(test, processes)
+    raise AssertionError("the checker has only one answer")

@@ -1,28 +1,27 @@
 """Mutation testing campaign: all mutants in parallel, then the unmutated code as a control.
 
-Each mutant gets its own worker process, because patches are process-wide; the threads here only
-wait. The control uses the same workloads and faults, with as many seeds as the hardest mutant of
-each kind needed.
+A worker process applies a mutant for one run at a time. Every mutant gets its first seed before any
+gets its second. The control uses the same workloads and faults, with as many seeds as the hardest
+mutant of each kind needed.
 
 Invariant: what is found does not depend on the number of jobs.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor, as_completed
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing, nullcontext
 from dataclasses import dataclass, field
-from threading import Lock
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from quorate.fuzzing.farm import Farm, Job, cores
-from quorate.fuzzing.trial import Failure
-from quorate.mutants.around import path_of
-from quorate.mutants.hunt import UNMUTATED, Caught, Found, Survived, caught
+from quorate.fuzzing.pool import cores, in_interpreters
+from quorate.fuzzing.trial import SECONDS_MAX, Failure, Verdict, attempt_seed, verdict_of
+from quorate.mutants.catalogue import mutant_named
+from quorate.mutants.hunt import UNMUTATED, Found, Survived, caught
 from quorate.mutants.mutant import Mutant
 from quorate.simulation.faults.plan import ScenarioOptions
 
-SECONDS_MAX = 60
+MUTATED_SECONDS_MAX = 60
 
 
 class CampaignBudget(NamedTuple):
@@ -66,85 +65,83 @@ class CampaignProgress:
         return not self.survivors and isinstance(self.unmutated, Survived)
 
 
-class _Aborted(Exception):
-    """The campaign was aborted."""
-
-
 class Campaign:
     """Runs mutants and tracks progress.
 
     Args:
-        mutants: the mutants to run.
-        effort: the budget.
-        watch: called after every run, by one thread at a time.
+        mutants: the mutants to run; of the catalogue.
+        budget: how far to go.
+        watch: called after every run.
     """
 
     def __init__(
         self,
         mutants: Sequence[Mutant],
-        effort: CampaignBudget,
+        budget: CampaignBudget,
         watch: Callable[[CampaignProgress], None],
     ) -> None:
         self._mutants = mutants
-        self._effort = effort
+        self._budget = budget
         self._watch = watch
-        self._lock = Lock()
-        self._is_aborted = False
-        self.standing = CampaignProgress()
+        self._seeds = range(budget.first_seed, budget.first_seed + budget.seeds)
+        self._progress = CampaignProgress()
 
     def run(self) -> CampaignProgress:
         """Run the mutants, then the unmutated code.
 
         Raises:
-            FarmFailed: a worker died.
+            ProcessFailed: a worker died.
         """
-        with ThreadPoolExecutor(self._effort.jobs or cores()) as pool:
-            hunts = [pool.submit(self._hunt, each) for each in self._mutants]
-            try:
-                for done in as_completed(hunts):
-                    done.result()
-            except BaseException:  # Ctrl-C, or a worker died: the pool would go on to the end
-                self._is_aborted = True
-                pool.shutdown(cancel_futures=True)
-                raise
-        self.standing.unmutated = self._run_unmutated()
-        return self.standing
+        self._run_mutants()
+        self._progress.unmutated = self._run_unmutated()
+        return self._progress
 
-    def _hunt(self, mutant: Mutant) -> None:
-        options = mutant.scenario_options(self._effort.duration_us)
-        job = Job(options, around=path_of(mutant), seconds_max=SECONDS_MAX)
-        found = self._try(mutant.name, job, self._effort.seeds, jobs=1)
-        with self._lock:
-            self.standing.found[mutant.name] = found
-            self._watch(self.standing)
+    def _run_mutants(self) -> None:
+        found = self._progress.found
+        names = [mutant.name for mutant in self._mutants]
+        runs = ((name, seed) for seed in self._seeds for name in names if name not in found)
+        for name, verdict in self._verdicts(runs, is_mutated=True):
+            if name in found:
+                continue  # this run started before an earlier seed had caught it
+            if isinstance(verdict, Failure):
+                found[name] = caught(name, verdict, self._seeds[0])
+            elif verdict.seed == self._seeds[-1]:
+                found[name] = Survived(name, len(self._seeds))
+            self._count_run()
 
     def _run_unmutated(self) -> Found:
-        seeds: dict[ScenarioOptions, int] = {}
+        hardest: dict[ScenarioOptions, Found] = {}
         for mutant in self._mutants:
-            options = mutant.scenario_options(self._effort.duration_us)
-            needed = self.standing.found[mutant.name].seeds
-            seeds[options] = max(seeds.get(options, 0), needed)
-        for options, count in seeds.items():
-            found = self._try(UNMUTATED, Job(options), count, jobs=self._effort.jobs)
-            if isinstance(found, Caught):
-                return found
-        return Survived(UNMUTATED, sum(seeds.values()))
+            options = mutant.scenario_options(self._budget.duration_us)
+            found = self._progress.found[mutant.name]
+            hardest[options] = max(hardest.get(options, found), found, key=lambda each: each.seeds)
+        runs = [(one.mutant, seed) for one in hardest.values() for seed in self._seeds[: one.seeds]]
+        for _, verdict in self._verdicts(runs, is_mutated=False):
+            self._count_run()
+            if isinstance(verdict, Failure):
+                return caught(UNMUTATED, verdict, self._seeds[0])
+        return Survived(UNMUTATED, len(runs))
 
-    def _try(self, name: str, job: Job, seeds: int, *, jobs: int) -> Found:
-        """Try seeds until one fails; report the lowest failing seed."""
-        first_seed = self._effort.first_seed
-        failure: Failure | None = None
-        with Farm(job, jobs) as farm:
-            for verdict in farm.run(range(first_seed, first_seed + seeds)):
-                if self._is_aborted:
-                    raise _Aborted
-                if isinstance(verdict, Failure):
-                    farm.stop()
-                    if failure is None or verdict.seed < failure.seed:
-                        failure = verdict
-                    if jobs == 1:
-                        break
-                with self._lock:
-                    self.standing.runs += 1
-                    self._watch(self.standing)
-        return Survived(name, seeds) if failure is None else caught(name, failure, first_seed)
+    def _verdicts(
+        self, runs: Iterable[tuple[str, int]], *, is_mutated: bool
+    ) -> Iterator[tuple[str, Verdict]]:
+        """Run each seed with the scenario options of its mutant."""
+        duration_us, jobs = self._budget.duration_us, self._budget.jobs or cores()
+        calls = (
+            (f"{name}, seed {seed}", (name, seed, duration_us, is_mutated)) for name, seed in runs
+        )
+        with closing(in_interpreters(_run_seed, calls, jobs)) as answers:
+            for name, fields in answers:
+                yield name, verdict_of(fields)
+
+    def _count_run(self) -> None:
+        self._progress.runs += 1
+        self._watch(self._progress)
+
+
+def _run_seed(name: str, seed: int, duration_us: int, is_mutated: bool) -> tuple[str, Any]:
+    mutant = mutant_named(name)
+    options = mutant.scenario_options(duration_us)
+    seconds_max = MUTATED_SECONDS_MAX if is_mutated else SECONDS_MAX
+    with mutant.applied() if is_mutated else nullcontext():
+        return name, attempt_seed(seed, options, seconds_max=seconds_max).as_dict()

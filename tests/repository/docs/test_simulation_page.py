@@ -6,9 +6,10 @@ import re
 import subprocess
 import sys
 
-from quorate.fuzzing.trial import Failure, attempt, workload_of_machine
+from quorate.fuzzing.trial import Failure, attempt
 from quorate.simulation.scenario import parse_scenario
-from quorate.testing.machines.workload import load_machine_test
+from quorate.testing.machines.loading import load_machine_test
+from quorate.testing.machines.workload import workload_of_machine
 from support import ROOT
 
 PAGE = ROOT / "docs" / "simulation.md"

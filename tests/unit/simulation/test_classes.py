@@ -28,7 +28,8 @@ from quorate.replication.state_machine import ApplyContext
 from quorate.simulation.properties import Violation
 from quorate.simulation.world import Rng
 from quorate.testing.machines.call_syntax import format_call, parse_call
-from quorate.testing.machines.workload import machine_test_of, words_of
+from quorate.testing.machines.loading import machine_test_of
+from quorate.testing.machines.specification import words_of
 from support import planted_classes
 from support.planted_classes import Paid, SoldOut, Stock, TakesUnknownItem
 

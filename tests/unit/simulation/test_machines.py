@@ -9,15 +9,12 @@ import pytest
 
 from quorate.checking.models.register import Register
 from quorate.errors import UsageError
-from quorate.fuzzing.trial import Failure, attempt, workload_of_machine
+from quorate.fuzzing.trial import Failure, attempt
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.scenario import format_scenario, parse_scenario
-from quorate.testing.machines.workload import (
-    MachineTest,
-    load_machine_test,
-    request_of,
-    words_of,
-)
+from quorate.testing.machines.loading import load_machine_test
+from quorate.testing.machines.specification import MachineTest, request_of, words_of
+from quorate.testing.machines.workload import workload_of_machine
 
 SEEDS = range(12)
 

@@ -63,21 +63,21 @@ def command(
     chosen = _chosen(only)
     if html is not None and len(chosen) > 1:
         raise UsageError("--html shows the run that catches one mutant: name it with --only")
-    effort = CampaignBudget(duration, seeds, first_seed, jobs or 0)
+    budget = CampaignBudget(duration, seeds, first_seed, jobs or 0)
     with Live(quiet=as_json) as line:
 
         def show(now: CampaignProgress) -> None:
             done = f"{len(now.found)} of {len(chosen)} mutants"
             line.show(f"{done}, {now.runs} runs, {len(now.survivors)} survived")
 
-        standing = Campaign(chosen, effort, show).run()
+        progress = Campaign(chosen, budget, show).run()
     if as_json:
-        click.echo(json.dumps(_as_dict(chosen, standing), indent=2))
+        click.echo(json.dumps(_as_dict(chosen, progress), indent=2))
     else:
-        _show(chosen, standing)
+        _show(chosen, progress)
     if html is not None:
-        _write_page(html, chosen[0], standing.found[chosen[0].name], duration)
-    raise SystemExit(0 if standing.is_good else 1)
+        _write_page(html, chosen[0], progress.found[chosen[0].name], duration)
+    raise SystemExit(0 if progress.is_good else 1)
 
 
 def _write_page(path: Path, mutant: Mutant, found: Found, duration_us: int) -> None:
@@ -98,14 +98,14 @@ def _chosen(only: str) -> list[Mutant]:
         raise UsageError(f"--only: {error}") from None
 
 
-def _as_dict(chosen: list[Mutant], standing: CampaignProgress) -> dict[str, Any]:
-    assert standing.unmutated is not None
+def _as_dict(chosen: list[Mutant], progress: CampaignProgress) -> dict[str, Any]:
+    assert progress.unmutated is not None
     return {
-        "good": standing.is_good,
-        "runs": standing.runs,
+        "good": progress.is_good,
+        "runs": progress.runs,
         "mutants": [
             {
-                **_found_as_dict(standing.found[mutant.name]),
+                **_found_as_dict(progress.found[mutant.name]),
                 "removes": mutant.removes,
                 "source": mutant.source,
                 "workload": mutant.workload,
@@ -113,7 +113,7 @@ def _as_dict(chosen: list[Mutant], standing: CampaignProgress) -> dict[str, Any]
             }
             for mutant in chosen
         ],
-        "unmutated": _found_as_dict(standing.unmutated),
+        "unmutated": _found_as_dict(progress.unmutated),
     }
 
 
@@ -121,16 +121,16 @@ def _found_as_dict(found: Found) -> dict[str, Any]:
     return {**found._asdict(), "caught": isinstance(found, Caught)}
 
 
-def _show(chosen: list[Mutant], standing: CampaignProgress) -> None:
-    assert standing.unmutated is not None
-    rows = [_row(mutant, standing.found[mutant.name]) for mutant in chosen]
-    rows.append(_row(None, standing.unmutated))
+def _show(chosen: list[Mutant], progress: CampaignProgress) -> None:
+    assert progress.unmutated is not None
+    rows = [_row(mutant, progress.found[mutant.name]) for mutant in chosen]
+    rows.append(_row(None, progress.unmutated))
     print_table(("mutant", "removes", "caught by", "seeds"), rows, right=("seeds",))
-    caught = len(chosen) - len(standing.survivors)
-    click.echo(f"\n{caught} of {len(chosen)} mutants caught in {standing.runs:,} runs")
-    if standing.survivors:
-        click.echo(f"survived: {', '.join(standing.survivors)}")
-    known = standing.unmutated
+    caught = len(chosen) - len(progress.survivors)
+    click.echo(f"\n{caught} of {len(chosen)} mutants caught in {progress.runs:,} runs")
+    if progress.survivors:
+        click.echo(f"survived: {', '.join(progress.survivors)}")
+    known = progress.unmutated
     if isinstance(known, Caught):
         click.echo(f"the unmodified code violates a property in seed {known.seed}: {known.detail}")
 

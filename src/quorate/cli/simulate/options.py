@@ -11,7 +11,6 @@ import click
 
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.errors import SettingsError, UsageError
-from quorate.fuzzing.farm import Job
 from quorate.fuzzing.trial import WorkloadOf
 from quorate.simulation.faults.plan import MEMBERSHIP, ScenarioOptions, parse_kinds
 from quorate.simulation.scenario import (
@@ -22,7 +21,10 @@ from quorate.simulation.scenario import (
     parse_scenario,
 )
 from quorate.simulation.units import format_duration, parse_duration_us
-from quorate.simulation.workloads.catalogue import workload_names
+from quorate.simulation.workloads.catalogue import workload_named, workload_names
+from quorate.testing.machines.loading import load_machine_test
+from quorate.testing.machines.specification import MachineTest
+from quorate.testing.machines.workload import workload_of_machine
 from quorate.user_files import read_small
 
 if TYPE_CHECKING:
@@ -103,8 +105,8 @@ def run_options(function: Command) -> Command:
     return function
 
 
-def job_of(options: dict[str, Any]) -> Job:
-    """Build the job from the options.
+def scenario_options(options: dict[str, Any]) -> ScenarioOptions:
+    """What the options demand of scenarios.
 
     Raises:
         UsageError: conflicting options or unknown faults.
@@ -120,7 +122,7 @@ def job_of(options: dict[str, Any]) -> Job:
     named = [kind.strip() for kind in options["faults"].split(",")]
     if engine != DEFAULT_ENGINE and MEMBERSHIP in named:
         raise UsageError(f"--faults: the {engine} engine has fixed membership; leave that kind out")
-    scenario_options = ScenarioOptions(
+    return ScenarioOptions(
         workload=where or options["workload"] or "",
         nodes=options["nodes"] or 0,
         clients=options["clients"],
@@ -128,7 +130,6 @@ def job_of(options: dict[str, Any]) -> Job:
         faults=faults,
         engine=engine,
     )
-    return Job(scenario_options, where)
 
 
 def arguments_of(options: dict[str, Any]) -> list[str]:
@@ -141,10 +142,11 @@ def arguments_of(options: dict[str, Any]) -> list[str]:
     return words
 
 
-def add_cwd_to_path() -> None:
-    """Make modules in the current directory importable, as ``python -m`` does."""
+def machine_test(machine: str) -> MachineTest:
+    """Load a user's machine; as with ``python -m``, its module may be in the current directory."""
     if "" not in sys.path:
         sys.path.insert(0, "")
+    return load_machine_test(machine)
 
 
 def workload_of(machine: str | None) -> WorkloadOf:
@@ -153,8 +155,10 @@ def workload_of(machine: str | None) -> WorkloadOf:
     Raises:
         UsageError: there is no such machine.
     """
-    add_cwd_to_path()
-    return Job(machine=machine or "").workload_of()
+    if not machine:
+        return workload_named
+    test = machine_test(machine)
+    return workload_of_machine(test, test.processes())
 
 
 def read_scenario(path: Path, machine: str | None) -> Scenario:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 import shlex
 import time
-from collections.abc import Iterator
+from collections.abc import Generator
+from contextlib import closing
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -24,24 +26,35 @@ from quorate.cli.simulate.report import (
     write_scenario,
 )
 from quorate.errors import UsageError
-from quorate.fuzzing.farm import Farm, Job, cores
 from quorate.fuzzing.pages import record
-from quorate.fuzzing.trial import Failure, Verdict, attempt
+from quorate.fuzzing.pool import cores, in_interpreters
+from quorate.fuzzing.trial import Failure, Verdict, attempt, attempt_seed, verdict_of
+from quorate.simulation.faults.plan import draw_scenario
 
 PAGES_MAX = 10
 """Maximum number of violations that get a page; each page costs another run."""
 
 
+_workload_in_worker = cache(given.workload_of)
+
+
+def _run_seed(options: dict[str, Any], seed: int) -> dict[str, Any]:
+    workload_of = _workload_in_worker(options["machine"])
+    return attempt_seed(seed, given.scenario_options(options), workload_of).as_dict()
+
+
 class _Runs:
     """A range of seeds and their results so far."""
 
-    def __init__(self, job: Job, first_seed: int, seeds: int, fixed: list[str]) -> None:
-        self.job = job
+    def __init__(self, options: dict[str, Any], first_seed: int, seeds: int) -> None:
+        self._options = options
+        self._scenario_options = given.scenario_options(options)
+        self._machine: str | None = options["machine"]
         self.first_seed = first_seed
         self.seeds = seeds
         self.tally = Tally()
         self.facts = [f"seeds {first_seed} to {first_seed + seeds - 1}"]
-        self._fixed = fixed
+        self._fixed = given.arguments_of(options)
         self.identity = self._identity(first_seed, seeds)
         self._start = time.monotonic()
 
@@ -52,7 +65,7 @@ class _Runs:
 
     @property
     def is_whole(self) -> bool:
-        """Whether every seed finished; otherwise the digest depends on which finished first."""
+        """Whether every seed finished; only then is there a digest."""
         return len(self.tally.digests) == self.seeds
 
     def _identity(self, first_seed: int, seeds: int) -> Identity:
@@ -63,10 +76,10 @@ class _Runs:
         """The reproduction line for all seeds."""
         return self.identity.line(*self.facts, f"digest {digest}" if digest else "")
 
-    def alone(self, outputs: pages.Outputs) -> Iterator[Verdict]:
+    def alone(self, outputs: pages.Outputs) -> Generator[Verdict, None, None]:
         """Run the single seed in this process."""
-        workload_of = self.job.workload_of()
-        scenario = self.job.scenario(self.first_seed, workload_of)
+        workload_of = given.workload_of(self._machine)
+        scenario = draw_scenario(self.first_seed, self._scenario_options, workload_of)
         self.facts = [f"seed {scenario.seed}", scenario.summary()]
         if any(outputs):
             verdict, run = record(scenario, workload_of=workload_of, again=self.identity.command)
@@ -75,25 +88,28 @@ class _Runs:
         else:
             yield attempt(scenario, workload_of=workload_of)
 
-    def many(self, jobs: int, *, keep_going: bool) -> Iterator[Verdict]:
+    def many(self, jobs: int, *, keep_going: bool) -> Generator[Verdict, None, None]:
         """Run all seeds in worker processes."""
         seeds = range(self.first_seed, self.first_seed + self.seeds)
-        with Farm(self.job, min(jobs, self.seeds)) as farm:
-            for verdict in farm.run(seeds):
-                if isinstance(verdict, Failure) and not keep_going:
-                    farm.stop()
+        calls = ((f"seed {seed}", (self._options, seed)) for seed in seeds)
+        with closing(in_interpreters(_run_seed, calls, jobs)) as answers:
+            for verdict in map(verdict_of, answers):
                 yield verdict
+                if isinstance(verdict, Failure) and not keep_going:
+                    return
 
     def broken(self, failure: Failure, out: Path, *, with_page: bool) -> str:
         """Save the scenario of a violation; return its report."""
         path = out / f"quorate-{failure.seed}.scenario"
         again = self._identity(failure.seed, 1)
         file = shlex.quote(write_scenario(path, failure, again))
-        if self.job.machine:
-            file += f" --machine {shlex.quote(self.job.machine)}"
+        if self._machine:
+            file += f" --machine {shlex.quote(self._machine)}"
         lines = [format_violation(failure, again.command, file)]
         if with_page:
-            lines.append(pages.page_beside(path, failure, self.job.workload_of(), again.command))
+            lines.append(
+                pages.page_beside(path, failure, given.workload_of(self._machine), again.command)
+            )
         return "\n".join(lines)
 
     def as_dict(self) -> dict[str, Any]:
@@ -147,8 +163,7 @@ def command(
     outputs = pages.Outputs(html, shiviz)
     if any(outputs) and seeds > 1:
         raise UsageError("--html and --shiviz show one run: use --first-seed N without --seeds")
-    given.add_cwd_to_path()
-    runs = _Runs(given.job_of(options), first_seed, seeds, given.arguments_of(options))
+    runs = _Runs(options, first_seed, seeds)
     verdicts = (
         runs.alone(outputs) if seeds == 1 else runs.many(jobs or cores(), keep_going=keep_going)
     )
@@ -156,7 +171,7 @@ def command(
     try:
         if seeds > 1 and not as_json:
             click.echo(runs.line())
-        with Live(quiet=as_json or seeds == 1) as line:
+        with closing(verdicts), Live(quiet=as_json or seeds == 1) as line:
             for verdict in verdicts:
                 runs.tally.add(verdict)
                 line.show(format_progress(runs.tally, seeds, runs.seconds))

@@ -23,11 +23,11 @@ from quorate.errors import UsageError
 from quorate.fuzzing import shrink as shrinking
 from quorate.fuzzing.pages import record
 from quorate.fuzzing.trial import Failure, attempt
+from quorate.simulation.faults.plan import draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import Scenario, format_scenario
 from quorate.simulation.timeline import Timeline, TraceLine
 from quorate.testing.machines.isolated_runs import IsolatedRuns
-from quorate.testing.machines.workload import load_machine_test
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
@@ -142,9 +142,8 @@ def shrink(
     Takes FILE, or the scenario that `quorate simulate run` generates from --seed and these options.
     """
     machine = options["machine"]
-    given.add_cwd_to_path()
     scenario = _scenario(file, seed, options)
-    isolated = IsolatedRuns(load_machine_test(machine) if machine else None)
+    isolated = IsolatedRuns(given.machine_test(machine) if machine else None)
     small_file = out or (
         Path(f"quorate-{seed}-small.scenario")
         if file is None
@@ -190,9 +189,9 @@ def _scenario(file: Path | None, seed: int | None, options: dict[str, Any]) -> S
         raise UsageError("name a scenario file, or a seed with --seed N")
     if file is not None:
         return given.read_scenario(file, options["machine"])
-    job = given.job_of(options)
+    wanted = given.scenario_options(options)
     assert seed is not None
-    return job.scenario(seed, job.workload_of())
+    return draw_scenario(seed, wanted, given.workload_of(options["machine"]))
 
 
 def _size(scenario: Scenario) -> dict[str, int]:

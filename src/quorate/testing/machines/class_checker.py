@@ -13,6 +13,7 @@ from inspect import CO_GENERATOR
 from types import FrameType
 from typing import Any
 
+from quorate.fuzzing.tracebacks import where
 from quorate.objects.context import HERE
 from quorate.objects.instance import Instance
 from quorate.objects.metering import OutOfSteps
@@ -27,7 +28,7 @@ from quorate.testing.machines.state_text import (
     fields_of,
     text_of,
 )
-from quorate.testing.machines.user_code import source_line, where
+from quorate.testing.machines.user_code import source_line
 
 _CONTRACT = "the contract of replicated classes"
 _DEEP = 100

@@ -26,9 +26,9 @@ from quorate.testing.machines.call_syntax import format_call, method_named, pars
 from quorate.testing.machines.class_checker import ClassChecker
 from quorate.testing.machines.draw_arguments import calls_of, is_strategy, source_of
 from quorate.testing.machines.replay_processes import Processes
+from quorate.testing.machines.specification import MachineTest
 from quorate.testing.machines.state_text import clip
 from quorate.testing.machines.user_code import Stuck
-from quorate.testing.machines.workload import MachineTest
 
 PARKED_MAX = 6
 """With more parked calls the oldest caller gives up."""

@@ -11,13 +11,13 @@ from pathlib import Path
 
 from quorate.errors import QuorateError
 from quorate.fuzzing.pages import record_failure
+from quorate.fuzzing.pool import in_fork
 from quorate.fuzzing.trial import Failure
 from quorate.runpage.page import write_page
 from quorate.simulation.run import Run
 from quorate.simulation.scenario import RunSettings, Scenario, format_scenario
 from quorate.simulation.timeline import Timeline, TraceLine
-from quorate.testing.machines.forks import in_fork
-from quorate.testing.machines.isolated_runs import IsolatedRuns, prepare_fork
+from quorate.testing.machines.isolated_runs import IsolatedRuns, guarded_fork
 
 LINES_MAX = 30
 SEEN_LINES_MAX = 13
@@ -56,15 +56,15 @@ def _write(
     runs: IsolatedRuns, failure: Failure, file: Path, again: str, *, with_scenario: bool
 ) -> tuple[list[str], str]:
     """In a fork: write the files; return the trace, and what went wrong if anything did."""
-    prepare_fork(failure.scenario)
     happenings: list[TraceLine] = []
 
     def watch(run: Run) -> None:
         Timeline(run, happenings.append)
 
-    writer = record_failure(
-        failure, workload_of=runs.workload_of, watch=watch, title=file.stem, again=again
-    )
+    with guarded_fork(failure.scenario):
+        writer = record_failure(
+            failure, workload_of=runs.workload_of, watch=watch, title=file.stem, again=again
+        )
     try:
         file.parent.mkdir(parents=True, exist_ok=True)
         if with_scenario:

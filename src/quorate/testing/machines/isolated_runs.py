@@ -10,33 +10,33 @@ import random
 import signal
 import time
 import traceback
-from collections.abc import Callable, Generator, Iterable
-from contextlib import closing
+from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import closing, contextmanager
 from functools import partial
-from itertools import tee
 from types import FrameType
 from typing import Any, NamedTuple
 
 from quorate.errors import QuorateError, UsageError
-from quorate.fuzzing.farm import SECONDS_MAX, verdict_of
 from quorate.fuzzing.pages import ENDLESS
+from quorate.fuzzing.pool import ProcessFailed, in_fork, in_forks
 from quorate.fuzzing.shrink import RUNS_MAX, BudgetSpent, Shrunk, shrink
 from quorate.fuzzing.trial import (
+    SECONDS_MAX,
     Failure,
-    Overdue,
     Verdict,
     WorkloadOf,
     attempt,
-    workload_of_machine,
+    time_limit,
+    verdict_of,
 )
 from quorate.platforms import IS_POSIX
 from quorate.simulation.run import Outcome
 from quorate.simulation.scenario import Scenario, format_scenario, parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
-from quorate.testing.machines.forks import ForkFailed, in_fork, in_forks
 from quorate.testing.machines.machine_checker import MachineChecker
+from quorate.testing.machines.specification import MachineTest
 from quorate.testing.machines.user_code import Stuck
-from quorate.testing.machines.workload import MachineTest
+from quorate.testing.machines.workload import workload_of_machine
 
 STUCK_CPU_S = 3.0
 
@@ -72,13 +72,9 @@ class IsolatedRuns:
         if jobs == 0:
             yield from (attempt(each, workload_of=self.workload_of) for each in scenarios)
             return
-        started, awaited = tee(scenarios)
-        with closing(in_forks(map(self._task, started), jobs)) as answers:
-            for scenario in awaited:
-                try:
-                    yield verdict_of(next(answers))
-                except ForkFailed as error:
-                    raise ForkFailed(f"seed {scenario.seed}: {error}") from None
+        calls = ((f"seed {each.seed}", self._task(each)) for each in scenarios)
+        with closing(in_forks(calls, jobs)) as answers:
+            yield from map(verdict_of, answers)
 
     def _task(self, scenario: Scenario) -> Callable[[], Any]:
         if self._processes is not None:
@@ -117,7 +113,7 @@ class IsolatedRuns:
                 verdict = verdict_of(in_fork(self._task(scenario), left_s))
             except TimeoutError:
                 raise BudgetSpent from None
-            except ForkFailed:
+            except ProcessFailed:
                 return None
             return verdict if isinstance(verdict, Failure) else None
 
@@ -149,14 +145,16 @@ def _attempt_text(text: str, test: MachineTest) -> dict[str, Any]:
 
 
 def _attempt(scenario: Scenario, workload_of: WorkloadOf) -> dict[str, Any]:
-    prepare_fork(scenario)
-    return attempt(scenario, workload_of=workload_of).as_dict()
+    with guarded_fork(scenario):
+        return attempt(scenario, workload_of=workload_of).as_dict()
 
 
-def prepare_fork(scenario: Scenario) -> None:
+@contextmanager
+def guarded_fork(scenario: Scenario) -> Iterator[None]:
     """Make ``random`` repeatable in this process, and interrupt calls and runs that do not end."""
     random.seed(scenario.seed)
     if not IS_POSIX:
+        yield
         return
     calls: list[FrameType] = []
 
@@ -167,10 +165,7 @@ def prepare_fork(scenario: Scenario) -> None:
             raise Stuck(f"{STUCK_CPU_S:g} s of CPU time")
         calls[:] = now
 
-    def on_real_time(*_: object) -> None:
-        raise Overdue
-
     signal.signal(signal.SIGVTALRM, on_cpu_time)
     signal.setitimer(signal.ITIMER_VIRTUAL, STUCK_CPU_S / 3, STUCK_CPU_S)
-    signal.signal(signal.SIGALRM, on_real_time)
-    signal.alarm(max(SECONDS_MAX, scenario.duration_us // 1_000_000))
+    with time_limit(max(SECONDS_MAX, scenario.duration_us / 1e6)):
+        yield

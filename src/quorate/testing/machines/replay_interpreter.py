@@ -25,20 +25,15 @@ from collections.abc import Callable
 from functools import lru_cache, partial
 from typing import Any, TypeVar
 
+from quorate.fuzzing.pool import answer_and_exit, in_fork
+from quorate.fuzzing.tracebacks import where
 from quorate.objects.context import HERE
 from quorate.replication.state_machine import ApplyContext
 from quorate.simulation.properties import Violation
 from quorate.testing.machines.divergence_lines import Tracer, checksum
-from quorate.testing.machines.forks import answer_and_exit, in_fork
 from quorate.testing.machines.import_references import resolve
 from quorate.testing.machines.state_text import fields_of, text_of
-from quorate.testing.machines.user_code import (
-    kept_outside,
-    shared_state,
-    shared_values,
-    subject_of,
-    where,
-)
+from quorate.testing.machines.user_code import kept_outside, shared_state, shared_values, subject_of
 
 COMMANDS_TRACED = 12
 ORIGIN_S = 1_700_000_000

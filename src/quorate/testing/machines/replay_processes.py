@@ -24,8 +24,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from quorate.errors import QuorateError
+from quorate.fuzzing.pool import answer_of, import_path
 from quorate.platforms import require_posix
-from quorate.testing.machines.forks import answer_of
 from quorate.testing.machines.import_references import refer
 
 INTERPRETERS = 5
@@ -56,7 +56,7 @@ class _Interpreters:
         if number not in self._running:
             ours, theirs = socket.socketpair()
             settings = {
-                "PYTHONPATH": os.pathsep.join(_path()),
+                "PYTHONPATH": os.pathsep.join(import_path()),
                 "PYTHONHASHSEED": str(number),
                 "TZ": _zone(number),
             }
@@ -80,7 +80,7 @@ class _Interpreters:
                 socket.send_fds(requests, [b"?"], [theirs.fileno()])
             ours.settimeout(SECONDS_MAX)
             ours.sendall(
-                json.dumps({"target": target, "path": _path(), **request}).encode() + b"\n"
+                json.dumps({"target": target, "path": import_path(), **request}).encode() + b"\n"
             )
             return answer_of(ours)
 
@@ -93,10 +93,6 @@ class _Interpreters:
 
 
 _interpreters = _Interpreters()
-
-
-def _path() -> list[str]:
-    return [str(entry or Path.cwd()) for entry in sys.path]
 
 
 def _zone(number: int) -> str:

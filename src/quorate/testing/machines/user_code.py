@@ -1,4 +1,4 @@
-"""Inspects a user's code: where it raised, and what it keeps outside its instances."""
+"""Inspects a user's code: its source, and what it keeps outside its instances."""
 
 from __future__ import annotations
 
@@ -7,8 +7,6 @@ import dis
 import inspect
 import linecache
 import sys
-import sysconfig
-import traceback
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import cache
@@ -16,20 +14,10 @@ from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
+from quorate.fuzzing.tracebacks import LIBRARIES
 from quorate.testing.machines.state_text import Fields, leaves_of, parts_of
 
-FRAMES_SHOWN = 3
 PLACES_MAX = 500
-_OURS = str(Path(__file__).parents[2]) + "/"
-_LIBRARIES = (*(sysconfig.get_path(name) for name in ("stdlib", "purelib", "platlib")), _OURS, "<")
-_CALLERS = tuple(
-    _OURS + part
-    for part in (
-        *("simulation", "fuzzing", "testing/machines"),
-        *("objects/metering", "objects/instance", "objects/run"),
-    )
-)
-"""Ours that stand between a test and its code, or between two frames of that code."""
 
 
 class Stuck(BaseException):
@@ -45,18 +33,7 @@ def subject_of(machine: Any) -> Any:
 def is_users(file: str, module: str) -> bool:
     """Whether a file is the user's: not a library's, unless it is the machine's ``module``."""
     own = getattr(sys.modules.get(module), "__file__", None)
-    return file == own or not file.startswith(_LIBRARIES)
-
-
-def where(error: BaseException) -> str:
-    """The lines outside quorate that led to an error, in brackets."""
-    frames = list(traceback.extract_tb(error.__traceback__))
-    frames = (
-        [frame for frame in frames if not frame.filename.startswith(_LIBRARIES)]
-        or [frame for frame in frames if not frame.filename.startswith(_CALLERS)]
-    )[-FRAMES_SHOWN:]
-    path = " > ".join(f"{Path(frame.filename).name}:{frame.lineno}" for frame in frames)
-    return f" ({path})" if path else ""
+    return file == own or not file.startswith(LIBRARIES)
 
 
 def source_line(file: str, line: int, function: str) -> str:

@@ -1,4 +1,4 @@
-"""Farms of real processes: the same verdicts as in one process, and nothing is left behind."""
+"""Pools of real processes: the same verdicts as in one process, and nothing is left behind."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from pathlib import Path
 
 import pytest
 
-from quorate.fuzzing.farm import Farm, FarmFailed, Job
-from quorate.fuzzing.trial import Failure, attempt
+from quorate.errors import UsageError
+from quorate.fuzzing.pool import ProcessFailed, in_interpreters
+from quorate.fuzzing.trial import attempt_seed
 from quorate.simulation.faults.plan import ScenarioOptions
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.testing.machines.loading import load_machine_test
 from support import ROOT
 from support.harness import PATIENCE, is_alive, wait_until
 
 pytestmark = pytest.mark.process
 
-SHORT = Job(ScenarioOptions(duration_us=1_000_000, nodes=3))
 BANK = str(ROOT / "examples" / "bank" / "test_bank.py")
 # A shell's background jobs ignore it, and so would everything that they start.
 HEARING_CTRL_C = ("env", "--default-signal=INT")
@@ -53,41 +53,29 @@ def children(pid):
     return found
 
 
-@pytest.mark.short
-def test_th_10_a_farm_gives_what_one_process_gives():
-    """Each seed once, with the digest that it has anywhere."""
-    with Farm(SHORT, jobs=2) as farm:
-        found = {verdict.seed: verdict for verdict in farm.run(range(6))}
-    expected = {s: attempt(SHORT.scenario(s, workload_named)) for s in range(6)}
-    assert found == expected
+def test_interpreters_are_reused_and_end_with_their_results():
+    """Six calls take two processes, which are gone after the last answer."""
+    pids = set(in_interpreters(os.getpid, [("call", ())] * 6, 2))
+    assert len(pids) == 2
+    assert not any(map(is_alive, pids))
 
 
-def test_a_stopped_farm_finishes_what_it_began():
-    """No new seeds; those that were handed out still count."""
-    seen = []
-    with Farm(SHORT, jobs=2) as farm:
-        for verdict in farm.run(range(1_000)):
-            seen.append(verdict.seed)
-            farm.stop()
-    assert 1 <= len(seen) <= 5
+def test_what_an_interpreter_prints_is_no_answer(capfd):
+    """It goes to standard error."""
+    assert list(in_interpreters(print, [("call", ["noise"])], 1)) == [None]
+    assert capfd.readouterr() == ("", "noise\n")
 
 
-def test_a_worker_that_dies_is_an_error():
-    """The farm ends and names the seeds that got no verdict."""
-    with Farm(SHORT, jobs=1) as farm, pytest.raises(FarmFailed, match="signal 9 with seeds"):
-        for _ in farm.run(range(1_000)):
-            for pid in children(os.getpid()):
-                if b"farm_worker" in Path(f"/proc/{pid}/cmdline").read_bytes():
-                    os.kill(pid, signal.SIGKILL)
+def test_an_interpreter_that_dies_is_an_error():
+    """The error names the call that got no answer."""
+    with pytest.raises(ProcessFailed, match="seed 7: the process ended"):
+        list(in_interpreters(os._exit, [("seed 7", [3]), ("seed 8", [3])], 1))
 
 
-def test_a_run_that_takes_too_long_is_broken_off():
-    """A run of hours is reported after a second."""
-    job = Job(ScenarioOptions(duration_us=3_600_000_000, nodes=3), seconds_max=1)
-    with Farm(job, jobs=1) as farm:
-        (failure,) = farm.run([1])
-    assert isinstance(failure, Failure)
-    assert failure.broken.name == "runs come to an end"
+def test_a_users_mistake_in_an_interpreter_stays_one():
+    """It is not reported as a failure of the process."""
+    with pytest.raises(UsageError, match="gremlins"):
+        list(in_interpreters(load_machine_test, [("call", ["gremlins:TEST"])], 1))
 
 
 def test_ctrl_c_ends_cleanly(tmp_path):
@@ -116,8 +104,8 @@ def test_ctrl_c_ends_a_campaign_against_mutants(tmp_path):
     assert not any(map(is_alive, workers))
 
 
-def test_workers_end_with_the_farm_even_if_it_is_killed(tmp_path):
-    """Nobody is left when the farm has no time to say goodbye, and nobody complains."""
+def test_workers_end_with_the_caller_even_if_it_is_killed(tmp_path):
+    """Nobody is left although nobody stops them, and none prints a traceback."""
     process = quorate("run", "--seeds", 10_000, "--duration", "1s", cwd=tmp_path)
     wait_until(lambda: children(process.pid), PATIENCE, "a worker runs")
     workers = children(process.pid)
@@ -127,7 +115,8 @@ def test_workers_end_with_the_farm_even_if_it_is_killed(tmp_path):
     wait_until(lambda: not any(map(is_alive, workers)), PATIENCE, "no worker is left")
 
 
-def test_pl_9_the_same_line_gives_the_same_digest_in_another_process(tmp_path):
+@pytest.mark.short
+def test_pl_9_th_10_the_same_line_gives_the_same_digest_in_another_process(tmp_path):
     """Neither the process, nor its hash seed, nor the number of workers changes a run."""
     words = ("run", "--seeds", 4, "--duration", "2s", "--json")
     found = []
@@ -138,10 +127,11 @@ def test_pl_9_the_same_line_gives_the_same_digest_in_another_process(tmp_path):
         found.append(json.loads(out))
     assert found[0]["digest"] == found[1]["digest"]
     assert found[0]["runs"] == found[1]["runs"]
-    assert len(found[0]["runs"]) == 4
+    here = [attempt_seed(seed, ScenarioOptions(duration_us=2_000_000)) for seed in range(4)]
+    assert [run["digest"] for run in found[0]["runs"]] == [outcome.digest for outcome in here]
 
 
-def test_a_users_machine_runs_on_a_farm(tmp_path):
+def test_a_users_machine_runs_in_workers(tmp_path):
     """Workers import it from a file; what fails there is written, and replays here."""
     machine = ("--machine", f"{BANK}:FORGETFUL")
     process = quorate("run", *machine, "--seeds", 200, "--duration", "10s", cwd=tmp_path)

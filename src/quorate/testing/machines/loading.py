@@ -1,0 +1,80 @@
+"""Makes a ``MachineTest`` of what a user names: a state machine, a replicated class or a path."""
+
+from __future__ import annotations
+
+import importlib
+from pathlib import Path
+from typing import Any
+
+from quorate.errors import UsageError
+from quorate.objects.declare import IS_QUERY
+from quorate.testing.machines.import_references import import_file
+from quorate.testing.machines.specification import METHODS, MachineTest
+
+
+def machine_test_of(machine: Any, **test: Any) -> MachineTest:
+    """The test of a state machine or a replicated class, from the arguments of ``check``.
+
+    Raises:
+        UsageError: the arguments do not fit.
+    """
+    if isinstance(machine, MachineTest):
+        if test:
+            raise UsageError(f"a MachineTest is complete: leave {', '.join(sorted(test))} out")
+        return machine
+    if not callable(machine):
+        raise UsageError(f"pass the class {type(machine).__name__}, not an instance of it")
+    try:
+        if _is_replicated_class(machine):
+            # Imported late because it loads msgspec.
+            from quorate.testing.machines.class_machine import class_test  # noqa: PLC0415
+
+            return class_test(machine, **test)
+        if "commands" not in test:
+            raise UsageError(
+                "commands=... is missing: give a function from an Rng to command bytes"
+            )
+        return MachineTest(machine, **test)
+    except TypeError as error:
+        raise UsageError(str(error)) from error
+
+
+def _is_replicated_class(machine: Any) -> bool:
+    """A class with several methods of a state machine is meant as one, unless it has commands."""
+    if not isinstance(machine, type) or machine.__module__ == "builtins":
+        return False
+    is_declared = any(hasattr(getattr(machine, name, None), IS_QUERY) for name in dir(machine))
+    return is_declared or sum(hasattr(machine, name) for name in METHODS) < 2
+
+
+def load_machine_test(where: str) -> MachineTest:
+    """Find a MachineTest or a replicated class by ``module:NAME`` or ``path/to/file.py:NAME``.
+
+    Raises:
+        UsageError: there is none; the message says what was looked for.
+    """
+    module_name, colon, name = where.rpartition(":")
+    if not colon or not module_name or not name:
+        raise UsageError(f"{where!r}: write module:NAME or path/to/file.py:NAME")
+    try:
+        module = _import(module_name)
+    except Exception as error:
+        raise UsageError(
+            f"{where!r}: cannot import {module_name}: {type(error).__name__}: {error}"
+        ) from error
+    found = getattr(module, name, None)
+    if _is_replicated_class(found):
+        return machine_test_of(found)
+    if not isinstance(found, MachineTest):
+        known = sorted(key for key, value in vars(module).items() if isinstance(value, MachineTest))
+        there = f"it has {', '.join(known)}" if known else "it has none: NAME = MachineTest(...)"
+        raise UsageError(f"{where!r}: {module_name} has no MachineTest called {name}; {there}")
+    return found
+
+
+def _import(name: str) -> Any:
+    return (
+        import_file(Path(name).stem, name)
+        if name.endswith(".py")
+        else importlib.import_module(name)
+    )
