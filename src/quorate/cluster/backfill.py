@@ -128,10 +128,11 @@ def poll_peers(
                     found[wanted] = entries
                 elif not may_come:
                     possible_sources[wanted] -= 1
+        if all(wanted in found for wanted in missing):
+            break
         if 0 in possible_sources.values():
             return "no peer has the missing entries"
         if (yield from now()) > deadline:
             return f"no peer {'sent the missing entries' if is_answered else 'answered'} in time"
-        if len(found) < len(gaps):
-            yield from sleep(_PAUSE_SECONDS)
+        yield from sleep(_PAUSE_SECONDS)
     return found

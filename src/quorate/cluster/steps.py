@@ -103,7 +103,8 @@ class Listen:
         answer: handles requests.
         refusal: what a node is told that dials for a link.
         dialled: called with the hello of each such node.
-        task: the port closes when it ends; its result is that of the step.
+        task: the port closes when it ends; its result is that of the step. A disk error of
+            ``answer`` ends it too.
     """
 
     own: Hello

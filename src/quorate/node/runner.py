@@ -9,8 +9,8 @@ from typing import Any, TypeVar
 
 from quorate.cluster import steps
 from quorate.cluster.addresses import Address
-from quorate.cluster.steps import Handler, Step, Task
-from quorate.errors import QuorateError
+from quorate.cluster.steps import Handler, Message, Step, Task
+from quorate.errors import QuorateError, StorageError
 from quorate.node.listeners.early import answering
 from quorate.node.peers.link import as_address
 from quorate.node.peers.requests import Answer, ask
@@ -83,10 +83,8 @@ class Runner:
                 return await asyncio.gather(*map(self.run, tasks))
             case steps.Spawn(task):
                 return self.spawn(task)
-            case steps.Listen(own, handler, refusal, dialled, inner):
-                answer = self.answer_with(handler)
-                async with answering(own, self._listen, self._security, answer, refusal, dialled):
-                    return await self.run(inner)
+            case steps.Listen():
+                return await self._run_listening(step)
             case steps.InThread(work):
                 return await asyncio.to_thread(work)
             case steps.Now():
@@ -95,6 +93,27 @@ class Runner:
                 return secrets.token_bytes(count)
             case steps.Log(event, fields):
                 return event.log(**fields)
+
+    async def _run_listening(self, step: steps.Listen) -> Any:
+        """Run the step's task; a handler whose disk fails ends it with that error."""
+        failures: list[StorageError] = []
+
+        async def answer(request: Message) -> Message:
+            try:
+                return await self.run(step.answer(request))
+            except StorageError as error:
+                failures.append(error)
+                running.cancel()
+                return {"code": 503, "words": "the disk of this node has failed"}
+
+        refusal, dialled = step.refusal, step.dialled
+        async with answering(step.own, self._listen, self._security, answer, refusal, dialled):
+            running = self.start(step.task)
+            try:
+                return await running
+            finally:
+                if failures:
+                    raise failures[0]
 
 
 async def _wait(signal: steps.Signal, timeout_seconds: float | None) -> bool:

@@ -89,6 +89,13 @@ def test_a_node_waits_only_while_the_entries_may_still_come(peers, reason, secon
     assert int(script.seconds) == seconds
 
 
+def test_entries_that_arrive_after_the_deadline_are_used():
+    """A silent peer can prolong the last round; dropping what it brought would cost the vote."""
+    peers = {"a:1": peer(lambda _: LOG[1:5] if script.seconds > 15 else None, is_final=False)}
+    script = Script(peers)
+    assert poll(script, "a:1") == {WANTED: LOG[1:5]}
+
+
 @pytest.mark.parametrize(
     "change",
     [
