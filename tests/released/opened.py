@@ -67,11 +67,11 @@ class OpenedNode:
         if newest is None:
             return True
         read = b"".join(self.store.open_snapshot(newest[0]))
-        return read.endswith(b"".join(self.server.service.snapshot()))
+        return read.endswith(b"".join(self.server.service.machine.snapshot()))
 
     def state(self) -> dict[str, Any]:
         """The same as ``stored.py`` records with a client."""
-        digest = f"{self.server.service.digest():016x}"
+        digest = f"{self.server.service.tree.digest():016x}"
         state: dict[str, Any] = {"zxid": self.server.status()["zxid"], "digest": digest}
         for path, znode in self.server.service.tree.znodes.items():
             acl = (znode.acl if isinstance(znode, Znode) else OPEN_ACL).entries

@@ -36,14 +36,14 @@ def replay_seed(monkeypatch, seed, engine):
             nonlocal turns, last
             turns -= 1
             if turns < 0 and source.may_checkpoint:
-                source.server.service.digest()  # the workload does so at times, which folds it
+                source.server.service.tree.digest()  # the workload does so at times, which folds it
                 now = checkpoint_of(source)
                 if last is not None:
                     player = Player(last)
                     for step in player.read(read_records(source.tape.take())):
                         methods.add(step.as_call()[0])
                         player.run(step)
-                    player.server.service.digest()
+                    player.server.service.tree.digest()
                     player.compare(now)
                 source.tape.is_on, turns, last = True, TURNS_PER_SEGMENT, now
             return take()

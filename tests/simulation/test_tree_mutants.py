@@ -10,10 +10,14 @@ from quorate.errors import InvariantBroken
 from quorate.replication import origins, outbox, replica
 from quorate.service import client as tree_client
 from quorate.service import (
+    connections,
+    handshake,
     server,
     service,
     session_clock,
+    session_expiry,
     session_tracker,
+    submissions,
     watch_requests,
 )
 from quorate.service.batch import FRAMES
@@ -98,7 +102,7 @@ def drop_some_events(monkeypatch):
 
 def tell_events_behind_replies(monkeypatch):
     """Events wait until the replies of the turn are written."""
-    real, held = service.ClientService.take_writes, []
+    real, held = connections.Connections.take_writes, []
 
     def notify(self, frame):
         if frame[4:8] == b"\xff\xff\xff\xff":
@@ -107,7 +111,7 @@ def tell_events_behind_replies(monkeypatch):
             plain(self, frame)
 
     def take_writes(self):
-        mine = [(who, frame) for who, frame in held if who in self._clients.values()]
+        mine = [(who, frame) for who, frame in held if who in self.clients.values()]
         for who, frame in mine:
             held.remove((who, frame))
             plain(who, frame)
@@ -115,7 +119,7 @@ def tell_events_behind_replies(monkeypatch):
 
     plain = tree_client.Client.notify
     monkeypatch.setattr(tree_client.Client, "notify", notify)
-    monkeypatch.setattr(service.ClientService, "take_writes", take_writes)
+    monkeypatch.setattr(connections.Connections, "take_writes", take_writes)
 
 
 def fire_twice(monkeypatch):
@@ -160,7 +164,7 @@ def leave_ephemerals(monkeypatch):
 
 def serve_sessions_after_their_end(monkeypatch):
     """Who lost its session goes on reading."""
-    monkeypatch.setattr(service.ClientService, "_close_attachment", lambda *_: None)
+    monkeypatch.setattr(session_expiry.SessionExpiry, "close_attachment", lambda *_: None)
 
 
 def keep_expired_sessions(monkeypatch):
@@ -207,12 +211,12 @@ def count_time_that_stood_still(monkeypatch):
 
 def obey_earlier_leaders(monkeypatch):
     """An expiry counts whoever leads by now."""
-    real = service.ClientService._apply_expire
+    real = session_expiry.SessionExpiry.expire_sessions
 
     def apply_expire(self, run, context):
         real(self, run._replace(epoch=context.epoch, as_of_ms=context.time_ms), context)
 
-    monkeypatch.setattr(service.ClientService, "_apply_expire", apply_expire)
+    monkeypatch.setattr(session_expiry.SessionExpiry, "expire_sessions", apply_expire)
 
 
 def expire_nobody(monkeypatch):
@@ -356,37 +360,37 @@ def show_old_zxids(monkeypatch):
 
 def answer_pings_twice(monkeypatch):
     """Every answer to a ping is sent twice."""
-    real = service.ClientService._reply
+    real = service.ClientService.answer
 
-    def reply(self, client, xid, error, body=b""):
-        real(self, client, xid, error, body)
-        if xid == -2:
-            real(self, client, xid, error, body)
+    def answer(self, client, kind, frame):
+        real(self, client, kind, frame)
+        if kind.name == "PING":
+            real(self, client, kind, frame)
 
-    monkeypatch.setattr(service.ClientService, "_reply", reply)
+    monkeypatch.setattr(service.ClientService, "answer", answer)
 
 
 def rename_returning_sessions(monkeypatch):
     """A session that is resumed gets another id."""
-    real, known = service.encode_connected, set()
+    real, known = handshake.encode_connected, set()
 
     def encode_connected(timeout_ms, session_id, password, **flags):
         shown = session_id + 1_000 if session_id in known else session_id
         known.add(session_id)
         return real(timeout_ms, shown, password, **flags)
 
-    monkeypatch.setattr(service, "encode_connected", encode_connected)
+    monkeypatch.setattr(handshake, "encode_connected", encode_connected)
 
 
 def submit_twice(monkeypatch):
     """What clients ask for is in the log twice."""
-    real = service.ClientService.take_batch
+    real = submissions.Submissions.take_batch
 
     def take_batch(self):
         batch = real(self)
         return batch + batch if batch is not None and batch[0] == FRAMES else batch
 
-    monkeypatch.setattr(service.ClientService, "take_batch", take_batch)
+    monkeypatch.setattr(submissions.Submissions, "take_batch", take_batch)
 
 
 def submit_for_somebody_else(monkeypatch):

@@ -70,7 +70,7 @@ def digests(ensemble: SimulatedEnsemble) -> set[int]:
 
 def trees(ensemble: SimulatedEnsemble) -> set[int]:
     """The same without the time of the log, to which leaders add notes of their own."""
-    return {host.core.service.digest() for host in ensemble.hosts.values()}
+    return {host.core.service.tree.digest() for host in ensemble.hosts.values()}
 
 
 def agree(ensemble: SimulatedEnsemble) -> None:

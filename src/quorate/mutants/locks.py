@@ -27,11 +27,13 @@ from quorate.errors import QuorateError
 from quorate.mutants.mutant import Group, Patches
 from quorate.protocol.recipe_layout import EXCLUSIVE, PARTY, SHARED, Place, marker_of, queue
 from quorate.protocol.zookeeper import REPLY_HEADER, Xid
-from quorate.service import service
+from quorate.service import rare_requests
 from quorate.service.batch import Expire
 from quorate.service.client import Client
+from quorate.service.connections import Connections
 from quorate.service.hangups import CLOSE_FRAME, HangupTimers
 from quorate.service.service import ClientService
+from quorate.service.session_expiry import SessionExpiry
 from quorate.service.session_tracker import SessionTracker
 from quorate.tree.tree import Tree
 
@@ -465,8 +467,8 @@ def counts_hang_up_time_without_a_leader(patches: Patches) -> None:
     """Hang-up timers stand still while there is no leader, because no client can resume then."""
 
     def tick(self: ClientService, now_ms: int) -> None:
-        if self._unserved_since_ms is not None:
-            self._close_abandoned_sessions(now_ms - self.now_ms)
+        if self.availability.unserved_since_ms is not None:
+            self.expiry._close_abandoned_sessions(now_ms - self.now_ms)
         original(self, now_ms)
 
     original = patches.put(ClientService, "tick", tick)
@@ -475,35 +477,36 @@ def counts_hang_up_time_without_a_leader(patches: Patches) -> None:
 @GROUP.mutant(_SESSIONS)
 def trusts_hang_ups_of_proxies(patches: Patches) -> None:
     """A node grants a hang-up timeout only if both ends see the same addresses."""
-    patches.put(service, "grant_hangup_ms", lambda _client, asked: asked.hangup_timeout_ms)
+    patches.put(rare_requests, "grant_hangup_ms", lambda _client, asked: asked.hangup_timeout_ms)
 
 
 @SCRIPTED.mutant(_SESSIONS)
 def counts_its_own_close_as_a_hang_up(patches: Patches) -> None:
     """The hang-up timer starts only if the client ended the connection."""
 
-    def end(self: ClientService, client: Client, *reasons: str) -> None:
+    def end(self: Any, client: Client, *reasons: str) -> None:
         if client.hangup_timeout_ms and client.session is not None:
-            self._hangups.start(client.session.session_id, client.number, client.hangup_timeout_ms)
+            hangups = self._handler.expiry.hangups
+            hangups.start(client.session.session_id, client.number, client.hangup_timeout_ms)
         original(self, client, *reasons)
 
-    original = patches.put(ClientService, "_end", end)
+    original = patches.put(Connections, "end", end)
 
 
 @GROUP.mutant(_SESSIONS)
 def closes_a_session_that_came_back(patches: Patches) -> None:
     """A hang-up ends the session only if no other connection has resumed it."""
 
-    def close_abandoned(self: ClientService, passed_ms: int) -> None:
-        for session_id, connection in self._hangups.advance(passed_ms):
-            self._submit_frames(session_id, connection, CLOSE_FRAME)
+    def close_abandoned(self: SessionExpiry, passed_ms: int) -> None:
+        for session_id, connection in self.hangups.advance(passed_ms):
+            self._submissions.add_frames(session_id, connection, CLOSE_FRAME)
 
     def apply(self: Tree, session_id: int, owner: Any, frames: bytes, *rest: Any) -> None:
         if frames == CLOSE_FRAME and session_id in self.sessions:
             owner = self.sessions[session_id].owner
         original(self, session_id, owner, frames, *rest)
 
-    patches.put(ClientService, "_close_abandoned_sessions", close_abandoned)
+    patches.put(SessionExpiry, "_close_abandoned_sessions", close_abandoned)
     original = patches.put(Tree, "apply_frames", apply)
 
 

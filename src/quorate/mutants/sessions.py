@@ -17,7 +17,11 @@ from quorate.protocol.connection import FrameKind
 from quorate.replication.state_machine import ApplyContext
 from quorate.service.batch import Expire, Run
 from quorate.service.client import Client
+from quorate.service.connections import Connections
+from quorate.service.machine import TreeMachine
+from quorate.service.server import CoordinationServer
 from quorate.service.service import ClientService
+from quorate.service.session_expiry import SessionExpiry
 from quorate.service.session_tracker import SessionTracker
 from quorate.tree import requests, tree, writes
 from quorate.tree.sessions import Session
@@ -84,7 +88,7 @@ def leaves_ephemerals_behind(patches: Patches) -> None:
 @GROUP.mutant("ZooKeeper §2.2")
 def serves_clients_of_ended_sessions(patches: Patches) -> None:
     """A connection is closed when its session ends or moves."""
-    patches.put(ClientService, "_close_attachment", lambda *_: None)
+    patches.put(SessionExpiry, "close_attachment", lambda *_: None)
 
 
 @GROUP.mutant("ZooKeeper: session moved")
@@ -113,12 +117,12 @@ def answers_reads_ahead_of_writes(patches: Patches) -> None:
 def syncs_without_a_quorum(patches: Patches) -> None:
     """After a sync a client sees every write that was done before it."""
 
-    def take_barriers(self: ClientService) -> list[int]:
-        for token in original(self):
-            self.barrier_released(token)
-        return []
+    def take(self: CoordinationServer) -> Any:
+        if self.service.barriers.is_due:
+            self.service.barrier_released(self.service.barriers.take_due())
+        return original(self)
 
-    original = patches.put(ClientService, "take_barriers", take_barriers)
+    original = patches.put(CoordinationServer, "take", take)
 
 
 @GROUP.mutant("ZooKeeper: sequential znodes")
@@ -154,14 +158,14 @@ def lets_later_writes_into_a_tree_snapshot(patches: Patches) -> None:
 def stamps_znodes_with_its_own_clock(patches: Patches) -> None:
     """Times in the tree are the log's, so that they are the same on every replica."""
 
-    def apply(self: ClientService, payload: bytes, context: ApplyContext) -> None:
-        known, context.date_ms = context.date_ms, self.now_ms
+    def apply(self: TreeMachine, payload: bytes, context: ApplyContext) -> None:
+        known, context.date_ms = context.date_ms, self._handler.now_ms
         try:
             original(self, payload, context)
         finally:
             context.date_ms = known
 
-    original = patches.put(ClientService, "apply", apply)
+    original = patches.put(TreeMachine, "apply", apply)
 
 
 # ---- watches -------------------------------------------------------------------------------------
@@ -171,13 +175,13 @@ def stamps_znodes_with_its_own_clock(patches: Patches) -> None:
 def tells_events_behind_replies(patches: Patches) -> None:
     """A client gets the watch event before any reply that shows the change."""
 
-    def take_writes(self: ClientService) -> list[tuple[int, bytes]]:
-        for client in self._dirty:
+    def take_writes(self: Connections) -> list[tuple[int, bytes]]:
+        for client in self.dirty:
             client.out.sort(key=_is_event)
         written: list[tuple[int, bytes]] = original(self)
         return written
 
-    original = patches.put(ClientService, "take_writes", take_writes)
+    original = patches.put(Connections, "take_writes", take_writes)
 
 
 def _is_event(frame: bytes) -> bool:
@@ -210,9 +214,9 @@ def submits_what_it_refuses(patches: Patches) -> None:
     """A write that is refused because the disk is full is not in the log."""
 
     def submit(self: ClientService, client: Client, kind: FrameKind, frames: bytes) -> bool:
-        is_full, self._is_disk_full = self._is_disk_full, False
+        is_full, self.availability.is_disk_full = self.availability.is_disk_full, False
         is_taken: bool = original(self, client, kind, frames)
-        self._is_disk_full = is_full
+        self.availability.is_disk_full = is_full
         return is_taken and not (is_full and kind is FrameKind.WRITES)
 
     original = patches.put(ClientService, "submit", submit)

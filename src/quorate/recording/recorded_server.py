@@ -107,9 +107,9 @@ class RecordedServer(CoordinationServer):
         self._call("ask_for_snapshot")
         return super().ask_for_snapshot()
 
-    def ask_read_point(self) -> int:
-        self._call("ask_read_point")
-        return super().ask_read_point()
+    def ask_read_barrier(self) -> int:
+        self._call("ask_read_barrier")
+        return super().ask_read_barrier()
 
     def announce(self) -> None:
         self._tape.add(tape.ANNOUNCE)

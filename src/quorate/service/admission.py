@@ -1,6 +1,6 @@
 """Admission control: limits on outstanding and partly received requests.
 
-This module finds the clients that exceed a limit of ``ServiceSettings``; ``ClientService`` pauses
+This module finds the clients that exceed a limit of ``ServiceSettings``; ``Connections`` pauses
 or disconnects them. The number of connections is limited earlier, in ``node/listeners/clients.py``.
 
 Outstanding bytes are bounded per connection and in total. An exact total would add work to every

@@ -4,30 +4,30 @@ ZooKeeper promises FIFO per client: replies come in the order of the requests, a
 exactly the writes sent before it. Usually nothing is waiting and a read is answered on arrival.
 Otherwise requests wait in two queues:
 
-    pending    admitted: writes on their way to the log, syncs that wait for a read point (a read
-               barrier), and reads queued behind them
+    pending    admitted: writes on their way to the log, syncs that wait for a read barrier, and
+               reads queued behind them
     held       not admitted yet: writes behind a sync (their reply must not overtake it, nor their
                effect show in earlier reads), writes that ``DataCap`` has not decided on, and all
                later requests
 
-A linearizable read (``is_fresh``) waits in ``pending`` for a read point requested after it arrived.
-Unlike a sync it does not block the client's later writes. If such a write is applied first, the
-read is answered just before it. That is a valid read point too: the leader ordered the write after
-everything that was committed when the read arrived.
+A linearizable read (``is_fresh``) waits in ``pending`` for a read barrier requested after it
+arrived. Unlike a sync it does not block the client's later writes. If such a write is applied
+first, the read is answered just before it. That is a valid read barrier too: the leader ordered the
+write after everything that was committed when the read arrived.
 
 A write is admitted only while ``pending`` holds fewer than ``READS_AHEAD_MAX`` reads. They are
 answered before it is applied, even if the output buffer is full, so this limit bounds that buffer.
 
-A reconfiguration waits for a read point, then for the membership change (``wait_on``). It counts as
-two syncs, the second ending with its reply, so no later write of the client enters the log first.
-Only pings overtake it, or clients would time out while a new member catches up.
+A reconfiguration waits for a read barrier, then for the membership change (``wait_on``). It counts
+as two syncs, the second ending with its reply, so no later write of the client enters the log
+first. Only pings overtake it, or clients would time out while a new member catches up.
 
-The tree, batches and read barriers are behind ``RequestHandler``.
+The tree and batches are behind ``RequestHandler``.
 
 Invariants:
     * the head of ``pending`` waits for something, unless ``full`` (output) holds a read there
-    * a sync whose read point is outstanding has no write behind it in ``pending``
-    * a linearizable read is answered at a read point requested after it arrived, or just before a
+    * a sync whose read barrier is outstanding has no write behind it in ``pending``
+    * a linearizable read is answered at a read barrier requested after it arrived, or just before a
       write that was submitted after it
     * ``outstanding_bytes`` is 0 exactly if both queues are empty
     * ``held`` is empty, or its head was refused admission
@@ -43,6 +43,7 @@ from quorate.protocol.connection import ClientConnection, FrameKind, Pieces
 from quorate.protocol.extensions import SocketAddress
 from quorate.service.authenticator import Credentials
 from quorate.service.counters import Traffic
+from quorate.service.read_barriers import ReadBarriers
 from quorate.tree.sessions import Session
 
 READS_AHEAD_MAX: Final = 64
@@ -52,9 +53,9 @@ class Due(IntEnum):
     """What a pending request waits for."""
 
     APPLY = 0  # the log
-    SYNC = 1  # a read point
+    SYNC = 1  # a read barrier
     ANSWER = 2  # only earlier requests
-    FRESH = 3  # a read point, or the next write of its client
+    FRESH = 3  # a read barrier, or the next write of its client
 
 
 Pending: TypeAlias = tuple[Due, FrameKind, bytes, int]
@@ -82,21 +83,12 @@ class RequestHandler(Protocol):
     def submit(self, client: Client, kind: FrameKind, frames: bytes) -> bool:
         """Send a request to the log; false when it will be refused without asking the log."""
 
-    def ask_read_point(self, client: Client) -> int:
-        """Request a read point for a sync; return its token."""
-
-    def join_read_point(self, client: Client) -> int:
-        """Make a read wait for the next read point; return its token."""
-
-    def is_waiting(self, token: int) -> bool:
-        """Whether this read point is still outstanding."""
-
     def answer(self, client: Client, kind: FrameKind, frame: bytes) -> None:
         """Answer a request from local state."""
 
 
 class Client:
-    """A client's connection. ``ClientService`` reads and writes its attributes.
+    """A client's connection. The parts of the service read and write its attributes.
 
     Attributes:
         number: of the connection, unique in this process.
@@ -114,15 +106,15 @@ class Client:
         is_fresh: its reads are linearizable.
         asks_read_only: it accepts a read-only node.
         is_read_only: it has a read-only session.
-        read_token: the newest read point that one of its reads waits for.
+        read_token: of the newest barrier that one of its reads waits for.
         out: frames to be written at the end of the turn.
         out_bytes: size of the answers to reads among them.
         outstanding_bytes: size of the requests that wait.
         pending: see the module.
         held: see the module.
         reads: how many reads are in ``pending``.
-        syncs: how many syncs there still wait for their read point.
-        refused_serial: of its last unconfirmed refusal outside the log (``refusals.py``); or 0.
+        syncs: how many syncs there still wait for their read barrier.
+        refused_serial: of its last unconfirmed refusal (``refusal_order.py``); or 0.
         overtaking: the writes that came too soon after that; the connection ends at them.
         full: too much output to answer more reads.
         congested: the transport's output buffer is over its limit.
@@ -131,6 +123,7 @@ class Client:
     """
 
     __slots__ = (
+        "_barriers",
         "_dirty",
         "_to_close",
         "address",
@@ -171,6 +164,7 @@ class Client:
         bytes_in: ClientConnection,
         credentials: Credentials,
         *,
+        barriers: ReadBarriers,
         dirty: list[Client],
         to_close: list[Client],
         is_fresh: bool = False,
@@ -207,6 +201,7 @@ class Client:
         self.congested = False
         self.paused = False
         self.ended = False
+        self._barriers = barriers
         self._dirty = dirty
         self._to_close = to_close
 
@@ -248,14 +243,22 @@ class Client:
 
     @property
     def may_wait(self) -> bool:
-        """Whether a linearizable read can join a read point at once."""
+        """Whether a linearizable read can join a read barrier at once."""
         return self.is_fresh and not self.held and self.session is not None
 
-    def wait_for(self, frame: bytes, token: int) -> None:
-        """Queue a read for a read point; the fast path of ``take_in``."""
+    def wait_for_barrier(self, frame: bytes) -> None:
+        """Queue a read for a read barrier; the fast path of ``take_in``."""
         self.outstanding_bytes += len(frame)
-        self.pending.append((_FRESH, _READ, frame, token))
+        self.pending.append((_FRESH, _READ, frame, self._join_barrier()))
         self.reads += 1
+
+    def _join_barrier(self) -> int:
+        """The token of the next read barrier, where a client is listed once for all its reads."""
+        token = self._barriers.open_token()
+        if self.read_token != token:
+            self.read_token = token
+            self._barriers.readers[token].append(self.number)
+        return token
 
     def begin_apply(self, handler: RequestHandler) -> Pending | None:
         """Dequeue the request that is about to be applied, answering those ahead of it first.
@@ -265,7 +268,7 @@ class Client:
         pending = self.pending
         assert pending
         while pending[0][0] is not _APPLY:
-            assert pending[0][0] is not Due.SYNC or not handler.is_waiting(pending[0][3])
+            assert pending[0][0] is not Due.SYNC or not self._barriers.is_waiting(pending[0][3])
             self._answer_head(handler)
             if self.ended:
                 return None
@@ -281,13 +284,13 @@ class Client:
             if due is _APPLY:
                 break
             if due is _ANSWER or due is _FRESH:  # inlined: many reads are released at once
-                if self.full or (due is _FRESH and handler.is_waiting(number)):
+                if self.full or (due is _FRESH and self._barriers.is_waiting(number)):
                     break
                 pending.popleft()
                 self.reads -= 1
                 self.outstanding_bytes -= len(frames)
                 handler.answer(self, kind, frames)
-            elif handler.is_waiting(number):
+            elif self._barriers.is_waiting(number):
                 break
             else:
                 self._answer_head(handler)
@@ -299,7 +302,7 @@ class Client:
                 held.popleft()
 
     def release_sync(self) -> None:
-        """The read point of one of its syncs is reached."""
+        """The read barrier of one of its syncs is reached."""
         assert self.syncs > 0
         self.syncs -= 1
 
@@ -334,7 +337,7 @@ class Client:
             return False
         if kind is _READ:
             if self.is_fresh:
-                self.pending.append((_FRESH, kind, frames, handler.join_read_point(self)))
+                self.pending.append((_FRESH, kind, frames, self._join_barrier()))
                 self.reads += 1
                 return True
         elif kind in _LOGGED:
@@ -346,7 +349,9 @@ class Client:
         elif kind is _UNDECIDED:
             return False
         elif (kind is _SYNC or kind is _RECONFIG) and not self.is_read_only:
-            self.pending.append((Due.SYNC, kind, frames, handler.ask_read_point(self)))
+            token = self._barriers.open_token()
+            self._barriers.syncs[token].append(self.number)
+            self.pending.append((Due.SYNC, kind, frames, token))
             self.syncs += 1 if kind is _SYNC else 2
             return True
         if self.pending or self.full:

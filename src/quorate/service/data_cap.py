@@ -27,6 +27,7 @@ from quorate.service.client import Client, RequestHandler
 from quorate.service.growth import WHOLE_RESERVE, Growth, growth_of
 from quorate.tree import unaudited
 from quorate.tree.once import over_cap_form
+from quorate.tree.sessions import Session
 from quorate.tree.state import State
 
 NO_CAP: Final = 1 << 60
@@ -75,8 +76,8 @@ class DataCap:
             self.waiting[client.number] = client
             client.take_in(FrameKind.UNDECIDED, run, handler)
             return
-        unapplied_bytes = max(in_log_bytes, client.outstanding_bytes)
-        for kind, piece in self.check(run, client, unapplied_bytes):
+        self._forget_applied(max(in_log_bytes, client.outstanding_bytes))
+        for kind, piece in self.split(run, client.session):
             if kind is FrameKind.UNDECIDED:
                 self.waiting[client.number] = client
             client.take_in(kind, piece, handler)
@@ -90,7 +91,7 @@ class DataCap:
             held = client.held
             while held and held[0][0] is FrameKind.UNDECIDED:
                 run = held[0][1]
-                pieces = self._split(run, client)
+                pieces = self.split(run, client.session)
                 if pieces[0][0] is FrameKind.UNDECIDED:
                     if self._growth_bytes:
                         self.is_draining = True
@@ -102,17 +103,6 @@ class DataCap:
             if not any(kind is FrameKind.UNDECIDED for kind, _frames in held):
                 del self.waiting[client.number]
 
-    def check(self, run: bytes, client: Client | None, unapplied_bytes: int) -> Pieces:
-        """Split a run into ``WRITES`` for the log, ``NO_SPACE``, and an ``UNDECIDED`` rest.
-
-        Args:
-            run: whole write frames that a client has just sent.
-            client: the sender.
-            unapplied_bytes: earlier writes of this node that are on their way.
-        """
-        self._forget_applied(unapplied_bytes)
-        return self._split(run, client)
-
     def _forget_applied(self, unapplied_bytes: int) -> None:
         admitted = self._admitted
         while admitted and self._request_bytes - admitted[0][0] >= unapplied_bytes:
@@ -120,8 +110,8 @@ class DataCap:
             self._request_bytes -= request_bytes
             self._growth_bytes -= growth_bytes
 
-    def _split(self, run: bytes, client: Client | None) -> Pieces:
-        session = client.session if client is not None else None
+    def split(self, run: bytes, session: Session | None) -> Pieces:
+        """Split writes into ``WRITES`` for the log, ``NO_SPACE``, and an ``UNDECIDED`` rest."""
         pieces: Pieces = []
         logged: list[bytes] = []
         before_bytes = self._growth_bytes

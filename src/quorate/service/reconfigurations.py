@@ -1,11 +1,11 @@
 """Handling of clients' ``reconfig`` requests, which change the cluster's membership.
 
 Consensus decides them, not the tree, and only the leader can start one. A request first waits for a
-read point, so that its version is compared with the committed one. It is then validated and sent to
-the leader (``take_requests``). The driver reports the outcome (``finish``), and the client gets its
-reply once the local tree shows the new members. The client's later requests wait until then.
+read barrier, so that its version is compared with the committed one. It is then validated and sent
+to the leader (``take_requests``). The driver reports the outcome (``finish``), and the client gets
+its reply once the local tree shows the new members. The client's later requests wait until then.
 
-    reconfig -> read point -> begin -> (leader) -> finish -> the tree shows it -> reply
+    reconfig -> read barrier -> begin -> (leader) -> finish -> the tree shows it -> reply
 
 Errors, in ZooKeeper's order: -123 disabled, -103 version mismatch, -8 bad arguments, -102 no
 permission to write ``/zookeeper/config``. If the outcome is unknown, the connection is closed.
@@ -66,7 +66,7 @@ class Reconfigurations:
         self.requests: list[ReconfigRequest] = []
         self.outstanding = 0
         self._is_allowed = is_allowed
-        self._token = 0  # counts down: read points count up
+        self._token = 0  # counts down: read barriers count up
         self._finished: dict[int, int] = {}  # tokens, and the version that the tree must show
         self._outcomes: dict[int, ErrorCode | None] = {}  # by connection; None: unknown
 

@@ -20,14 +20,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from quorate.consensus.engine import (
-    NO_LEADER,
-    DiskSpace,
-    Draw,
-    Engine,
-    Leadership,
-    SnapshotSaved,
-)
+from quorate.consensus.engine import NO_LEADER, DiskSpace, Draw, Engine, Leadership, SnapshotSaved
 from quorate.consensus.entry import EntryKind, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.consensus.registry import create_engine
@@ -166,10 +159,11 @@ class CoordinationServer:
             batches = [entry for entry in recovered.entries if entry.kind == EntryKind.BATCH]
             if settings.service.earlier_environment and batches:
                 self._objects.doubt_replay(batches[-1].index, decode_entry(batches[-1].payload)[0])
+        self._tracker = self.service.expiry.tracker
         self._excesses = self.service.tree.excesses
         self._reconfigurations = self.service.reconfigurations
         refuse_later_levels(recovered.entries, settings.replica.level_max)
-        self.service.set_serving(False, now_ms)
+        self.service.availability.set_serving(False, now_ms)
         engine = make_engine(
             settings.engine_name,
             node_id=node_id,
@@ -183,14 +177,14 @@ class CoordinationServer:
             node_id=node_id,
             incarnation=incarnation,
             engine=engine,
-            machine=self.service,
+            machine=self.service.machine,
             settings=settings.replica,
             new_turn=ServerTurn,
             may_compare=self._may_compare_digests,
             may_snapshot=self._objects.may_snapshot if self._objects is not None else None,
             raise_zxid=self.service.tree.raise_zxid,
         )
-        self.service.is_skipped = self._is_skipped
+        self.service.handshakes.is_skipped = self._is_skipped
         if recovered.snapshot is not None:
             self.replica.restore(recovered.snapshot, restore(recovered.snapshot))
         self.replica.tick(now_ms, wall_ms)
@@ -218,7 +212,8 @@ class CoordinationServer:
             self._keep_objects(self._objects)
 
     def _keep_objects(self, upkeep: ObjectUpkeep) -> None:
-        self.service.propose(upkeep.tick(self.replica, self._now_ms, self._is_disk_full))
+        for run in upkeep.tick(self.replica, self._now_ms, self._is_disk_full):
+            self.service.submissions.add_run(run)
         self._ask_objects(upkeep)
 
     def _ask_objects(self, upkeep: ObjectUpkeep) -> None:
@@ -249,7 +244,7 @@ class CoordinationServer:
         self, connection: int, address: str, port: int = 0, local: SocketAddress = ("", 0)
     ) -> None:
         """Register a connection; its number is unique within this process."""
-        self.service.client_opened(connection, address, self._now_ms, port, local)
+        self.service.connections.open(connection, address, self._now_ms, port, local)
 
     def client_received(self, connection: int, data: bytes) -> None:
         """Process a chunk of bytes, which need not end at a frame boundary."""
@@ -266,11 +261,11 @@ class CoordinationServer:
         service = self.service
         match event:
             case ClientRefused():
-                service.client_refused()
+                service.connections.counters.refused += 1
             case ClientCertified():
-                service.client_certified(event.connection, event.subject)
+                service.connections.set_subject(event.connection, event.subject)
             case ClientCongested():
-                service.client_congested(event.connection, event.is_congested)
+                service.connections.set_congested(event.connection, event.is_congested)
             case ResetCounters():
                 service.words.reset_counters(server=event.server)
             case SetLimits():
@@ -282,7 +277,7 @@ class CoordinationServer:
             case ReconfigLines():
                 service.members.note(event.lines)
             case ReconfigDone():
-                service.reconfig_done(event.token, event.code, event.version)
+                service.requests.reconfig_done(event.token, event.code, event.version)
             case _:
                 self.replica.control(event)
                 self._follow_replica(event)
@@ -291,7 +286,7 @@ class CoordinationServer:
         """Pass on what an input of the replica means for clients and objects."""
         if isinstance(event, DiskSpace):
             self._is_disk_full = event.is_full
-            self.service.set_full(event.is_full)
+            self.service.availability.set_full(event.is_full)
             self._update_serving()
         elif self._objects is not None:
             if isinstance(event, (LinkOpened, LinkClosed)):
@@ -306,7 +301,7 @@ class CoordinationServer:
             RemoteProtocolError: malformed; close that peer's connection.
         """
         if channel == _NOTICE and not is_for_timekeeper(payload):
-            self.service.receive_notice(peer, payload, self._now_ms)
+            self._tracker.receive_notice(payload)
         elif self._objects is not None and channel == _NOTICE and payload.startswith(NOTICES):
             self._objects.receive(peer, payload, self._now_ms)
         else:
@@ -326,9 +321,9 @@ class CoordinationServer:
         """Take a snapshot soon; returns the index that it will have at least."""
         return self.replica.ask_for_snapshot()
 
-    def ask_read_point(self) -> int:
-        """Request a read barrier; ``service.is_waiting`` is false for the result once it passed."""
-        return self.service.open_read_point()
+    def ask_read_barrier(self) -> int:
+        """Request a read barrier; the result is its token in ``service.barriers``."""
+        return self.service.barriers.open_token()
 
     def install(self, meta: SnapshotMeta, chunks: Iterable[bytes]) -> None:
         """Load the snapshot that ``Turn.install`` named."""
@@ -369,10 +364,10 @@ class CoordinationServer:
     def take(self) -> ServerTurn:
         """Process pending input; return all effects since the last call."""
         service, replica = self.service, self.replica
-        while (batch := service.take_batch()) is not None:
+        while (batch := service.submissions.take_batch()) is not None:
             replica.submit(batch)
-        for token in service.take_barriers():
-            replica.read_barrier(token)
+        if service.barriers.is_due:
+            replica.read_barrier(service.barriers.take_due())
         if self._observed_ms is not None:
             if self.settings.engine.lease_reads:
                 replica.observe_clock(self._observed_ms)
@@ -392,20 +387,21 @@ class CoordinationServer:
             self._update_serving()
         if self._notice_due:
             self._notify_leader(turn)
-            if service.changed_timeouts:
-                turn.changed_timeouts, service.changed_timeouts = service.changed_timeouts, []
+            if changed := service.handshakes.changed_timeouts:
+                turn.changed_timeouts, service.handshakes.changed_timeouts = changed, []
             if self.settings.service.audit:
                 turn.audit_records = take_records(service.tree)
             if self._excesses:
                 excesses = service.tree.take_excesses()
                 turn.excesses = excesses if replica.leadership.established else []
-        if service.has_output:
-            turn.writes = service.take_writes()
-            if service.has_connection_changes:
-                turn.closings = service.take_closings()
-                turn.pauses = service.take_pauses()
-                turn.resumes = service.take_resumes()
-                turn.closed_connections = service.take_closed_connections()
+        connections = service.connections
+        if connections.has_output:
+            turn.writes = connections.take_writes()
+            if connections.has_connection_changes:
+                turn.closings = connections.take_closings()
+                turn.pauses = connections.take_pauses()
+                turn.resumes = connections.take_resumes()
+                turn.closed_connections = connections.take_closed_connections()
         if self._reconfigurations.requests:
             turn.reconfig_requests = self._reconfigurations.take_requests()
         turn.again |= service.wants_turn  # last, because replies admit held requests
@@ -423,7 +419,8 @@ class CoordinationServer:
         """Whether a turn after a tick would most likely do nothing; take one now and then."""
         if self._objects is not None and self._objects.auditor.has_report():
             return False
-        return self.is_quiet() and not self.service.has_output and not self.service.has_notice
+        has_work = self.service.connections.has_output or self._tracker.has_notice(self._now_ms)
+        return not has_work and self.is_quiet()
 
     def _notify_leader(self, turn: ServerTurn) -> None:
         """Tell the leader which sessions were heard from; at most once a tick."""
@@ -434,7 +431,7 @@ class CoordinationServer:
             for node, data in self._objects.take_notices(leader, others, self._now_ms):
                 turn.sends.append((node, Channel.NOTICE, data))
         if leader not in (NO_LEADER, self.node_id):
-            notice = self.service.take_notice(self._now_ms)
+            notice = self._tracker.take_notice(self._now_ms)
             if notice is not None:
                 turn.sends.append((leader, Channel.NOTICE, notice))
 
@@ -450,7 +447,7 @@ class CoordinationServer:
         """Tell the service whether it can serve, or could serve reads without a leader."""
         has_data = self.configuration().role(self.node_id) in ("voter", "learner")
         may_read = has_data and self.replica.leadership.leader == NO_LEADER
-        self.service.set_serving(self.is_serving(), self._now_ms, may_read=may_read)
+        self.service.availability.set_serving(self.is_serving(), self._now_ms, may_read=may_read)
 
     # ---- status ---------------------------------------------------------------------------------
 
@@ -486,7 +483,7 @@ class CoordinationServer:
         if leadership.leader == self.node_id:
             return (
                 f"elected in epoch {leadership.epoch}, but not all earlier entries are committed "
-                "yet, or leadership is being handed over"
+                "yet, or leadership is being transferred"
             )
         role = self.configuration().role(self.node_id)
         if role == "witness":
@@ -511,7 +508,7 @@ class CoordinationServer:
 
     def mode(self) -> str:
         """ZooKeeper's mode: leader, follower, observer (a learner), standalone or read-only."""
-        if self.service.read_only.is_on:
+        if self.service.availability.read_only.is_on:
             return READ_ONLY_MODE
         configuration = self.replica.engine.configuration()
         if len(configuration.members) == 1:

@@ -138,10 +138,10 @@ class SessionTracker:
         if not self.has_notice(now_ms):
             return None
         self._notice_due_ms = now_ms + self._settings.notice_every_ms
-        told = list(islice(self._heard, NOTICE_SESSIONS_MAX))
-        for session_id in told:
+        listed = list(islice(self._heard, NOTICE_SESSIONS_MAX))
+        for session_id in listed:
             del self._heard[session_id]
-        return b"".join(map(_ID.pack, told))
+        return b"".join(map(_ID.pack, listed))
 
     def receive_notice(self, data: bytes) -> None:
         """Process a follower's notice; ignored unless this node leads.

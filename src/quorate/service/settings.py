@@ -44,7 +44,7 @@ class ServiceSettings:
         output_bytes_max: answers to reads queued on one connection before others wait.
         watches_per_connection_max: a connection that asks for more is closed; 0 for no limit.
         watches_max: limit for all together; the connection with the most is closed.
-        fresh_reads: every read waits for a read point, so that it is linearizable (docs/reads.md).
+        fresh_reads: every read waits for a read barrier, and so is linearizable (docs/reads.md).
         words: four-letter words that are answered.
         list_max: maximum lines per list in four-letter words and on the admin address.
         read_only: without a quorum, serve reads to clients that accept a read-only node.

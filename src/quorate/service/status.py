@@ -135,6 +135,6 @@ def log_fields(replica: ReplicaStatistics, zxid: int) -> dict[str, Any]:
 def client_fields(service: ClientService) -> dict[str, Any]:
     """The counters of the client service; it visits every connection and session."""
     return {
-        "connections_closed": dict(sorted(service.closed.items())),
+        "connections_closed": dict(sorted(service.connections.counters.closed.items())),
         **service.statistics()._asdict(),
     }

@@ -25,6 +25,13 @@ from quorate.tree.refused import Refused
 Identities: TypeAlias = tuple[tuple[str, str], ...]
 """What a connection has proved: pairs of scheme and id, such as ``("ip", "10.0.0.7")``."""
 
+# Plain ints: an enum member costs a hot path more than the comparison it is used in.
+READ: Final = int(Permission.READ)
+WRITE: Final = int(Permission.WRITE)
+CREATE: Final = int(Permission.CREATE)
+DELETE: Final = int(Permission.DELETE)
+ADMIN: Final = int(Permission.ADMIN)
+
 _SASL_SUPER: Final = ("sasl", "super")
 """As in ZooKeeper, this SASL user matches every ``sasl`` entry, but no other scheme."""
 

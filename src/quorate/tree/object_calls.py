@@ -26,9 +26,17 @@ from quorate.objects.wire import (
     pack_call,
 )
 from quorate.protocol.jute import INT, Reader
-from quorate.protocol.zookeeper import ErrorCode, Permission, encode_reply
+from quorate.protocol.zookeeper import ErrorCode, encode_reply
 from quorate.tree import unaudited
-from quorate.tree.acl import OPEN_ACL, Acl, read_acl, resolve_acl
+from quorate.tree.acl import (
+    CREATE,
+    OPEN_ACL,
+    READ,
+    WRITE,
+    Acl,
+    read_acl,
+    resolve_acl,
+)
 from quorate.tree.objects import (
     SEED_SHIFT,
     add_child,
@@ -49,9 +57,6 @@ from quorate.tree.sessions import Session
 from quorate.tree.state import SYSTEM, State, Transaction
 from quorate.tree.writes import require
 from quorate.tree.znode import ObjectZnode, Stored, Znode
-
-_READ: Final = int(Permission.READ)
-_WRITE: Final = int(Permission.WRITE)
 
 FROZEN_PATIENCE_MS: Final = 3_000
 """For this long the callers of a frozen object are asked to try again; then their calls fail."""
@@ -101,9 +106,9 @@ def _call(
     if active is None:
         return INACTIVE
     if isinstance(znode, ObjectZnode) and znode.instance.name == name:
-        require(znode.acl, _WRITE, txn.session)
+        require(znode.acl, WRITE, txn.session)
     elif znode is not None:
-        return _mismatch(znode, _WRITE, txn.session)
+        return _mismatch(znode, WRITE, txn.session)
     else:
         parent = _parent_of_new(state, txn.session, path)
     if state.frozen and path in state.frozen:
@@ -181,7 +186,7 @@ def ask(state: State, session: Session, frame: bytes, at: int) -> bytes:
     if asked == DESCRIBE and not name:
         if not isinstance(znode, ObjectZnode):
             return failed("not an object")
-        require(znode.acl, _READ, session)
+        require(znode.acl, READ, session)
         own_name: bytes = znode.instance.name
         return RESULT + own_name
     if name not in state.classes:
@@ -199,9 +204,9 @@ def ask(state: State, session: Session, frame: bytes, at: int) -> bytes:
         if not is_valid_path(path):
             raise Refused(ErrorCode.BAD_ARGUMENTS)
     elif not isinstance(znode, ObjectZnode) or znode.instance.name != name:
-        return _mismatch(znode, _READ, session)
+        return _mismatch(znode, READ, session)
     else:
-        require(znode.acl, _READ, session)
+        require(znode.acl, READ, session)
     time_ms, method = max(state.time_ms, host.time_ms), method_key(name, asked)
     if path in state.frozen:
         return _frozen_answer(state, path, time_ms)
@@ -259,7 +264,7 @@ def _parent_of_new(state: State, session: Session, path: bytes) -> Znode:
     parent = state.find(parent_of(path))
     if parent is None:
         raise Refused(ErrorCode.NO_NODE)
-    require(parent.acl, int(Permission.CREATE), session)
+    require(parent.acl, CREATE, session)
     if parent.ephemeral_owner > 0 or isinstance(parent, ObjectZnode):
         raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
     return parent

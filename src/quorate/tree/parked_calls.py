@@ -10,8 +10,6 @@ Invariants:
 
 from __future__ import annotations
 
-from typing import Final
-
 from quorate.objects.running import Unusable
 from quorate.objects.wire import (
     OUT_OF_STEPS,
@@ -24,7 +22,8 @@ from quorate.objects.wire import (
     failed,
     pack_call,
 )
-from quorate.protocol.zookeeper import ErrorCode, Permission
+from quorate.protocol.zookeeper import ErrorCode
+from quorate.tree.acl import READ, WRITE
 from quorate.tree.objects import (
     SEED_SHIFT,
     add_child,
@@ -42,9 +41,6 @@ from quorate.tree.state import State, Transaction
 from quorate.tree.watching import EventSink
 from quorate.tree.writes import remove, require
 from quorate.tree.znode import ObjectZnode, Znode, czxid_of, data_of
-
-_READ: Final = int(Permission.READ)
-_WRITE: Final = int(Permission.WRITE)
 
 
 def _child_path(path: bytes, session: Session, token: int) -> bytes:
@@ -65,7 +61,7 @@ def waiting_calls(state: State, znode: ObjectZnode) -> dict[bytes, list[bytes]]:
 def why_not_parked(
     state: State, session: Session, path: bytes, znode: ObjectZnode, token: int, asked: bytes
 ) -> str:
-    require(znode.acl, _READ, session)  # the caller has to read the answer
+    require(znode.acl, READ, session)  # the caller has to read the answer
     child = _child_path(path, session, token)
     if token < 0 or child in state.znodes:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
@@ -189,7 +185,7 @@ def wake(
 def may_wait(state: State, znode: ObjectZnode, child: Znode) -> bool:
     """Whether the session of a parked call still has the rights that it needed."""
     identities = state.sessions[child.ephemeral_owner].identities
-    return znode.acl.permits(_WRITE, identities) and znode.acl.permits(_READ, identities)
+    return znode.acl.permits(WRITE, identities) and znode.acl.permits(READ, identities)
 
 
 def _unlist(waiting: dict[bytes, list[bytes]], asked: bytes, child_path: bytes) -> None:
@@ -207,7 +203,7 @@ def withdraw(state: State, txn: Transaction, path: bytes, token: int, may_forget
     znode, child = state.objects.get(path), state.znodes.get(child_path)
     if path in state.frozen:
         # Whether the call exists may differ by node. Strangers must not put the repair off.
-        if znode is not None and not znode.acl.permits(_WRITE, txn.session.identities):
+        if znode is not None and not znode.acl.permits(WRITE, txn.session.identities):
             raise Refused(ErrorCode.THROTTLED_OP)
         state.renew_freeze(path, txn.zxid)
     if znode is None or child is None:

@@ -23,10 +23,9 @@ from quorate.protocol.zookeeper import (
     STAT_REPLY,
     ErrorCode,
     OpCode,
-    Permission,
 )
 from quorate.tree import object_calls
-from quorate.tree.acl import OPEN_ACL
+from quorate.tree.acl import ADMIN, OPEN_ACL, READ
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
 from quorate.tree.state import ROOT, State
@@ -47,9 +46,7 @@ _CACHED_HEAD: Final = Struct(">iiq").pack  # frame length, xid, zxid
 _STAT_PACK: Final = STAT.pack
 _STAT_REPLY_PACK: Final = STAT_REPLY.pack
 _GET_DATA: Final = int(OpCode.GET_DATA)
-_READ: Final = int(Permission.READ)
-_READ_OR_ADMIN: Final = int(Permission.READ | Permission.ADMIN)
-_ADMIN: Final = int(Permission.ADMIN)
+_READ_OR_ADMIN: Final = READ | ADMIN
 _STAT_REPLY_SIZE: Final = REPLY_SIZE + STAT.size
 _RECORD_SIZE: Final = RECORD.size
 
@@ -82,7 +79,7 @@ def read(
             if znode is None or not 16 <= path_end < size:
                 raise _refuse_get_data(frame)
             if not isinstance(znode, bytes) and znode.acl is not OPEN_ACL:
-                require(znode.acl, _READ, session)
+                require(znode.acl, READ, session)
             if frame[path_end] and watcher is not None:
                 watches.add(watches.data, path, watcher)
             body = state.replies.body(path, znode)
@@ -209,7 +206,7 @@ def _exists(request: _Request, reader: Reader) -> bytes:
         raise Refused(ErrorCode.BAD_ARGUMENTS)
     znode = request.state.znodes.get(path)
     if isinstance(znode, Znode) and znode.acl is not OPEN_ACL and request.state.exists_needs_read:
-        require(znode.acl, _READ, request.session)
+        require(znode.acl, READ, request.session)
     if watch and request.watcher is not None:
         request.watches.add(request.watches.data, path, request.watcher)
     if znode is None:
@@ -222,7 +219,7 @@ def _exists(request: _Request, reader: Reader) -> bytes:
 def _get_acl(request: _Request, reader: Reader) -> bytes:
     znode = request.find(_path(reader), _READ_OR_ADMIN)
     acl = znode.acl
-    if not acl.permits(_ADMIN, request.session.identities):
+    if not acl.permits(ADMIN, request.session.identities):
         acl = acl.without_secrets()
     if znode.sequence > STAT_COUNTER_MAX and is_own_session(request.session.password):
         return request.reply(acl.wire, encode_stat(znode), LONG.pack(znode.sequence))
@@ -231,7 +228,7 @@ def _get_acl(request: _Request, reader: Reader) -> bytes:
 
 def _children_of(request: _Request, reader: Reader) -> tuple[Znode, bytes]:
     path, watch = _path_and_watch(reader)
-    znode = request.find(path, _READ)
+    znode = request.find(path, READ)
     if watch and request.watcher is not None:
         request.watches.add(request.watches.children, path, request.watcher)
     return znode, encode_strings(child_names(path, znode))
@@ -281,7 +278,7 @@ def _multi_read(request: _Request, reader: Reader) -> bytes:
 
 def _read_part(request: _Request, opcode: int, path: bytes) -> tuple[bytes, ...]:
     try:
-        znode = request.find(path, _READ)
+        znode = request.find(path, READ)
     except Refused as refused:
         return MULTI_HEADER.pack(-1, False, refused.code), INT.pack(refused.code)
     head = MULTI_HEADER.pack(opcode, False, 0)
@@ -302,7 +299,7 @@ def _get_ephemerals(request: _Request, reader: Reader) -> bytes:
 def _get_all_children_number(request: _Request, reader: Reader) -> bytes:
     """How many descendants a znode has; walks them, not the whole tree."""
     path = _path(reader)
-    pending: list[Stored] = [request.find(path, _READ)]
+    pending: list[Stored] = [request.find(path, READ)]
     count = 0
     while pending:
         znode = pending.pop()

@@ -25,15 +25,14 @@ from collections.abc import Hashable, Iterator, Mapping
 from enum import IntEnum
 from typing import Any, Final, Protocol, TypeAlias
 
-from quorate.protocol.zookeeper import EventType, Permission, WatchType, encode_event
-from quorate.tree.acl import OPEN_ACL, Acl
+from quorate.protocol.zookeeper import EventType, WatchType, encode_event
+from quorate.tree.acl import OPEN_ACL, READ, Acl
 from quorate.tree.paths import found_above
 from quorate.tree.watching import Watches
 
 _ONE_SHOT: Final = 1
 _PERSISTENT: Final = 2
 _DELETED: Final = int(EventType.DELETED)
-_READ: Final = int(Permission.READ)
 
 WATCHES_MAX: Final = 4_000_000
 """About 1 GB."""
@@ -287,7 +286,7 @@ class ClientWatches(Watches):
             return
         frame = encode_event(event_type, path, zxid)
         for watcher in notified:
-            if acl is OPEN_ACL or acl.permits(_READ, watcher.session.identities):
+            if acl is OPEN_ACL or acl.permits(READ, watcher.session.identities):
                 watcher.notify(frame)
 
     def _take(self, table: Table, path: bytes, *, in_data: bool) -> dict[Watcher, int]:

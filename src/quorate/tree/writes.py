@@ -21,10 +21,9 @@ from quorate.protocol.zookeeper import (
     TTL_OWNER,
     ErrorCode,
     EventType,
-    Permission,
 )
 from quorate.replication.log_state import LEVEL_WITH_COUNTERS, LEVEL_WITH_RECIPE_PATHS
-from quorate.tree.acl import OPEN_ACL, Acl, Entry, resolve_acl
+from quorate.tree.acl import ADMIN, CREATE, DELETE, OPEN_ACL, READ, WRITE, Acl, Entry, resolve_acl
 from quorate.tree.paths import is_valid_name, is_valid_path
 from quorate.tree.refused import Refused
 from quorate.tree.sessions import Session
@@ -43,11 +42,6 @@ from quorate.tree.znode import (
 )
 
 # Plain ints: an enum member costs a hot path more than the comparison it is used in.
-_READ: Final = int(Permission.READ)
-_WRITE: Final = int(Permission.WRITE)
-_CREATE: Final = int(Permission.CREATE)
-_DELETE: Final = int(Permission.DELETE)
-_ADMIN: Final = int(Permission.ADMIN)
 _DATA_CHANGED: Final = int(EventType.DATA_CHANGED)
 
 _EPHEMERAL: Final = 1
@@ -83,7 +77,7 @@ def set_data(
             raise missing(path)
     acl = znode.acl
     if acl is not OPEN_ACL:
-        require(acl, _WRITE, txn.session)
+        require(acl, WRITE, txn.session)
     present = znode.version
     if version not in (-1, present):
         raise Refused(ErrorCode.BAD_VERSION)
@@ -165,7 +159,7 @@ def create(
         if parent is None:
             raise Refused(ErrorCode.NO_NODE)
     if parent.acl is not OPEN_ACL:
-        require(parent.acl, _CREATE, session)
+        require(parent.acl, CREATE, session)
     if flags & _SEQUENTIAL:
         path = b"%b%010d" % (path, parent.sequence)
     # The parent exists, so the part before the last slash is valid, unless it is "/" itself.
@@ -207,7 +201,7 @@ def raise_counter(state: State, txn: Transaction, path: bytes, number: int) -> N
     znode = state.find(path)
     if znode is None:
         raise missing(path)
-    require(znode.acl, _ADMIN, txn.session)
+    require(znode.acl, ADMIN, txn.session)
     if znode.ephemeral_owner > 0 or path in state.objects:
         raise Refused(ErrorCode.NO_CHILDREN_FOR_EPHEMERALS)
     if number > znode.sequence:
@@ -232,7 +226,7 @@ def delete(state: State, txn: Transaction, path: bytes, version: int) -> None:
     if parent is None:
         raise Refused(ErrorCode.NO_NODE)
     if isinstance(parent, Znode) and parent.acl is not OPEN_ACL:
-        require(parent.acl, _DELETE, txn.session)
+        require(parent.acl, DELETE, txn.session)
     znode = state.znodes.get(path)
     if znode is None:
         raise Refused(ErrorCode.NO_NODE)
@@ -273,7 +267,7 @@ def set_acl(
     znode = state.find(path)
     if znode is None:
         raise Refused(ErrorCode.NO_NODE)
-    require(znode.acl, _ADMIN, session)
+    require(znode.acl, ADMIN, session)
     if version not in (-1, znode.aversion):
         raise Refused(ErrorCode.BAD_VERSION)
     state.keep(path)
@@ -293,7 +287,7 @@ def check(state: State, txn: Transaction, path: bytes, version: int) -> None:
     if znode is None:
         raise missing(path)
     if isinstance(znode, Znode):
-        require(znode.acl, _READ, txn.session)
+        require(znode.acl, READ, txn.session)
     if version not in (-1, version_of(znode)):
         raise Refused(ErrorCode.BAD_VERSION)
 

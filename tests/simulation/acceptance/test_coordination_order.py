@@ -6,7 +6,7 @@ import pytest
 
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, delete, get, set_data
-from quorate.service.service import ClientService
+from quorate.service.handshake import Handshakes
 from support.ensemble_stories import (
     SMALL_SNAPSHOTS,
     agree,
@@ -291,12 +291,12 @@ def test_zk_5_node_behind_its_client_refuses_it_and_serves_it_when_it_has_caught
 
 def test_zk_5_node_that_does_not_compare_zxids_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
     """ZK-5 can fail: a node that does not look serves its client the past or nothing."""
-    real = ClientService._connect
+    real = Handshakes._connect
 
     def connect(self, client, request):
         real(self, client, request._replace(last_zxid_seen=0))
 
-    monkeypatch.setattr(ClientService, "_connect", connect)
+    monkeypatch.setattr(Handshakes, "_connect", connect)
     with pytest.raises(AssertionError):
         for seed in range(3):
             assert move_to_a_node_that_is_behind(seed) >= 10

@@ -140,9 +140,9 @@ def test_each_check_can_fail():
         play([[data.replace(b"path-a", b"path-b") for data in part] for part in node.parts])
     with pytest.raises(Diverged, match="digest"):
         play(node.parts).run(Step(0, "stop", (node.server.replica.applied_index, 1, "")))
-    node.server.service.client_refused()
+    node.server.service.connections.counters.refused += 1
     node.checkpoint()
-    with pytest.raises(Diverged, match=r"service\._counters\.refused differs"):
+    with pytest.raises(Diverged, match=r"counters\.refused differs"):
         play(node.parts)
 
 

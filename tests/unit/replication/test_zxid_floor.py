@@ -50,7 +50,7 @@ def resumes(trio: Trio, server: CoordinationServer, session_id: int, seen: int) 
     server.client_received(
         number, struct.pack(">iiqiqi", 44, 0, seen, 30_000, session_id, 16) + password
     )
-    if server.service.has_output:
+    if server.service.connections.has_output:
         trio.watch(server.take())
     else:
         trio.settle()

@@ -11,7 +11,8 @@ import pytest
 
 from quorate.protocol.zookeeper import REPLY_HEADER, encode_request
 from quorate.replication.state_machine import ApplyContext
-from quorate.service.service import ClientService, ServiceSettings
+from quorate.service.service import ClientService
+from quorate.service.settings import ServiceSettings
 
 _CONNECTED = Struct(">iiiqi16s")
 OPEN_ACL = pack(">iii", 1, 31, 5) + b"world" + pack(">i", 6) + b"anyone"
@@ -102,7 +103,7 @@ class FakeClient:
         self.closed = False
         self.paused = False
         self.session_id, self.password, self.timeout_ms = 0, bytes(16), 0
-        cluster.service(node).client_opened(
+        cluster.service(node).connections.open(
             number, address, cluster.now_ms, local=("10.0.0.9", 2181)
         )
 
@@ -182,9 +183,10 @@ class Cluster:
     def gather(self):
         """Take batches and read points of all nodes; commit nothing."""
         for node, service in self.services.items():
-            while (payload := service.take_batch()) is not None:
+            while (payload := service.submissions.take_batch()) is not None:
                 self.log.append((node, payload))
-            self.barriers += [(node, token) for token in service.take_barriers()]
+            if service.barriers.is_due:
+                self.barriers.append((node, service.barriers.take_due()))
 
     def commit(self, count=None):
         """Apply the next entries (all) everywhere."""
@@ -194,7 +196,7 @@ class Cluster:
             self.index += 1
             for node, service in self.services.items():
                 local = node == origin
-                service.apply(
+                service.machine.apply(
                     payload,
                     ApplyContext(
                         self.index, self.wall_ms, origin, 1, self.index, local, 0, self.wall_ms
@@ -211,16 +213,16 @@ class Cluster:
         """Bring output to the clients and carry out closings."""
         by_number = {(c.node, c.number): c for c in self.clients}
         for node, service in self.services.items():
-            writes = service.take_writes()
+            writes = service.connections.take_writes()
             assert len({number for number, _ in writes}) == len(writes)
             for number, data in writes:
                 assert data
                 by_number[node, number].received += data
-            for number in service.take_closings():
+            for number in service.connections.take_closings():
                 by_number[node, number].closed = True
-            for number in service.take_pauses():
+            for number in service.connections.take_pauses():
                 by_number[node, number].paused = True
-            for number in service.take_resumes():
+            for number in service.connections.take_resumes():
                 by_number[node, number].paused = False
 
     def run(self, turns=4):
@@ -237,13 +239,13 @@ class Cluster:
         while self.now_ms < until:
             self.now_ms += step_ms
             self.wall_ms += step_ms
-            for node, service in self.services.items():
+            for service in self.services.values():
                 service.tick(self.now_ms)
-                is_due = service.has_notice
-                notice = service.take_notice(self.now_ms)
+                is_due = service.expiry.tracker.has_notice(self.now_ms)
+                notice = service.expiry.tracker.take_notice(self.now_ms)
                 assert is_due == (notice is not None)
                 if notice is not None:
-                    self.service(leader).receive_notice(node, notice, self.now_ms)
+                    self.service(leader).expiry.tracker.receive_notice(notice)
             self.run(1)
 
 

@@ -14,7 +14,7 @@ def test_an_identity_goes_through_the_log_as_a_digest(cluster, frames):
     """The clear password is in no batch, and a digest opens what it closed."""
     client, other = cluster.connected(), cluster.connected()
     client.send(frames.auth(auth=SECRET))
-    payload = cluster.service().take_batch()
+    payload = cluster.service().submissions.take_batch()
     assert b"opensesame" not in payload
     assert DIGEST.encode() in payload
     cluster.log.append((1, payload))

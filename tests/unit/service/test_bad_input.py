@@ -56,7 +56,7 @@ def test_nonsense_instead_of_a_handshake(make_cluster, frames, case, in_pieces):
         cluster.pass_ms(1_200)
     assert (client.closed, client.received) == (True, b"")
     service = cluster.service()
-    assert service._admission.unfinished.size_bytes == 0
+    assert service.connections.admission.unfinished.size_bytes == 0
     assert len(service.tree.sessions) == 1
     assert neighbour.is_well()
 

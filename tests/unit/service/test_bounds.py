@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from quorate.errors import SettingsError
 from quorate.protocol.four_letter import ServerInfo
-from quorate.service.service import ServiceSettings
+from quorate.service.settings import ServiceSettings
 
 
 @pytest.mark.parametrize(
@@ -64,7 +64,7 @@ def test_a_half_open_connection_is_closed(make_cluster, frames):
 
 def test_refused_connections_are_counted_for_mntr(cluster):
     """Who accepts connections says so; ``mntr`` shows it as ``connection_rejected``."""
-    cluster.service().client_refused()
+    cluster.service().connections.counters.refused += 1
     assert cluster.service().statistics().connections_refused == 1
 
 
@@ -119,13 +119,13 @@ def test_a_client_that_does_not_read_is_not_served_more(make_cluster, frames):
     cluster = make_cluster()
     client = cluster.connected()
     service = cluster.service()
-    service.client_congested(client.number, True)
+    service.connections.set_congested(client.number, True)
     cluster.flush()
     assert client.paused
     client.send(frames.get(1, b"/zookeeper"))
     cluster.run()
     assert client.replies() == []
-    service.client_congested(client.number, False)
+    service.connections.set_congested(client.number, False)
     cluster.flush()
     assert not client.paused
     assert [r.xid for r in client.replies()] == [1]
@@ -142,7 +142,10 @@ def test_a_connection_that_dies_leaves_nothing_behind(cluster, frames):
     assert b"/a" in service.tree.znodes
     assert client.received == b""
     assert not (
-        service._clients or service._barriers or service._admission._connections or service._paused
+        service._clients
+        or service.barriers.syncs
+        or service.connections.admission._connections
+        or service.connections._paused
     )
     assert service.statistics().outstanding_bytes == 0
 
@@ -234,7 +237,7 @@ def test_a_request_that_never_ends_is_given_up_with_its_session(cluster, frames)
         cluster.pass_ms(500)
     assert slow.closed
     assert not good.closed
-    assert [bye.reason for bye in cluster.service().take_closed_connections()] == [
+    assert [bye.reason for bye in cluster.service().connections.take_closed_connections()] == [
         "its request does not end"
     ]
 
@@ -246,14 +249,14 @@ def test_parts_of_requests_are_bounded_for_all_clients_together(make_cluster, fr
     for client in hoarders:
         client.send(pack(">iii", 1_000_000, 1, 5) + bytes(9_000))
     cluster.pass_ms(10, step_ms=10)
-    held = cluster.service()._admission.unfinished.size_bytes
+    held = cluster.service().connections.admission.unfinished.size_bytes
     assert 90_000 < held <= 100_000
     assert [client.closed for client in hoarders] == [True] * 19 + [False] * 11
     for client in hoarders[19:]:
         client.hang_up()
     assert (
-        cluster.service()._admission.unfinished.size_bytes,
-        cluster.service()._admission.unfinished.since_ms,
+        cluster.service().connections.admission.unfinished.size_bytes,
+        cluster.service().connections.admission.unfinished.since_ms,
     ) == (
         0,
         {},

@@ -11,7 +11,10 @@ from quorate.service.counters import REASONS
 
 
 def told(cluster, node=1):
-    return [(bye.connection, bye.reason) for bye in cluster.service(node).take_closed_connections()]
+    return [
+        (bye.connection, bye.reason)
+        for bye in cluster.service(node).connections.take_closed_connections()
+    ]
 
 
 def test_who_hangs_up_and_who_closes_are_told_apart(cluster, frames):
@@ -27,14 +30,14 @@ def test_who_hangs_up_and_who_closes_are_told_apart(cluster, frames):
         (asked.number, "four-letter word"),
     ]
     assert told(cluster) == []
-    assert sum(cluster.service().closed.values()) == 3
+    assert sum(cluster.service().connections.counters.closed.values()) == 3
 
 
 def test_a_goodbye_names_address_and_session(cluster):
     """Whoever reads the log finds the client."""
     client = cluster.connected()
     client.hang_up()
-    [closed] = cluster.service().take_closed_connections()
+    [closed] = cluster.service().connections.take_closed_connections()
     assert (closed.address, closed.session_id) == ("10.0.0.1", client.session_id)
 
 
@@ -89,7 +92,7 @@ def test_a_session_that_moves_or_ends_takes_its_connection_along(make_cluster, f
 def test_without_a_leader_clients_are_let_go_with_that_reason(cluster):
     """A node that is cut off says so when it lets its clients go."""
     client = cluster.connected(timeout_ms=6_000)
-    cluster.service().set_serving(False, cluster.now_ms)
+    cluster.service().availability.set_serving(False, cluster.now_ms)
     cluster.pass_ms(2_100)
     cluster.run()
     assert client.closed
@@ -98,8 +101,8 @@ def test_without_a_leader_clients_are_let_go_with_that_reason(cluster):
 
 def test_every_reason_is_counted_from_zero():
     """Whatever reason the service gives is on the list, and nothing else is."""
-    text = Path(service.__file__).read_text(encoding="utf-8")
-    given = re.findall(r"_(?:close|end)\([^()]*(?:\[\w+\])?, \"([^\"]+)\"[,)]", text)
+    text = "".join(path.read_text() for path in Path(service.__file__).parent.glob("*.py"))
+    given = re.findall(r"\.(?:close|end)\([^()]*(?:\[\w+\])?, \"([^\"]+)\"[,)]", text)
     assert set(given) == set(REASONS)
 
 
@@ -116,7 +119,7 @@ def test_who_speaks_something_else_is_told_apart_in_the_log(cluster, sent, words
     client = cluster.client()
     client.send(sent)
     cluster.run()
-    [closed] = cluster.service().take_closed_connections()
+    [closed] = cluster.service().connections.take_closed_connections()
     assert closed.reason == "does not speak the protocol"
     assert closed.details.startswith(words)
 

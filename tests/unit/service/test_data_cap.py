@@ -149,7 +149,7 @@ def test_commands_of_objects_stop_by_the_size_of_their_arguments():
     for percent in (110, 100, 96, 90):
         cap = DataCap(state)
         cap.bytes_max = state.size_bytes * percent // 100
-        cap.check(run, None, 0)
+        cap.split(run, None)
         refused.append(cap.refused)
     assert refused == [0, 2, 3, 4]
 
@@ -264,7 +264,7 @@ def test_no_request_makes_the_estimate_raise():
         at = draw.randrange(len(body))
         body[at : at + 4] = draw.choice([b"\xff" * 4, bytes(4), draw.randbytes(4), b""])
         frame = wire.Part(part.opcode, bytes(body[: draw.randrange(2 * len(body))])).frame(1)
-        assert [piece for _, piece in cap.check(frame, None, 0)] == [frame]
+        assert [piece for _, piece in cap.split(frame, None)] == [frame]
 
 
 def test_writes_of_clients_that_hang_up_still_count():

@@ -58,12 +58,12 @@ def test_hash_waits_for_no_large_snapshot(open_cluster, frames, monkeypatch):
     client, service = open_cluster.connected(), open_cluster.service()
     for number in range(10):
         client.ask(frames.create(number, b"/%d" % number))
-    service.restore(list(service.snapshot()))
+    service.machine.restore(list(service.machine.snapshot()))
     assert "ask again" in ask(open_cluster, b"hash")
     assert service.tree.is_digest_behind
     while service.tree.is_digest_behind:
         service.tick(open_cluster.now_ms)
-    assert ask(open_cluster, b"hash") == f"{service.tree.zxid:x}: {service.digest():x}\n"
+    assert ask(open_cluster, b"hash") == f"{service.tree.zxid:x}: {service.tree.digest():x}\n"
 
 
 def test_counters_of_connections_and_of_the_server_are_reset_apart(open_cluster, frames):

@@ -1,11 +1,11 @@
-"""``fresh_reads``: every read waits for a read point, and nothing else waits for a read (RA-8)."""
+"""``fresh_reads``: every read waits for a read barrier; nothing else waits for a read (RA-8)."""
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from quorate.service.client import READS_AHEAD_MAX, Client
-from quorate.service.service import READ_POINTS_MAX
+from quorate.service.read_barriers import READ_BARRIERS_MAX
 
 
 @pytest.fixture
@@ -18,40 +18,41 @@ def xids(replies):
     return [reply.xid for reply in replies]
 
 
-def test_ra_8_a_read_is_answered_at_its_read_point_and_not_before(cluster, frames):
-    """Without a read point nobody is answered, however new this node's tree may be."""
+def test_ra_8_a_read_is_answered_at_its_read_barrier_and_not_before(cluster, frames):
+    """Without a read barrier nobody is answered, however new this node's tree may be."""
     client = cluster.connected()
     client.send(frames.get(1, b"/zookeeper") + frames.ping())
     cluster.gather()
     cluster.flush()
     assert client.replies() == []
-    assert cluster.service().take_batch() is None, "a read appends nothing"
+    assert cluster.service().submissions.take_batch() is None, "a read appends nothing"
     cluster.release()
     cluster.flush()
     assert xids(client.replies()) == [1, -2]
 
 
-def test_one_read_point_serves_all_reads_that_wait(cluster, frames):
-    """All clients' reads of a turn share one read point, and so one round."""
+def test_one_read_barrier_serves_all_reads_that_wait(cluster, frames):
+    """All clients' reads of a turn share one read barrier, and so one round."""
     clients = [cluster.connected() for _ in range(20)]
     for client in clients:
         client.send(frames.get(1, b"/zookeeper") + frames.get(2, b"/zookeeper"))
-    assert len(cluster.service().take_barriers()) == 1
-    cluster.barriers = [(1, cluster.service()._token)]
+    cluster.barriers = [(1, cluster.service().barriers.take_due())]
+    assert not cluster.service().barriers.is_due
     cluster.release()
     cluster.flush()
     assert [xids(client.replies()) for client in clients] == [[1, 2]] * 20
 
 
 def test_reads_that_come_while_rounds_are_out_share_the_next_one(cluster, frames):
-    """Few read points are outstanding; whoever comes meanwhile waits for the next, together."""
+    """Few read barriers are outstanding; whoever comes meanwhile waits for the next, together."""
     client = cluster.connected()
     asked = []
     for xid in range(1, 30):
         client.send(frames.get(xid, b"/zookeeper"))
-        asked += cluster.service().take_barriers()
-        assert len(asked) <= READ_POINTS_MAX
-    assert len(asked) == READ_POINTS_MAX
+        if cluster.service().barriers.is_due:
+            asked.append(cluster.service().barriers.take_due())
+        assert len(asked) <= READ_BARRIERS_MAX
+    assert len(asked) == READ_BARRIERS_MAX
     assert not cluster.service().wants_turn, "nothing to do until one of them is reached"
     for token in asked:
         cluster.service().barrier_released(token)
@@ -71,7 +72,7 @@ def test_zk_3_a_read_between_two_writes_sees_exactly_the_first(cluster, frames):
         + frames.get(5, b"/a")
     )
     cluster.gather()
-    cluster.commit()  # the read point is still out: the write is the read point
+    cluster.commit()  # the read barrier is still out: the write is the read barrier
     cluster.flush()
     replies = client.replies()
     assert xids(replies) == [1, 2, 3, 4]
@@ -82,7 +83,7 @@ def test_zk_3_a_read_between_two_writes_sees_exactly_the_first(cluster, frames):
     assert (last.xid, last.data) == (5, b"2")
 
 
-def test_a_read_point_reached_early_does_not_let_a_read_overtake_a_write(cluster, frames):
+def test_a_read_barrier_reached_early_does_not_let_a_read_overtake_a_write(cluster, frames):
     """A read behind a write waits for it."""
     client = cluster.connected()
     client.send(frames.create(1, b"/a", b"x") + frames.get(2, b"/a"))
@@ -126,7 +127,7 @@ def test_a_write_behind_many_reads_is_held_and_none_is_lost(cluster, frames):
 
 
 def test_reads_of_a_client_that_left_are_forgotten(cluster, frames):
-    """A read point that comes too late for its reader harms nobody."""
+    """A read barrier that comes too late for its reader harms nobody."""
     client = cluster.connected()
     client.send(frames.get(1, b"/zookeeper"))
     cluster.gather()
@@ -173,8 +174,8 @@ def test_zk_3_any_pipeline_is_answered_in_order_with_what_was_written_before(
     assert [(xid, data[xid]) for xid, _ in expected] == expected
 
 
-def test_a_desk_that_forgets_read_points_is_noticed(cluster, frames, monkeypatch):
-    """Mutant: a read that is answered where it arrives is answered before its read point."""
+def test_a_service_that_forgets_read_barriers_is_noticed(cluster, frames, monkeypatch):
+    """Mutant: a read that is answered where it arrives is answered before its read barrier."""
     monkeypatch.setattr(Client, "is_idle", property(lambda self: self.session is not None))
     client = cluster.connected()
     client.send(frames.get(1, b"/zookeeper"))

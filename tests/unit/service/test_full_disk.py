@@ -7,7 +7,7 @@ def test_every_write_of_a_run_is_refused_and_none_is_in_the_log(cluster, frames)
     """Each frame has its answer, in order, among the reads."""
     client = cluster.connected()
     client.ask(frames.create(1, b"/a", b"before"))
-    cluster.service().set_full(True)
+    cluster.service().availability.set_full(True)
     requests = [
         frames.set(2, b"/a", b"no"),
         frames.create(3, b"/b", b"no"),
@@ -28,7 +28,7 @@ def test_what_was_under_way_is_answered_by_the_log(cluster, frames):
     client = cluster.connected()
     client.send(frames.create(1, b"/a"))
     cluster.gather()
-    cluster.service().set_full(True)
+    cluster.service().availability.set_full(True)
     client.send(frames.create(2, b"/b"))
     cluster.flush()
     assert client.replies() == []
@@ -38,18 +38,18 @@ def test_what_was_under_way_is_answered_by_the_log(cluster, frames):
 
 def test_a_new_client_is_sent_elsewhere(cluster, frames):
     """Opening a session is a write."""
-    cluster.service().set_full(True)
+    cluster.service().availability.set_full(True)
     client = cluster.client()
     client.send(frames.connect())
     cluster.run()
     assert client.closed
-    assert cluster.service().closed["the disk is full"] == 1
+    assert cluster.service().connections.counters.closed["the disk is full"] == 1
 
 
 def test_with_space_again_writes_are_taken(cluster, frames):
     """On the same connection."""
     client = cluster.connected()
-    cluster.service().set_full(True)
+    cluster.service().availability.set_full(True)
     assert client.ask(frames.create(1, b"/a"))[0].error == ErrorCode.THROTTLED_OP
-    cluster.service().set_full(False)
+    cluster.service().availability.set_full(False)
     assert client.ask(frames.create(2, b"/a"))[0].error == 0

@@ -88,7 +88,7 @@ def test_no_password_is_in_the_log(make, frames):
     (challenge,) = client.ask(token(frames, 1, b""))
     mine = SaslClient(b"bob", b"secret")
     client.send(token(frames, 2, mine.respond(challenge.data)))
-    payload = cluster.service().take_batch()
+    payload = cluster.service().submissions.take_batch()
     assert b"bob" in payload
     assert mine.confirmation not in payload
     assert USERS["bob"][0] not in payload
@@ -139,8 +139,8 @@ def test_a_certificate_is_an_identity_from_the_start(make, frames):
     """x509 and the subject, on the first request already; another subject is another identity."""
     cluster = make()
     anna, other = cluster.client(), cluster.client()
-    cluster.service().client_certified(anna.number, ANNA)
-    cluster.service().client_certified(other.number, "CN=anna")
+    cluster.service().connections.set_subject(anna.number, ANNA)
+    cluster.service().connections.set_subject(other.number, "CN=anna")
     anna.connect()
     other.connect()
     assert who(anna, frames) == [("ip", "10.0.0.1"), ("x509", ANNA)]
@@ -155,7 +155,7 @@ def test_a_subject_beyond_measure_is_no_identity(make, frames):
     """It would not fit into a batch; its owner is served like anybody."""
     cluster = make()
     client = cluster.client()
-    cluster.service().client_certified(client.number, "CN=" + "x" * 70_000)
+    cluster.service().connections.set_subject(client.number, "CN=" + "x" * 70_000)
     client.connect()
     assert who(client, frames) == [("ip", "10.0.0.1")]
 
@@ -165,7 +165,7 @@ def test_settings_make_superusers_of_names_and_certificates(make, frames):
     cluster = make(superusers=(("sasl", "admin"), ("x509", ANNA)))
     plain, admin, anna = cluster.connected(), cluster.connected(), cluster.client()
     plain.ask(frames.create(1, b"/shut", acl=acl(b"digest", b"bob:hash")))
-    cluster.service().client_certified(anna.number, ANNA)
+    cluster.service().connections.set_subject(anna.number, ANNA)
     anna.connect()
     log_in(admin, frames, b"admin")
     log_in(plain, frames, b"eve")
@@ -211,7 +211,7 @@ def test_whoever_has_proved_it_is_served(make, frames):
     again.connect(session_id=client.session_id, password=client.password)
     assert [r.error for r in again.ask(frames.get(1, b"/"))] == [REQUIRED]
     anna = cluster.client()
-    cluster.service().client_certified(anna.number, ANNA)
+    cluster.service().connections.set_subject(anna.number, ANNA)
     anna.connect()
     assert [r.error for r in anna.ask(frames.get(1, b"/"))] == [OK]
 

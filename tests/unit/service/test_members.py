@@ -51,7 +51,7 @@ def superuser(cluster, frames, node=2):
 def end(cluster, node, code, version=0):
     """The only reconfiguration of a node ends."""
     (request,) = cluster.service(node).reconfigurations.take_requests()
-    cluster.service(node).reconfig_done(request.token, code, version)
+    cluster.service(node).requests.reconfig_done(request.token, code, version)
     cluster.run()
     return request
 
@@ -72,14 +72,14 @@ def test_the_members_stand_in_the_tree_of_every_node(three, frames):
     write_members(three, 31, THREE[:2])
     (event,) = client.replies()
     assert event.event == (3, CONFIG)
-    assert len({service.digest() for service in three.services.values()}) == 1
+    assert len({service.tree.digest() for service in three.services.values()}) == 1
 
 
 def test_writing_them_leaves_no_session_behind(three):
     """The leader writes as a client that comes and goes."""
     assert all(not service.tree.sessions for service in three.services.values())
     assert not three.service().update_config_znode(three.service().tree.znodes[CONFIG].data)
-    assert three.service().take_batch() is None
+    assert three.service().submissions.take_batch() is None
 
 
 def test_a_write_held_up_by_a_change_of_leader_does_not_undo_a_newer_one(three):
@@ -88,10 +88,9 @@ def test_a_write_held_up_by_a_change_of_leader_does_not_undo_a_newer_one(three):
     present = old.tree.znodes[CONFIG].data
     old.update_config_znode(old.members.compose(THREE[:1], 2, present))
     three.run()
-    old.update_config_znode(
-        old.members.compose(THREE[:1], 2, present)
-    )  # its write is ready to leave ...
-    late = old.take_batch()
+    # Its write is ready to leave ...
+    old.update_config_znode(old.members.compose(THREE[:1], 2, present))
+    late = old.submissions.take_batch()
     newest = write_members(three, 3, THREE[:2], node=2)
     three.log.append((1, late))  # ... and arrives now
     three.run()

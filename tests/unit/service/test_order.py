@@ -29,7 +29,7 @@ def test_a_read_between_two_writes_sees_exactly_the_first_zk_3(cluster, frames):
 def test_the_order_test_can_fail_zk_3(cluster, frames, monkeypatch):
     """Mutant: a service that applies the next run before the reads due gives the wrong data."""
 
-    def lazy_begin_apply(self, desk):
+    def lazy_begin_apply(self, handler):
         for position, request in enumerate(self.pending):
             if request[0] is client_module.Due.APPLY:
                 del self.pending[position]
@@ -37,7 +37,7 @@ def test_the_order_test_can_fail_zk_3(cluster, frames, monkeypatch):
         raise AssertionError
 
     monkeypatch.setattr(Client, "begin_apply", lazy_begin_apply)
-    monkeypatch.setattr(Client, "advance", lambda self, desk: None)
+    monkeypatch.setattr(Client, "advance", lambda self, handler: None)
     client = cluster.client()
     client.send(frames.connect())
     cluster.run()
@@ -58,7 +58,7 @@ def test_an_idle_connection_gets_reads_answered_without_the_log(cluster, frames)
     """A read with nothing before it needs no batch."""
     client = cluster.connected()
     client.send(frames.get(1, b"/zookeeper") + frames.ping())
-    assert cluster.service().take_batch() is None
+    assert cluster.service().submissions.take_batch() is None
     cluster.flush()
     assert xids(client.replies()) == [1, -2]
 
@@ -139,13 +139,13 @@ def test_a_turn_is_asked_for_when_answers_admit_held_requests(cluster, frames):
     assert not service.wants_turn
 
 
-def test_syncs_of_a_turn_share_one_read_point(cluster, frames):
+def test_syncs_of_a_turn_share_one_read_barrier(cluster, frames):
     """However many syncs arrive in a turn, one token is asked for."""
     clients = [cluster.connected() for _ in range(3)]
     for client in clients:
         client.send(frames.sync(1) + frames.sync(2))
-    assert len(cluster.service().take_barriers()) == 1
-    assert cluster.service().take_barriers() == []
+    cluster.service().barriers.take_due()
+    assert not cluster.service().barriers.is_due
 
 
 def test_requests_behind_the_handshake_are_answered_after_it(cluster, frames):

@@ -40,8 +40,8 @@ def test_only_the_own_client_gets_a_short_session(make_cluster, password, grante
     )
     assert first.timeout_ms == again.timeout_ms == granted_ms
     cluster.connected(password=password, timeout_ms=granted_ms)
-    assert cluster.service(1).changed_timeouts == [("10.0.0.1", 100, granted_ms)]
-    assert cluster.service(2).changed_timeouts == []
+    assert cluster.service(1).handshakes.changed_timeouts == [("10.0.0.1", 100, granted_ms)]
+    assert cluster.service(2).handshakes.changed_timeouts == []
 
 
 def test_the_client_learns_the_limits(make_cluster):
@@ -101,8 +101,8 @@ def test_time_without_a_leader_does_not_count(holder):
     """No client can resume its session then."""
     cluster = holder.cluster
     holder.hang_up()
-    cluster.service(2).set_serving(False, cluster.now_ms)
+    cluster.service(2).availability.set_serving(False, cluster.now_ms)
     assert holds_after(holder, 2_000)
-    cluster.service(2).set_serving(True, cluster.now_ms)
+    cluster.service(2).availability.set_serving(True, cluster.now_ms)
     assert holds_after(holder, 500)
     assert not holds_after(holder, 20)

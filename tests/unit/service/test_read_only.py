@@ -13,7 +13,7 @@ def hello(session_id=0, password=bytes(16), zxid=0, flag=b"\1", timeout_ms=10_00
 
 
 def lose_quorum(cluster, wait_ms=2_100):
-    cluster.service().set_serving(False, cluster.now_ms, may_read=True)
+    cluster.service().availability.set_serving(False, cluster.now_ms, may_read=True)
     cluster.service().set_leading(False, cluster.now_ms)
     cluster.pass_ms(wait_ms, leader=1)
 
@@ -22,7 +22,7 @@ def lose_quorum(cluster, wait_ms=2_100):
 def alone(make_cluster, frames):
     """One node that had a quorum, some data, and has lost the others."""
     cluster = make_cluster(read_only=True)
-    cluster.service().set_serving(True, cluster.now_ms)
+    cluster.service().availability.set_serving(True, cluster.now_ms)
     cluster.connected().ask(frames.create(1, b"/a", b"data"))
     lose_quorum(cluster)
     return cluster
@@ -48,7 +48,7 @@ def test_who_asked_for_it_reads(alone, frames):
     alone.flush()
     first, ping, second = client.replies()
     assert (first.data, ping.xid, second.error) == (b"data", -2, 0)
-    assert alone.service().take_batch() is None
+    assert alone.service().submissions.take_batch() is None
 
 
 def test_nothing_that_needs_the_log_is_done(alone, frames):
@@ -59,7 +59,7 @@ def test_nothing_that_needs_the_log_is_done(alone, frames):
     alone.flush()
     replies = [(reply.xid, reply.error) for reply in client.replies()]
     assert replies == [(1, -119), (2, -119), (3, -119), (4, 0), (5, -119), (6, -119)]
-    assert alone.service().take_batch() is None
+    assert alone.service().submissions.take_batch() is None
     assert alone.service().statistics().writes_refused == 0  # that figure is about full disks
 
 
@@ -112,7 +112,7 @@ def test_a_session_of_the_cluster_keeps_its_id(make_cluster, frames):
     """It is read through meanwhile, and lives on when the quorum is back."""
     cluster = make_cluster(read_only=True)
     service = cluster.service()
-    service.set_serving(True, cluster.now_ms)
+    service.availability.set_serving(True, cluster.now_ms)
     first = cluster.connected()
     first.ask(frames.create(1, b"/mine", flags=1))
     lose_quorum(cluster)
@@ -123,7 +123,7 @@ def test_a_session_of_the_cluster_keeps_its_id(make_cluster, frames):
     assert b"/mine" in meanwhile.replies()[0].body
     wrong, _ = reader(cluster, session_id=first.session_id, password=b"x" * 16)
     assert wrong.session_id == 0
-    service.set_serving(True, cluster.now_ms)
+    service.availability.set_serving(True, cluster.now_ms)
     cluster.flush()
     assert meanwhile.closed
     last = cluster.client()
@@ -134,10 +134,10 @@ def test_a_session_of_the_cluster_keeps_its_id(make_cluster, frames):
 def test_clients_are_let_go_when_somebody_leads_again(alone, frames):
     """They come back as ordinary clients, and write."""
     client, _ = reader(alone)
-    alone.service().set_serving(True, alone.now_ms)
+    alone.service().availability.set_serving(True, alone.now_ms)
     alone.flush()
     assert client.closed
-    assert not alone.service().read_only.is_on
+    assert not alone.service().availability.read_only.is_on
     assert [reply.error for reply in alone.connected().ask(frames.create(1, b"/b"))] == [0]
 
 
@@ -157,7 +157,7 @@ def test_a_silent_client_is_let_go(alone, frames):
 def test_an_election_sends_nobody_away(make_cluster):
     """Only after two seconds is a quorum taken for lost; who may read then is told to come back."""
     cluster = make_cluster(read_only=True)
-    cluster.service().set_serving(True, cluster.now_ms)
+    cluster.service().availability.set_serving(True, cluster.now_ms)
     willing, other = cluster.client(), cluster.client()
     willing.send(hello(timeout_ms=40_000))
     other.send(hello(timeout_ms=40_000, flag=b"\0"))
@@ -173,8 +173,8 @@ def test_who_must_not_be_read(make_cluster, case):
     """By default, as witness or stranger, or fresh from a start, a node waits for a quorum."""
     cluster = make_cluster(read_only=case != "switched off")
     service = cluster.service()
-    service.set_serving(case != "never served", cluster.now_ms)
-    service.set_serving(False, cluster.now_ms, may_read=case != "no data")
+    service.availability.set_serving(case != "never served", cluster.now_ms)
+    service.availability.set_serving(False, cluster.now_ms, may_read=case != "no data")
     cluster.pass_ms(3_000)
-    assert not service.read_only.is_on
+    assert not service.availability.read_only.is_on
     assert reader(cluster)[1] == b""

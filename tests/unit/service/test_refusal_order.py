@@ -85,9 +85,9 @@ def test_no_write_overtakes_one_with_too_long_a_path():
 def test_no_write_overtakes_one_that_a_full_disk_has_refused(first_unanswered, codes):
     """When there is space again, the next write counts only if it confirms the refusal."""
     trio = nearly_full(2)
-    trio.servers[2].service.set_full(True)
+    trio.servers[2].service.availability.set_full(True)
     assert trio.send(wire.once(wire.set_data(b"/x", b"old"), 1, 1)) == [ErrorCode.THROTTLED_OP]
-    trio.servers[2].service.set_full(False)
+    trio.servers[2].service.availability.set_full(False)
     assert trio.send(wire.once(FINAL, 2, first_unanswered)) == codes
     assert data(trio) == (b"final" if codes else b"")
 

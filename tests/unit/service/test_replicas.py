@@ -47,11 +47,11 @@ def test_replicas_agree_whatever_clients_do_th_10(make_cluster, frames, actions)
         elif step == "run":
             cluster.run(1)
     cluster.run(10)
-    assert len({service.digest() for service in cluster.services.values()}) == 1
-    for service in cluster.services.values():
+    assert len({service.tree.digest() for service in cluster.services.values()}) == 1
+    for node, service in cluster.services.items():
         held = {client.number for client in service._clients.values()}
         for session in service.tree.sessions.values():
-            if session.owner.node == service.node_id and session.owner.connection in held:
+            if session.owner.node == node and session.owner.connection in held:
                 assert service._clients[session.owner.connection].session is session
         for client in service._clients.values():
             assert client.session is None or client.session.owner.connection == client.number
@@ -66,4 +66,4 @@ def test_a_local_batch_that_changed_state_differently_would_be_seen_th_10(make_c
     cluster.gather()
     skipped = cluster.services.pop(2)
     cluster.commit()
-    assert skipped.digest() != cluster.service(1).digest()
+    assert skipped.tree.digest() != cluster.service(1).tree.digest()

@@ -88,7 +88,7 @@ def test_a_delayed_write_of_the_older_connection_is_refused(make_cluster, frames
     assert client.closed
     assert client.replies() == []  # closed before the write came back
     assert b"/late" not in cluster.service(1).tree.znodes
-    assert cluster.service(1).digest() == cluster.service(2).digest()
+    assert cluster.service(1).tree.digest() == cluster.service(2).tree.digest()
 
 
 def test_close_session_is_answered_and_then_hung_up(cluster, frames):
@@ -203,7 +203,7 @@ def test_a_leader_without_knowledge_of_the_logs_time_expires_all_the_same(make_c
 def test_garbage_notices_are_refused(cluster):
     """A notice that is no list of ids is an error of the peer."""
     with pytest.raises(RemoteProtocolError):
-        cluster.service().receive_notice(2, b"abc", 0)
+        cluster.service().expiry.tracker.receive_notice(b"abc")
 
 
 def test_clients_are_let_go_in_time_when_nobody_leads(make_cluster, frames):
@@ -211,13 +211,13 @@ def test_clients_are_let_go_in_time_when_nobody_leads(make_cluster, frames):
     cluster = make_cluster()
     impatient = cluster.connected(timeout_ms=6_000)
     patient = cluster.connected(timeout_ms=30_000)
-    cluster.service().set_serving(False, cluster.now_ms)
+    cluster.service().availability.set_serving(False, cluster.now_ms)
     cluster.pass_ms(1_900)
     assert not impatient.closed
     cluster.pass_ms(200)
     assert impatient.closed
     assert not patient.closed
-    cluster.service().set_serving(True, cluster.now_ms)
+    cluster.service().availability.set_serving(True, cluster.now_ms)
     cluster.pass_ms(20_000)
     assert not patient.closed
 
@@ -226,17 +226,17 @@ def test_handshakes_do_not_pile_up_while_nobody_leads(make_cluster, frames):
     """TH-5: a node cut off for long lets clients go at once, and queues nothing for the log."""
     cluster = make_cluster()
     service = cluster.service()
-    service.set_serving(False, cluster.now_ms)
+    service.availability.set_serving(False, cluster.now_ms)
     early = cluster.client()
     early.send(frames.connect(timeout_ms=6_000))
-    assert service.take_batch() is not None
+    assert service.submissions.take_batch() is not None
     cluster.pass_ms(2_100)
     for _ in range(100):
         client = cluster.client()
         client.send(frames.connect(timeout_ms=6_000))
         cluster.flush()
         assert client.closed
-    assert service.take_batch() is None
+    assert service.submissions.take_batch() is None
 
 
 def test_a_restored_service_lets_its_clients_go(make_cluster, frames):
@@ -244,11 +244,11 @@ def test_a_restored_service_lets_its_clients_go(make_cluster, frames):
     cluster = make_cluster(nodes=2)
     client = cluster.connected(node=1)
     client.ask(frames.create(1, b"/a", b"1"))
-    chunks = list(cluster.service(1).snapshot())
-    cluster.service(1).restore(chunks)
+    chunks = list(cluster.service(1).machine.snapshot())
+    cluster.service(1).machine.restore(chunks)
     cluster.flush()
     assert client.closed
-    assert cluster.service(1).digest() == cluster.service(2).digest()
+    assert cluster.service(1).tree.digest() == cluster.service(2).tree.digest()
     again = cluster.client(node=1)
     again.connect(session_id=client.session_id, password=client.password)
     assert again.session_id == client.session_id

@@ -112,10 +112,10 @@ class SnapshotPages:
 
     async def _pass_barrier(self) -> bool:
         """Wait until this node has applied everything that was acknowledged before now."""
-        token = self._server.ask_read_point()
+        token = self._server.ask_read_barrier()
         self._wake()
         deadline = time.monotonic() + BARRIER_SECONDS
-        while self._server.service.is_waiting(token):
+        while self._server.service.barriers.is_waiting(token):
             if time.monotonic() > deadline:
                 return False
             await asyncio.sleep(_POLL_SECONDS)

@@ -80,11 +80,15 @@ class CopyChecker:
 
     def __init__(self, nodes: int, kinds: list[Any]) -> None:
         self._kinds = kinds
-        self._service = ClientService(
-            node_id=NODES_MAX * 10, incarnation=1, settings=ServiceSettings(), random_bytes=bytes
-        )
         host = Host(find_kept=lambda _name, fingerprint: self._kind(fingerprint))
-        self.reference = self._service.tree = Tree(host=host)
+        self.reference = Tree(host=host)
+        self._machine = ClientService(
+            node_id=NODES_MAX * 10,
+            incarnation=1,
+            settings=ServiceSettings(),
+            random_bytes=bytes,
+            tree=self.reference,
+        ).machine
         self.objects = ObjectChecker(self.reference.state)
         host.observer = self.objects.on_tried
         self.spoiled: dict[bytes, set[int]] = defaultdict(set)
@@ -133,14 +137,14 @@ class CopyChecker:
             elif run.step == SETTLE and run.paths[0] in state.frozen:
                 self._settle(run, context)
                 return
-        self._service.apply(encode_run(run), context)
+        self._machine.apply(encode_run(run), context)
         if isinstance(run, Switch):
             self.objects.follow()
 
     def _settle(self, run: Audit, context: ApplyContext) -> None:
         state, (path,) = self.reference.state, run.paths
         since_ms, before = state.frozen[path].since_ms, _contents(state, path)
-        self._service.apply(encode_run(run), context)
+        self._machine.apply(encode_run(run), context)
         if (after := _contents(state, path)) != before:
             self.repairs_keep_what_a_majority_has(run, since_ms, before[0], after[0])
             self.adopt(path)

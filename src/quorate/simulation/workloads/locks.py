@@ -342,7 +342,7 @@ class LocksWorkload(ServerWorkload):
         """Whether all attempts have ended, their znodes are gone and the replicas are equal."""
         if self._active or self._parties.active or self._znodes():
             return False
-        return len({server.service.digest() for server in self._cores()}) == 1
+        return len({server.service.tree.digest() for server in self._cores()}) == 1
 
     def check(self) -> None:
         """Check the whole run."""

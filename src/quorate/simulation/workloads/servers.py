@@ -90,7 +90,7 @@ class ServerWorkload(Workload):
         self._sockets.on_down(host)
 
     def digest(self) -> int:
-        return next((server.service.digest() for server in self._cores()), 0)
+        return next((server.service.tree.digest() for server in self._cores()), 0)
 
     def _endpoints(self) -> tuple[Endpoint, ...]:
         return tuple(Endpoint(str(node), CLIENT_PORT) for node in self._cluster.hosts)

@@ -123,7 +123,7 @@ class TreeWorkload(ServerWorkload):
             all(client.is_at_rest for client in self.clients.values())
             and sorted(self.log.sessions) == self._wanted_sessions()
             and len({server.replica.applied_index for server in servers}) == 1
-            and len({server.service.digest() for server in servers}) == 1
+            and len({server.service.tree.digest() for server in servers}) == 1
             and any(server.replica.leadership.established for server in servers)
             and not any(server.configuration().is_changing for server in servers)
             and not any(self._lost_watches())

@@ -1,0 +1,252 @@
+"""The client connections of one node: their table, their output, backpressure and closing.
+
+Invariants:
+    * a closed connection is in no table; its submitted writes are applied without replies
+    * output is written before its connection is closed
+"""
+
+from __future__ import annotations
+
+from quorate.protocol.extensions import SocketAddress
+from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode, encode_reply
+from quorate.service.admission import AdmissionControl
+from quorate.service.authenticator import Credentials
+from quorate.service.client import Client, RequestHandler
+from quorate.service.counters import ClosedConnection, Counters
+from quorate.service.read_barriers import ReadBarriers
+from quorate.service.reconfigurations import Reconfigurations
+from quorate.service.settings import ServiceSettings
+from quorate.service.submissions import Submissions
+from quorate.tree.watches import ClientWatches
+
+
+class Connections:
+    """Opens, pauses and closes connections; the driver takes the effects after each turn.
+
+    Attributes:
+        clients: by connection.
+        handshake_due_ms: of those without a handshake; in connection order, so sorted by deadline.
+        dirty: the clients that have output.
+        full_before: those that filled their output in the last turn; it was flushed since.
+    """
+
+    def __init__(
+        self,
+        handler: RequestHandler,
+        settings: ServiceSettings,
+        submissions: Submissions,
+        watches: ClientWatches,
+        reconfigurations: Reconfigurations,
+    ) -> None:
+        self.clients: dict[int, Client] = {}
+        self.handshake_due_ms: dict[int, int] = {}
+        self.dirty: list[Client] = []
+        self.full_before: list[Client] = []
+        self.admission = AdmissionControl(settings)
+        self.barriers = ReadBarriers()
+        self.counters = Counters()
+        self._handler = handler
+        self._settings = settings
+        self._submissions = submissions
+        self._watches = watches
+        self._reconfigurations = reconfigurations
+        self._to_close: list[Client] = []  # to be closed at the end of the turn
+        self._full: list[Client] = []  # filled their output this turn
+        self._closings: list[int] = []
+        self._closed_connections: list[ClosedConnection] = []
+        self._pauses: list[int] = []
+        self._paused: dict[int, Client] = {}
+
+    def open(
+        self,
+        connection: int,
+        address: str,
+        now_ms: int,
+        port: int = 0,
+        local: SocketAddress = ("", 0),
+    ) -> None:
+        """A client connected from this host; the number is never used again in this process."""
+        assert connection not in self.clients
+        self.admission.unfinished.now_ms = now_ms
+        self.clients[connection] = Client(
+            connection,
+            address,
+            self.admission.enter(connection),
+            Credentials(is_admitted=not self._settings.required_schemes),
+            barriers=self.barriers,
+            dirty=self.dirty,
+            to_close=self._to_close,
+            is_fresh=self._settings.fresh_reads,
+            port=port,
+            local=local,
+            since_ms=now_ms,
+        )
+        self.handshake_due_ms[connection] = now_ms + self._settings.handshake_timeout_ms
+
+    def set_subject(self, connection: int, subject: str) -> None:
+        """Record the subject of the client's certificate, before its first bytes."""
+        client = self.clients.get(connection)
+        if client is not None:
+            client.credentials.set_subject(subject)
+
+    def release(self, token: int) -> None:
+        """Let the requests that wait for this token of ``barriers`` go on."""
+        syncs, readers = self.barriers.release(token)
+        for connection in syncs:
+            if (client := self.clients.get(connection)) is not None:
+                client.release_sync()
+        for connection in syncs + readers:
+            if (client := self.clients.get(connection)) is not None:
+                client.advance(self._handler)
+
+    # ---- backpressure --------------------------------------------------------------------------
+
+    def set_congested(self, connection: int, congested: bool) -> None:
+        """Apply or lift backpressure: the transport's buffer is over or under its limit."""
+        client = self.clients.get(connection)
+        if client is None:
+            return
+        client.congested = congested
+        if congested:
+            client.full = True
+            if not client.paused:
+                self.pause(client)
+        else:
+            self._resume_output(client)
+
+    def pause(self, client: Client) -> None:
+        """Stop reading from this client."""
+        client.paused = True
+        self._paused[client.number] = client
+        self._pauses.append(client.number)
+
+    def _resume_output(self, client: Client) -> None:
+        """Resume answering after the client's output has drained."""
+        client.full = False
+        client.advance(self._handler)
+
+    def limit_output(self, client: Client, frame: bytes, zxid: int) -> None:
+        """Replace an oversized reply with an error; defer reads while the output is full."""
+        size = len(client.out[-1])
+        if size > self._settings.reply_bytes_max:
+            _length, xid, _opcode = REQUEST_HEADER.unpack_from(frame)
+            client.out[-1] = encode_reply(xid, zxid, ErrorCode.MARSHALLING_ERROR)
+            client.out_bytes -= size
+        if client.out_bytes > self._settings.output_bytes_max and not client.full:
+            client.full = True
+            self._full.append(client)
+
+    # ---- closing -------------------------------------------------------------------------------
+
+    def close(self, client: Client, reason: str, details: str = "") -> None:
+        """Close a connection once its output is written."""
+        if not client.ended:
+            self.end(client, reason, details)
+            self._closings.append(client.number)
+
+    def close_malformed(self, client: Client, details: str) -> None:
+        """Close the connection of a client that does not speak the protocol."""
+        self.counters.broken += 1
+        self.close(client, "does not speak the protocol", details)
+
+    def close_overdue(self, now_ms: int) -> None:
+        """Close the connections whose handshake or request does not arrive in full."""
+        due = self.handshake_due_ms
+        while due:
+            connection = next(iter(due))
+            if due[connection] > now_ms:
+                break
+            self.close(self.clients[connection], "no handshake in time")
+        self.admission.unfinished.now_ms = now_ms
+        if self.admission.unfinished.since_ms:
+            for number in self.admission.too_many_unfinished():
+                self.close(self.clients[number], "too many unfinished requests")
+            for number in self.admission.overdue(self.clients, now_ms):
+                self.close(self.clients[number], "its request does not end")
+
+    def end(self, client: Client, reason: str, details: str = "") -> None:
+        """Take a client out of every table."""
+        assert not client.ended
+        client.ended = True
+        self.counters.count_closed(reason)
+        self.counters.gone.add(client.traffic)
+        client.traffic = self.counters.gone  # remaining output counts there
+        session_id = client.session.session_id if client.session is not None else 0
+        self._closed_connections.append(
+            ClosedConnection(client.number, client.address, session_id, reason, details)
+        )
+        del self.clients[client.number]
+        self.handshake_due_ms.pop(client.number, None)
+        self._paused.pop(client.number, None)
+        self.admission.leave()
+        self._reconfigurations.forget(client.number)
+        client.drop_requests()
+        self._watches.drop(client)
+
+    # ---- driver output -------------------------------------------------------------------------
+
+    @property
+    def has_output(self) -> bool:
+        """Whether one of the ``take_`` methods for the driver has something."""
+        return (
+            bool(self.dirty or self._full or self.full_before or self._to_close)
+            or self.has_connection_changes
+        )
+
+    @property
+    def has_connection_changes(self) -> bool:
+        """Whether connections may have to be closed, paused or resumed."""
+        if self._closings or self._pauses or self._closed_connections:
+            return True
+        return len(self._paused) > 0
+
+    def take_writes(self) -> list[tuple[int, bytes]]:
+        """The output of this turn: one buffer per connection."""
+        for client in self.full_before:
+            if not client.congested and not client.ended:
+                self._resume_output(client)
+        for client in self._to_close:
+            self.close(client, "too many watches")
+        self._to_close.clear()
+        writes = []
+        for client in self.dirty:
+            out = client.out
+            if out:  # empty if the client has disconnected
+                data = out[0] if len(out) == 1 else b"".join(out)
+                self.counters.bytes_out += len(data)
+                client.traffic.sent += len(out)
+                writes.append((client.number, data))
+                out.clear()
+                client.out_bytes = 0
+        self.dirty.clear()
+        if self._full or self.full_before:
+            self.full_before, self._full = self._full, []
+        return writes
+
+    def take_closings(self) -> list[int]:
+        """Connections to be closed once their output has left."""
+        closings, self._closings = self._closings, []
+        return closings
+
+    def take_pauses(self) -> list[int]:
+        """Connections not to be read from for now."""
+        pauses, self._pauses = self._pauses, []
+        return [connection for connection in pauses if connection in self._paused]
+
+    def take_resumes(self) -> list[int]:
+        """Connections to be read from again. Taken after ``take_pauses``."""
+        if (
+            not self._paused
+            or self._submissions.in_log_bytes > self._settings.outstanding_bytes_max // 2
+        ):
+            return []
+        resumed = [client for client in self._paused.values() if self.admission.may_resume(client)]
+        for client in resumed:
+            client.paused = False
+            del self._paused[client.number]
+        return [client.number for client in resumed]
+
+    def take_closed_connections(self) -> list[ClosedConnection]:
+        """Connections that ended, and why."""
+        closed_connections, self._closed_connections = self._closed_connections, []
+        return closed_connections

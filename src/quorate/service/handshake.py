@@ -1,0 +1,172 @@
+"""The start of a connection: a handshake that opens or resumes a session, or a four-letter word.
+
+A session is opened or attached through the log; ``machine.py`` then calls ``finish`` or ``refuse``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from quorate.errors import RemoteProtocolError
+from quorate.protocol.connection import FrameKind
+from quorate.protocol.extensions import OWN_CLIENT, OWN_SESSION_PREFIX, is_own_session
+from quorate.protocol.handshake import (
+    PASSWORD_BYTES,
+    ConnectRequest,
+    encode_connected,
+    encode_refused,
+    parse_connect,
+)
+from quorate.service.authenticator import Authenticator
+from quorate.service.availability import Availability
+from quorate.service.batch import Attach, Open
+from quorate.service.client import Client, RequestHandler
+from quorate.service.connections import Connections
+from quorate.service.counters import ChangedTimeout
+from quorate.service.four_letter_words import FourLetterWords
+from quorate.service.lost_history import LostHistory
+from quorate.service.settings import ServiceSettings
+from quorate.service.submissions import Submissions
+from quorate.tree.sessions import Session
+from quorate.tree.tree import Tree
+
+_CHANGED_TIMEOUTS_MAX: Final = 100  # between two ticks; the log is rate-limited anyway
+
+
+class Handshakes:
+    """Accepts or refuses the handshakes of one node.
+
+    Attributes:
+        changed_timeouts: session timeouts that were not granted as requested, for logs.
+        is_skipped: whether a zxid is from before a restore.
+    """
+
+    def __init__(
+        self,
+        handler: RequestHandler,
+        settings: ServiceSettings,
+        tree: Tree,
+        connections: Connections,
+        submissions: Submissions,
+        availability: Availability,
+        authenticator: Authenticator,
+        words: FourLetterWords,
+        random_bytes: Callable[[int], bytes],
+    ) -> None:
+        self.changed_timeouts: list[ChangedTimeout] = []
+        self.is_skipped: Callable[[int], bool] | None = None
+        self.lost_history = LostHistory(settings.sessions_max)
+        self._handler = handler
+        self._settings = settings
+        self._tree = tree
+        self._connections = connections
+        self._submissions = submissions
+        self._availability = availability
+        self._authenticator = authenticator
+        self._words = words
+        self._random_bytes = random_bytes
+
+    def receive(self, client: Client, kind: FrameKind, data: bytes) -> None:
+        """Handle a handshake, a four-letter word, or bytes that break the protocol."""
+        if kind is FrameKind.CONNECT:
+            try:
+                self._connect(client, parse_connect(data))
+            except RemoteProtocolError as error:
+                self._connections.close_malformed(client, str(error))
+        elif kind is FrameKind.WORD:
+            client.traffic.received += 1
+            if data == b"cons":  # do not list the asker: go-zookeeper needs a session on each line
+                self._connections.close(client, "four-letter word")
+            client.notify(self._words.answer(data))
+            self._connections.close(client, "four-letter word")
+        else:
+            assert kind is FrameKind.BROKEN
+            self._connections.close_malformed(client, data.decode())
+
+    def _connect(self, client: Client, request: ConnectRequest) -> None:
+        client.has_read_only = request.has_read_only
+        client.asks_read_only = request.is_read_only
+        is_own = request.password == OWN_CLIENT or is_own_session(request.password)
+        client.timeout_ms = self._settings.negotiate_timeout_ms(
+            request.timeout_ms, is_own_client=is_own
+        )
+        self._connections.handshake_due_ms.pop(client.number, None)
+        seen = request.last_zxid_seen
+        if request.session_id and self.is_skipped is not None and self.is_skipped(seen):
+            self._refuse_lost_history(client, seen)
+        elif self._availability.read_only.accepts(request, self._tree.zxid):
+            self._connect_read_only(client, request)
+        elif seen <= self._tree.zxid:
+            self._connect_through_log(client, request)
+        elif not self.lost_history.is_lost(request):
+            if self._availability.unserved_since_ms is None:
+                self.lost_history.suspect(request, self._connections.barriers.open_token())
+            self._connections.close(client, "it has seen what this node has not yet")
+        elif request.session_id:
+            self._refuse_lost_history(client, seen)
+        else:
+            self._connect_through_log(client, request)
+
+    def _refuse_lost_history(self, client: Client, seen: int) -> None:
+        self.refuse(client, f"it has seen zxid {seen:#x}, which this cluster has lost")
+
+    def _connect_through_log(self, client: Client, request: ConnectRequest) -> None:
+        session_id = request.session_id
+        if self._availability.is_unserved_too_long(client.timeout_ms, self._handler.now_ms):
+            self._connections.close(client, "nobody leads")  # handshakes would only pile up
+        elif self._availability.is_disk_full:  # opening or moving a session is a write
+            self._connections.close(client, "the disk is full")
+        elif session_id == 0 and len(self._tree.sessions) >= self._settings.sessions_max:
+            self._connections.close(client, "too many sessions")
+        elif session_id == 0 or session_id > self._tree.zxid or session_id in self._tree.sessions:
+            self._submit_handshake(client, request)
+        else:  # its id is the zxid that opened it, which is applied here: the session has ended
+            self.refuse(client)
+
+    def _submit_handshake(self, client: Client, request: ConnectRequest) -> None:
+        identities = self._authenticator.introduce(client.credentials, client.address)
+        session_id, number, timeout_ms = request.session_id, client.number, client.timeout_ms
+        if session_id == 0:
+            prefix = OWN_SESSION_PREFIX if request.password == OWN_CLIENT else b""
+            password = prefix + self._random_bytes(PASSWORD_BYTES - len(prefix))
+            self._submissions.add_run(Open(number, timeout_ms, password, identities))
+            changed = self.changed_timeouts
+            if timeout_ms != request.timeout_ms and len(changed) < _CHANGED_TIMEOUTS_MAX:
+                changed.append(ChangedTimeout(client.address, request.timeout_ms, timeout_ms))
+        else:
+            self._submissions.add_run(
+                Attach(session_id, number, timeout_ms, request.password, identities)
+            )
+
+    def _connect_read_only(self, client: Client, request: ConnectRequest) -> None:
+        identities = self._authenticator.introduce(client.credentials, client.address)
+        session = self._availability.read_only.open_session(
+            client, request, self._tree.sessions, identities, self._handler.now_ms
+        )
+        if session is None:
+            self.refuse(client)
+            return
+        client.is_read_only = True
+        client.is_fresh = False
+        self.finish(client, session)
+
+    def finish(self, client: Client, session: Session) -> None:
+        """Answer the handshake and the requests pipelined behind it."""
+        assert client.session is None
+        client.session = session
+        client.notify(
+            encode_connected(
+                session.timeout_ms,
+                session.session_id,
+                session.password,
+                has_read_only=client.has_read_only,
+                is_read_only=client.is_read_only,
+            )
+        )
+        client.advance(self._handler)
+
+    def refuse(self, client: Client, details: str = "") -> None:
+        """Answer that the session is over, and close the connection."""
+        client.notify(encode_refused(has_read_only=client.has_read_only))
+        self._connections.close(client, "its session is over", details)

@@ -1,0 +1,86 @@
+"""Where sessions expire: after their timeout, or soon after their client has hung up.
+
+``session_tracker.py`` finds the silent sessions, and explains why an expiry takes two entries.
+``hangups.py`` has the timers of clients that hung up. Either only proposes: a session ends when the
+entry is applied, at the same place in the log on every node.
+"""
+
+from __future__ import annotations
+
+from quorate.replication.state_machine import ApplyContext
+from quorate.service.availability import Availability
+from quorate.service.batch import DISCONNECT_ONLY, Expire
+from quorate.service.connections import Connections
+from quorate.service.hangups import CLOSE_FRAME, HangupTimers
+from quorate.service.session_tracker import SessionTracker
+from quorate.service.settings import ServiceSettings
+from quorate.service.submissions import Submissions
+from quorate.tree.sessions import Owner
+from quorate.tree.tree import Tree
+
+
+class SessionExpiry:
+    """Proposes the end of sessions, and applies it."""
+
+    def __init__(
+        self,
+        node_id: int,
+        incarnation: int,
+        settings: ServiceSettings,
+        tree: Tree,
+        connections: Connections,
+        submissions: Submissions,
+    ) -> None:
+        self.tracker = SessionTracker(settings)
+        self.hangups = HangupTimers(settings.sessions_max)
+        self._node_id = node_id
+        self._incarnation = incarnation
+        self._tree = tree
+        self._connections = connections
+        self._submissions = submissions
+
+    def propose_expiries(self, now_ms: int, availability: Availability) -> None:
+        """Advance the timers; submit what is due, including the deletion of expired znodes."""
+        passed_ms = self.tracker.listen(now_ms, self._tree.time_ms)
+        if not availability.is_disk_full:  # on a full disk, proposals would only pile up
+            for run in self.tracker.proposals(self._tree, now_ms):
+                self._submissions.add_run(run)
+            # Without a leader no client can resume its session, so that time does not count.
+            if self.hangups.count and availability.unserved_since_ms is None:
+                self._close_abandoned_sessions(passed_ms)
+
+    def _close_abandoned_sessions(self, passed_ms: int) -> None:
+        """Close the sessions of clients that hung up and did not come back in time."""
+        for session_id, connection in self.hangups.advance(passed_ms):
+            session = self._tree.sessions.get(session_id)
+            owner = Owner(self._node_id, self._incarnation, connection)
+            if session is not None and session.owner == owner:
+                self._submissions.add_frames(session_id, connection, CLOSE_FRAME)
+
+    def expire_sessions(self, run: Expire, context: ApplyContext) -> None:
+        """Apply the first entry of an expiry, which only disconnects, or the second."""
+        if run.epoch != context.epoch:
+            return  # proposed by an earlier leader; the current one may have heard them since
+        for session_id, *holder in run.sessions:
+            session = self._tree.sessions.get(session_id)
+            if session is None or session.owner != tuple(holder):
+                continue  # already ended, or the client has reconnected
+            if run.as_of_ms == DISCONNECT_ONLY:
+                self.close_attachment(session.owner)
+            elif context.time_ms <= run.as_of_ms + session.timeout_ms // 2:  # else it is stale
+                self._tree.expire_session(session_id)
+                self._connections.counters.expired += 1
+                self.tracker.ended(session_id)
+                self.close_attachment(session.owner)
+        if run.as_of_ms == DISCONNECT_ONLY:
+            confirmed = self.tracker.confirm(run, context.time_ms)
+            if confirmed is not None:
+                self._submissions.add_run(confirmed)
+
+    def close_attachment(self, owner: Owner) -> None:
+        """Close the connection of a session that ended or moved, if it is on this node."""
+        node, incarnation, connection = owner
+        if (node, incarnation) == (self._node_id, self._incarnation):
+            client = self._connections.clients.get(connection)
+            if client is not None:
+                self._connections.close(client, "its session moved or expired")
