@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from quorate.cli.options import DIRECTORY
 from quorate.cluster.addresses import parse_address
 from quorate.errors import SettingsError, UsageError
 
@@ -23,7 +24,7 @@ def command() -> None:
     "directory",
     default="./quorate-certs",
     show_default=True,
-    type=click.Path(file_okay=False, path_type=Path),
+    type=DIRECTORY,
     help="Output directory.",
 )
 @click.option(

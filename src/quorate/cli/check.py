@@ -7,7 +7,6 @@ search and rendering.
 from __future__ import annotations
 
 import gc
-import json
 import sys
 import time
 from collections.abc import Iterator
@@ -30,7 +29,8 @@ from quorate.checking.timeline import render_timeline
 from quorate.checking.verdict import Answer, Budget, Verdict
 from quorate.cli.columns import Cell, Painted, print_table
 from quorate.cli.live import Live
-from quorate.errors import BadInput, SettingsError, UsageError
+from quorate.cli.options import FILE, json_option, naming, print_json
+from quorate.errors import BadInput, UsageError
 from quorate.node.settings.units import parse_duration_ms, parse_size_bytes
 from quorate.platforms import IS_POSIX
 from quorate.user_files import read_at_most
@@ -359,9 +359,9 @@ With several files: the first of 1, 2, 3, 0 that occurs.
               "against, such as lock or semaphore:3; default: named in the file or inferred from "
               "its functions.")  # fmt: skip
 @click.option("--models", "list_models", is_flag=True, help="List the models and their functions.")
-@click.option("--html", "page", type=click.Path(dir_okay=False, path_type=Path), metavar="PAGE",
+@click.option("--html", "page", type=FILE, metavar="PAGE",
               help="Also write the verdict as a self-contained page.")  # fmt: skip
-@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
+@json_option
 @click.option("--search", type=click.Choice([AUTO, *SEARCHES]), default=AUTO, show_default=True,
               help="Search algorithm; auto runs both if one is slow.")  # fmt: skip
 @click.option("--order", type=click.Choice(["time", "lines"]), default="time", show_default=True,
@@ -408,7 +408,7 @@ def command(
     if as_json:
         code = _worst(all_checked)
         histories = [as_object(checked) for checked in all_checked]
-        click.echo(json.dumps({"exit_code": code, "histories": histories}, indent=2))
+        print_json({"exit_code": code, "histories": histories})
     elif len(all_checked) == 1:
         _show_one(all_checked[0])
     else:
@@ -425,14 +425,10 @@ def _limits(timeout: str | None, memory: str | None, configurations: int | None)
     """Limits as given; a number of configurations alone switches the defaults off."""
     if configurations is None:
         timeout, memory = timeout or _TIMEOUT_DEFAULT, memory or _MEMORY_DEFAULT
-    try:
+    with naming("--timeout"):
         timeout_ms = None if timeout is None else parse_duration_ms(timeout)
-    except SettingsError as error:
-        raise UsageError(f"--timeout: {error}") from None
-    try:
+    with naming("--memory"):
         memory_max = None if memory is None else parse_size_bytes(memory)
-    except SettingsError as error:
-        raise UsageError(f"--memory: {error}") from None
     return Limits(timeout_ms, memory_max, configurations)
 
 

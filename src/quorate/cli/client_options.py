@@ -1,18 +1,14 @@
-"""Connection options of the commands that act as clients: servers, auth and TLS."""
+"""Connection options of the commands that act as clients: servers and auth."""
 
 from __future__ import annotations
 
-import ssl
-from pathlib import Path
 from typing import Final
 
 import click
 from click.core import ParameterSource
 
-from quorate.cli.tls_options import option_names
 from quorate.client.hosts import read_hosts
 from quorate.client.settings import AUTH_VARIABLE, DEFAULT_SERVERS, SERVERS_VARIABLE, split_user
-from quorate.client.tls import tls_context
 
 _URL_HAS_USER: Final = "quorate.url_has_user"
 
@@ -71,14 +67,3 @@ auth_option = click.option(
     metavar="USER:PASSWORD",
     help=f"Credentials for access control lists ({AUTH_VARIABLE}).",
 )
-
-
-def client_tls(
-    ca: Path | None, cert: Path | None, key: Path | None, option: str = "--tls"
-) -> ssl.SSLContext | None:
-    """Build the ``tls`` argument of ``connect`` from the options of ``tls_options``.
-
-    Raises:
-        UsageError: the files do not match or cannot be used.
-    """
-    return tls_context(ca, cert, key, option_names(option))

@@ -6,20 +6,18 @@ The search opens small directories first, so that one large directory hides noth
 from __future__ import annotations
 
 import asyncio
-import json
 import time
 from collections.abc import Sequence
 from datetime import datetime
 from heapq import heappop, heappush
-from pathlib import Path
 from typing import Any, Final
 
 import click
 
-from quorate.cli.client_options import auth_option, client_tls, servers_option
+from quorate.cli.client_options import auth_option, servers_option
 from quorate.cli.columns import Cell, Painted, print_table
-from quorate.cli.strict import EXIT_AT_RISK
-from quorate.cli.tls_options import tls_options
+from quorate.cli.options import EXIT_AT_RISK, json_option, print_json
+from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import Client, NoAuth, NoNode, connect
 from quorate.client.address import encode_path, join
 from quorate.printable import printable
@@ -206,7 +204,7 @@ def _exit_code(jobs: Sequence[Job], *, is_complete: bool, strict: bool) -> int:
 
 @click.command("jobs", help=_HELP, context_settings={"max_content_width": 100})
 @click.argument("path", default="/")
-@click.option("--json", "as_json", is_flag=True, help="Print one JSON object instead of a table.")
+@json_option
 @click.option("--strict", is_flag=True, help=f"Exit with {EXIT_AT_RISK} if a job is unattended.")
 @click.option(
     "--znodes-max",
@@ -226,20 +224,17 @@ def command(
     znodes_max: int,
     servers: str,
     auth: tuple[str, str] | None,
-    tls_ca: Path | None,
-    tls_cert: Path | None,
-    tls_key: Path | None,
+    tls: TlsFiles,
 ) -> None:
     """Search, show, and exit with the verdict."""
     path = path.rstrip("/") or path[:1]
     encode_path(path)
-    tls = client_tls(tls_ca, tls_cert, tls_key)
-    client = connect(servers, auth=auth, tls=tls, request_timeout_ms=REQUEST_TIMEOUT_MS)
+    client = connect(servers, auth=auth, tls=tls.context(), request_timeout_ms=REQUEST_TIMEOUT_MS)
     search = _Search(client, znodes_max)
     asyncio.run(search.run(path))
     if as_json:
         shown = {"jobs": search.jobs, "truncated": search.is_truncated, "denied": search.denied}
-        click.echo(json.dumps(shown, indent=2))
+        print_json(shown)
     else:
         _show(search, path)
     is_complete = not (search.is_truncated or search.denied)

@@ -23,16 +23,16 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from quorate.cli.tls_options import client_context
+from quorate.cli.tls_options import TlsFiles
 from quorate.cluster.addresses import Address
 from quorate.errors import UsageError
+from quorate.node.exit_codes import EXIT_REMOVED
 
 _HOST = "127.0.0.1"
 PEER_PORT_OFFSET = 100
 ADMIN_PORT_OFFSET = 200
-EXIT_REMOVED = 7  # copied from ``node/process.py``, which is slow to import
 _STOP_SECONDS = 10.0
-_TAIL_BYTES = 4096
+_TAIL_BYTES, _TAIL_LINES = 4096, 5
 
 
 @dataclass(slots=True)
@@ -75,13 +75,13 @@ class LocalNode:
             return f"killed by {signal.Signals(-code).name}"
         return f"exit code {code}"
 
-    def log_tail(self, lines: int = 5) -> list[str]:
+    def log_tail(self) -> list[str]:
         """The end of its log."""
         try:
             with self.log.open("rb") as log:
                 log.seek(0, os.SEEK_END)
                 log.seek(max(0, log.tell() - _TAIL_BYTES))
-                return log.read().decode("utf-8", "replace").splitlines()[-lines:]
+                return log.read().decode("utf-8", "replace").splitlines()[-_TAIL_LINES:]
         except OSError:
             return []
 
@@ -137,7 +137,8 @@ class LocalCluster:
         if self.certificates is None:
             return None
         here = self.certificates
-        return client_context(here / "ca.pem", here / "client.pem", here / "client-key.pem")
+        files = TlsFiles(here / "ca.pem", here / "client.pem", here / "client-key.pem")
+        return files.context(checks_hostname=False)
 
     def check_ports(self) -> None:
         """Check that all ports are free before starting any node.

@@ -9,9 +9,10 @@ from typing import Any
 
 import click
 
+from quorate.cli.options import naming
 from quorate.cluster.addresses import cluster_text
 from quorate.consensus.membership import Configuration
-from quorate.errors import SettingsError, UsageError
+from quorate.errors import UsageError
 from quorate.node.settings.units import parse_cluster
 from quorate.storage.code_folder import CodeFolder
 from quorate.storage.real_disk import RealDisk
@@ -37,10 +38,8 @@ def describe_member(node_id: int, cluster: str) -> NewDirectory:
     Raises:
         UsageError: the options contradict each other.
     """
-    try:
+    with naming("--cluster"):
         members = parse_cluster(cluster)
-    except SettingsError as error:
-        raise UsageError(f"--cluster: {error}") from None
     if node_id not in members:
         raise UsageError(f"--id is {node_id}, but --cluster names only {sorted(members)}")
     return NewDirectory(

@@ -5,13 +5,13 @@ The checks are in ``node/checks/start_check.py``; this module formats them as a 
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 from pathlib import Path
 
 import click
 
 from quorate.cli.columns import print_table
+from quorate.cli.options import print_json
 from quorate.errors import SettingsError
 from quorate.node.checks.start_check import Finding, check_start
 from quorate.node.exit_codes import EXIT_SETTINGS
@@ -40,7 +40,7 @@ def check_settings(
         )
     exit_code = next((each.exit_code for each in found if each.exit_code), 0)
     if as_json:
-        click.echo(json.dumps(_as_json(in_force, gathered, found, exit_code), indent=2))
+        print_json(_as_json(in_force, gathered, found, exit_code))
     else:
         _show(in_force, gathered, found, exit_code)
     return exit_code

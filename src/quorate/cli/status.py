@@ -6,20 +6,18 @@ know. ``summary.py`` interprets the answers.
 
 from __future__ import annotations
 
-import json
 import ssl
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
-from pathlib import Path
 
 import click
 
 from quorate.cli.ask import mntr, why_silent
 from quorate.cli.client_options import check_servers
 from quorate.cli.columns import print_table
-from quorate.cli.strict import EXIT_AT_RISK, strict_option
+from quorate.cli.options import EXIT_AT_RISK, json_option, print_json, strict_option
 from quorate.cli.summary import SILENT, ClusterStatus, Metrics, ServerStatus, summarise
-from quorate.cli.tls_options import client_context, tls_options
+from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client.hosts import read_hosts
 from quorate.client.settings import DEFAULT_SERVERS
 from quorate.cluster.addresses import Address
@@ -72,30 +70,23 @@ def _row(server: ServerStatus) -> list[str]:
     metavar="HOST:PORT,...",
     help="Client addresses to ask (QUORATE_SERVERS).",
 )
-@click.option("--json", "as_json", is_flag=True, help="Print one JSON object instead of a table.")
+@json_option
 @strict_option
 @tls_options
-def command(
-    servers: str,
-    as_json: bool,
-    strict: bool,
-    tls_ca: Path | None,
-    tls_cert: Path | None,
-    tls_key: Path | None,
-) -> None:
+def command(servers: str, as_json: bool, strict: bool, tls: TlsFiles) -> None:
     """Show the leader, replication lag and how many more failures are tolerated.
 
     Sends the four-letter words mntr and envi to the client ports; one is enough. Exits with 0 when
     a quorum serves, else with 1; with --strict, exits with 4 if one more failure could stop writes.
     """
-    context = client_context(tls_ca, tls_cert, tls_key) or read_hosts(servers).tls()
+    context = tls.context() or read_hosts(servers).tls()
     if context is not None:
         context.check_hostname = False  # ``ask.py`` checks the name
     status = _ask_all(_parse_servers(servers), context)
     if as_json:
         shown = {**asdict(status), "quorum": status.has_quorum, "verdict": status.verdict}
         del shown["why_no_leader"]  # it is the verdict
-        click.echo(json.dumps(shown, indent=2))
+        print_json(shown)
     else:
         _show(status)
     if not status.has_quorum:

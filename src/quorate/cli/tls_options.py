@@ -4,24 +4,52 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
 
 import click
 
+from quorate.cli.options import FILE
 from quorate.client.tls import tls_context
 
 _F = TypeVar("_F", bound=Callable[..., Any])
-_FILE = click.Path(dir_okay=False, path_type=Path)
+
+
+@dataclass(slots=True)
+class TlsFiles:
+    """The values of the three options that begin with ``option``."""
+
+    ca: Path | None = None
+    cert: Path | None = None
+    key: Path | None = None
+    option: str = "--tls"
+
+    def context(self, *, checks_hostname: bool = True) -> ssl.SSLContext | None:
+        """The SSL context; None: no TLS. ``ask.py`` checks the name, which may be a node id.
+
+        Raises:
+            UsageError: the files do not match or cannot be used.
+        """
+        names = tuple(f"{self.option}-{kind}" for kind in ("ca", "cert", "key"))
+        context = tls_context(self.ca, self.cert, self.key, names)
+        if context is not None and not checks_hostname:
+            context.check_hostname = False
+        return context
 
 
 def tls_options(
     command: _F, callback: Callable[..., Any] | None = None, *, option: str = "--tls"
 ) -> _F:
-    """Add ``--tls-ca``, ``--tls-cert`` and ``--tls-key``, for ``client_context``.
+    """Add ``--tls-ca``, ``--tls-cert`` and ``--tls-key``, which the command gets as ``tls``.
 
     With a callback, the values go to it instead of the command. ``option`` is the flags' prefix.
     """
+
+    def collect(context: click.Context, parameter: click.Parameter, path: Path | None) -> None:
+        argument, _, part = str(parameter.name).rpartition("_")
+        setattr(context.params.setdefault(argument, TlsFiles(option=option)), part, path)
+
     for kind, description in (
         ("key", f"The key of {option}-cert"),
         ("cert", "Client certificate, if the nodes require one"),
@@ -31,28 +59,11 @@ def tls_options(
         variable = "QUORATE_" + name[2:].upper().replace("-", "_")
         command = click.option(
             name,
-            type=_FILE,
+            type=FILE,
             envvar=variable,
             metavar="FILE",
             help=f"{description} ({variable}).",
-            callback=callback,
-            expose_value=callback is None,
+            callback=callback or collect,
+            expose_value=False,
         )(command)
     return command
-
-
-def client_context(ca: Path | None, cert: Path | None, key: Path | None) -> ssl.SSLContext | None:
-    """Build the SSL context from the options of ``tls_options``; None: no TLS.
-
-    Raises:
-        UsageError: the files do not match or cannot be used.
-    """
-    context = tls_context(ca, cert, key, option_names("--tls"))
-    if context is not None:
-        context.check_hostname = False  # ``ask.py`` checks the name, which may be a node id
-    return context
-
-
-def option_names(option: str) -> tuple[str, ...]:
-    """The three options that begin with this prefix."""
-    return tuple(f"{option}-{kind}" for kind in ("ca", "cert", "key"))

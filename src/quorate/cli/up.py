@@ -17,6 +17,7 @@ import click
 
 from quorate.cli.ask import status_page
 from quorate.cli.local_cluster import LocalCluster, LocalNode
+from quorate.cli.options import DIRECTORY
 from quorate.cli.up_screen import Screen
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
 from quorate.node.settings.object_settings import check_sources, parse_classes
@@ -119,7 +120,7 @@ class Watcher:
     envvar="QUORATE_DIR",
     default="./quorate-data",
     show_default=True,
-    type=click.Path(file_okay=False, path_type=Path),
+    type=DIRECTORY,
     help="Where data and logs go; kept for the next start.",
 )
 @click.option(

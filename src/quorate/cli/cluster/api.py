@@ -13,9 +13,10 @@ from typing import Any, TypeVar
 import click
 
 from quorate.cli.ask import NotSent, read_page, request, status_page
-from quorate.cli.tls_options import client_context, tls_options
+from quorate.cli.options import FILE, naming
+from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.cluster.addresses import Address
-from quorate.errors import DidNotHappen, NoQuorum, OutcomeUnknown, SettingsError, UsageError
+from quorate.errors import DidNotHappen, NoQuorum, OutcomeUnknown, UsageError
 from quorate.node.settings.units import parse_addresses
 
 DEFAULT_ADMIN = "127.0.0.1:2381,127.0.0.1:2382,127.0.0.1:2383"
@@ -32,7 +33,7 @@ def admin_option(command: _F) -> _F:
     """Add ``--admin``, and options for credentials that ``Cluster`` reads from click's context."""
     command = click.option(
         "--admin-token-file",
-        type=click.Path(dir_okay=False, path_type=Path),
+        type=FILE,
         envvar="QUORATE_ADMIN_TOKEN_FILE",
         metavar="FILE",
         help="Send the first token in this file (QUORATE_ADMIN_TOKEN_FILE).",
@@ -58,18 +59,10 @@ def _first_token(path: Path | None) -> str:
         return ""
     from quorate.node.admin.tokens import read_tokens  # noqa: PLC0415 - for a fast start
 
-    try:
-        tokens = read_tokens(path.expanduser(), is_secret=False)
-    except SettingsError as error:
-        raise UsageError(str(error)) from None
+    tokens = read_tokens(path.expanduser(), is_secret=False)
     if not tokens:
         raise UsageError(f"--admin-token-file {path} has no token")
     return tokens[0][1]
-
-
-json_option = click.option(
-    "--json", "as_json", is_flag=True, help="Print one JSON object and nothing else."
-)
 
 
 class Refused(DidNotHappen):
@@ -86,14 +79,11 @@ class Cluster:
     def __init__(self, admin: str) -> None:
         ctx = click.get_current_context(silent=True)
         files = ctx.meta.get(_FILES, {}) if ctx is not None else {}
-        self.context = client_context(
-            files.get("tls_ca"), files.get("tls_cert"), files.get("tls_key")
-        )
+        tls = TlsFiles(files.get("tls_ca"), files.get("tls_cert"), files.get("tls_key"))
+        self.context = tls.context(checks_hostname=False)
         self.token = _first_token(files.get("admin_token_file"))
-        try:
+        with naming("--admin"):
             self.addresses = parse_addresses(admin)
-        except SettingsError as error:
-            raise UsageError(f"--admin: {error}") from None
 
     def request(
         self,

@@ -8,15 +8,17 @@ from __future__ import annotations
 
 import json
 import sys
+from collections.abc import Callable
 from typing import Any
 
 import click
 
-from quorate.cli.cluster.api import Cluster, Refused, admin_option, json_option
+from quorate.cli.cluster.api import Cluster, Refused, admin_option
 from quorate.cli.cluster.progress import is_already_requested, watch
 from quorate.cli.cluster.removal import members_at, members_except, parse_kept, parse_members
 from quorate.cli.cluster.view import ClusterView, describe
-from quorate.errors import SettingsError, UsageError
+from quorate.cli.options import json_option, print_json
+from quorate.errors import UsageError
 from quorate.node.settings.units import parse_cluster
 
 _wait_option = click.option(
@@ -28,6 +30,11 @@ _wait_option = click.option(
 _yes_option = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 _new_members = click.argument("new", nargs=-1, required=True, metavar="ID=HOST:PORT...")
 _ids = click.argument("nodes", nargs=-1, required=True, type=click.IntRange(1), metavar="ID...")
+
+
+def _change_options(command: Callable[..., None]) -> Callable[..., None]:
+    """Add the options that ``_change`` takes."""
+    return _wait_option(admin_option(json_option(command)))
 
 
 @click.command("add", short_help="Add members.")
@@ -47,18 +54,14 @@ _ids = click.argument("nodes", nargs=-1, required=True, type=click.IntRange(1), 
     show_default=True,
     help="The member with the highest priority leads whenever it can.",
 )
-@_wait_option
-@admin_option
-@json_option
-def add(
-    new: tuple[str, ...], role: str, priority: int, wait: bool, admin: str, as_json: bool
-) -> None:
+@_change_options
+def add(new: tuple[str, ...], role: str, priority: int, **options: Any) -> None:
     """Add members, given as ID=HOST:PORT with their peer address.
 
     A node started with --join requests this itself; adding it here too shows its progress and waits
     until it is a member. A node added before it runs must also be started with --join.
     """
-    _change(Cluster(admin), {"add": _members(new, role, priority)}, wait=wait, as_json=as_json)
+    _change({"add": _members(new, role, priority)}, **options)
 
 
 @click.command("remove")
@@ -69,9 +72,7 @@ def add(
     help="Remove every member whose peer address is not one of these.",
 )
 @_yes_option
-@_wait_option
-@admin_option
-@json_option
+@_change_options
 def remove(
     members: tuple[str, ...], all_but: str | None, yes: bool, wait: bool, admin: str, as_json: bool
 ) -> None:
@@ -98,90 +99,74 @@ def remove(
         return
     if not yes and sys.stdin.isatty() and sys.stdout.isatty():
         _confirm_removal(describe(cluster.page()), set(nodes))
-    _change(cluster, {"remove": list(nodes)}, wait=wait, as_json=as_json)
+    _change({"remove": list(nodes)}, admin=admin, wait=wait, as_json=as_json)
 
 
 @click.command("promote", short_help="Promote learners to voters.")
 @_ids
-@_wait_option
-@admin_option
-@json_option
-def promote(nodes: tuple[int, ...], wait: bool, admin: str, as_json: bool) -> None:
+@_change_options
+def promote(nodes: tuple[int, ...], **options: Any) -> None:
     """Promote learners to voters, once they have caught up."""
-    _change(Cluster(admin), {"promote": list(nodes)}, wait=wait, as_json=as_json)
+    _change({"promote": list(nodes)}, **options)
 
 
 @click.command("demote", short_help="Demote voters to learners.")
 @_ids
-@_wait_option
-@admin_option
-@json_option
-def demote(nodes: tuple[int, ...], wait: bool, admin: str, as_json: bool) -> None:
+@_change_options
+def demote(nodes: tuple[int, ...], **options: Any) -> None:
     """Demote voters to learners, which replicate the log but do not vote."""
-    _change(Cluster(admin), {"demote": list(nodes)}, wait=wait, as_json=as_json)
+    _change({"demote": list(nodes)}, **options)
 
 
 @click.command("replace")
 @click.argument("old", type=click.IntRange(1), metavar="OLD_ID")
 @click.argument("new", metavar="NEW_ID=HOST:PORT")
-@_wait_option
-@admin_option
-@json_option
-def replace(old: int, new: str, wait: bool, admin: str, as_json: bool) -> None:
+@_change_options
+def replace(old: int, new: str, **options: Any) -> None:
     """Replace a member with a new node, in one step.
 
     The new node catches up first; the old one remains a voter until then. The number of voters
     never changes.
     """
     content = {"add": _members((new,), "voter", 0), "remove": [old]}
-    _change(Cluster(admin), content, wait=wait, as_json=as_json)
+    _change(content, **options)
 
 
 @click.command("move", short_help="Change a member's peer address.")
 @click.argument("new", metavar="ID=HOST:PORT")
-@_wait_option
-@admin_option
-@json_option
-def move(new: str, wait: bool, admin: str, as_json: bool) -> None:
+@_change_options
+def move(new: str, **options: Any) -> None:
     """Change a member's peer address.
 
     Then restart that node with the new --peer-listen.
     """
-    found = _parse((new,))
+    found = parse_cluster(new)
     if len(found) > 1:
         raise UsageError(f"{new!r} names {len(found)} members; move one at a time")
     content = {"addresses": {str(node): str(address) for node, address in found.items()}}
-    _change(Cluster(admin), content, wait=wait, as_json=as_json)
+    _change(content, **options)
 
 
 @click.command("prefer", short_help="Set a member's leadership priority.")
 @click.argument("node", type=click.IntRange(1), metavar="ID")
 @click.argument("priority", type=click.IntRange(0, 100))
-@_wait_option
-@admin_option
-@json_option
-def prefer(node: int, priority: int, wait: bool, admin: str, as_json: bool) -> None:
+@_change_options
+def prefer(node: int, priority: int, **options: Any) -> None:
     """Set a member's priority: the highest one leads whenever it can; 0 is no preference."""
     content = {"priorities": {str(node): priority}}
-    _change(Cluster(admin), content, wait=wait, as_json=as_json)
-
-
-def _parse(new: tuple[str, ...]) -> dict[int, Any]:
-    try:
-        return parse_cluster(",".join(new))
-    except SettingsError as error:
-        raise UsageError(str(error)) from None
+    _change(content, **options)
 
 
 def _members(new: tuple[str, ...], role: str, priority: int) -> list[dict[str, Any]]:
     return [
         {"node_id": node, "address": str(address), "role": role, "priority": priority}
-        for node, address in _parse(new).items()
+        for node, address in parse_cluster(",".join(new)).items()
     ]
 
 
-def _change(cluster: Cluster, content: dict[str, Any], *, wait: bool, as_json: bool) -> None:
+def _change(content: dict[str, Any], *, admin: str, wait: bool, as_json: bool) -> None:
     """Request a change, wait for it if asked to, and print the outcome."""
+    cluster = Cluster(admin)
     try:
         code, answer = cluster.post("/cluster/change", content)
     except Refused:
@@ -191,13 +176,13 @@ def _change(cluster: Cluster, content: dict[str, Any], *, wait: bool, as_json: b
     if wait or code == 200:
         view = watch(cluster, content, quiet=as_json)
         if as_json:
-            click.echo(json.dumps({"done": True, **view.to_json()}, indent=2))
+            print_json({"done": True, **view.to_json()})
         else:
             click.echo(f"done: {view.verdict}")
             for note in view.notes:
                 click.echo(f"  {note}")
     elif as_json:
-        click.echo(json.dumps({"done": False, **answer}, indent=2))
+        print_json({"done": False, **answer})
     else:
         click.echo("the change is in progress; see `quorate cluster status`")
 

@@ -20,23 +20,15 @@ import click
 
 from quorate.cli.cluster import change, recover, show, transfer, wait
 from quorate.cli.kubernetes.control import control
-from quorate.errors import OutcomeUnknown
-
-EXIT_UNKNOWN = 3
+from quorate.cli.options import InOrder, exit_if_unknown
 
 
-class _Commands(click.Group):
+class _Commands(InOrder):
     """Subcommands in the order in which they are used."""
 
-    def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002 - click's signature
-        return list(self.commands)
-
     def invoke(self, ctx: click.Context) -> Any:
-        try:
+        with exit_if_unknown():
             return super().invoke(ctx)
-        except OutcomeUnknown as error:
-            click.echo(f"quorate: it may or may not have happened: {error}", err=True)
-            raise SystemExit(EXIT_UNKNOWN) from None
 
 
 _HELP = """Inspect and reconfigure a cluster while it serves clients.

@@ -11,6 +11,7 @@ from pathlib import Path
 import click
 
 from quorate.cli.new_directory import describe_member, make_directory, member_options
+from quorate.cli.options import DIRECTORY
 from quorate.cluster.incarnations import before_era_after
 from quorate.errors import UsageError
 from quorate.replication.eras import newest_used
@@ -43,13 +44,13 @@ For a new cluster with several members run it once for each member, with the sam
 
 
 @click.command("recover", help=_HELP, short_help="Last resort: recover from one directory.")
-@click.argument("directory", metavar="DIR", type=click.Path(path_type=Path, file_okay=False))
+@click.argument("directory", metavar="DIR", type=DIRECTORY)
 @click.option(
     "--to",
     "target",
     required=True,
     metavar="NEW",
-    type=click.Path(path_type=Path, file_okay=False),
+    type=DIRECTORY,
     help="The data directory to create.",
 )
 @member_options

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable
 
 from quorate.cli.cluster.api import Refused
 from quorate.cli.cluster.view import ClusterView
+from quorate.cli.options import naming
 from quorate.cluster.addresses import parse_address
 from quorate.errors import SettingsError, UsageError
 from quorate.node.settings.units import parse_addresses
@@ -35,10 +36,8 @@ def parse_kept(text: str) -> list[str]:
     Raises:
         UsageError: it is malformed.
     """
-    try:
+    with naming("--all-but"):
         return [str(address) for address in parse_addresses(text)]
-    except SettingsError as error:
-        raise UsageError(f"--all-but: {error}") from None
 
 
 def members_at(view: ClusterView, addresses: Collection[str]) -> list[int]:

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import json
 from typing import Any
 
 import click
 
-from quorate.cli.cluster.api import Cluster, admin_option, json_option
+from quorate.cli.cluster.api import Cluster, admin_option
 from quorate.cli.cluster.nodes import complete, second_hand
 from quorate.cli.cluster.view import CONDITIONS, ClusterView, Page, describe
 from quorate.cli.columns import Painted, print_table
 from quorate.cli.messages import Leaderless, no_quorum
-from quorate.cli.strict import EXIT_AT_RISK, strict_option
+from quorate.cli.options import EXIT_AT_RISK, json_option, print_json, strict_option
 from quorate.errors import NoQuorum
 from quorate.node.admin.explanations import missing_links, missing_voters
 
@@ -44,7 +43,7 @@ def status(strict: bool, admin: str, as_json: bool) -> None:
             _show_without_leader(asked, str(error), as_json=as_json)
             raise SystemExit(1) from None
     if as_json:
-        click.echo(json.dumps(view.to_json(), indent=2))
+        print_json(view.to_json())
     else:
         click.echo(view.verdict)
         for note in view.notes:
@@ -66,7 +65,7 @@ def members(admin: str, as_json: bool) -> None:
     """
     view = describe(Cluster(admin).page())
     if as_json:
-        click.echo(json.dumps(view.to_json()["members"], indent=2))
+        print_json(view.to_json()["members"])
     else:
         _show_table(view, addresses=True)
 
@@ -96,7 +95,7 @@ def _show_without_leader(pages: dict[str, Page | None], reason: str, *, as_json:
         verdict = no_quorum([_leaderless(page) for page in answers if _is_leaderless(page)])
     if as_json:
         shown = {"quorum": False, "verdict": verdict, "reason": reason, "nodes": nodes}
-        click.echo(json.dumps(shown, indent=2))
+        print_json(shown)
         return
     click.echo(verdict)
     if not answers:

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import json
-
 import click
 
-from quorate.cli.cluster.api import Cluster, admin_option, json_option
+from quorate.cli.cluster.api import Cluster, admin_option
+from quorate.cli.options import json_option, print_json
 
 
 @click.command("transfer", short_help="Transfer leadership to another node.")
@@ -20,6 +19,6 @@ def transfer(node: int | None, admin: str, as_json: bool) -> None:
     """
     _, answer = Cluster(admin).post("/cluster/transfer", {"to": node or 0})
     if as_json:
-        click.echo(json.dumps(answer, indent=2))
+        print_json(answer)
     else:
         click.echo(answer["words"])

@@ -2,29 +2,22 @@
 
 from __future__ import annotations
 
-import json
 import sys
 from collections.abc import Mapping
 from time import monotonic, sleep
 
 import click
 
-from quorate.cli.cluster.api import Cluster, admin_option, json_option
+from quorate.cli.cluster.api import Cluster, admin_option
 from quorate.cli.cluster.nodes import complete, second_hand
 from quorate.cli.cluster.view import ClusterView, Page, describe
-from quorate.errors import NoQuorum, SettingsError, UsageError
+from quorate.cli.options import json_option, print_json, read_duration_ms
+from quorate.errors import NoQuorum, UsageError
 from quorate.node.admin.explanations import missing_links
 from quorate.node.settings.units import parse_duration_ms
 
 _POLL_SECONDS = 0.2
 _ELECTION_TIMEOUT_MS = 500  # assumed for nodes that do not report theirs
-
-
-def _duration_ms(_: click.Context, option: click.Parameter, text: str) -> int:
-    try:
-        return parse_duration_ms(text)
-    except SettingsError as error:
-        raise UsageError(f"{option.opts[0]}: {error}") from None
 
 
 @click.command("wait", short_help="Wait until all members have caught up.")
@@ -41,7 +34,7 @@ def _duration_ms(_: click.Context, option: click.Parameter, text: str) -> int:
     default="5m",
     show_default=True,
     metavar="TIME",
-    callback=_duration_ms,
+    callback=read_duration_ms,
     help="Exit with 1 after this long.",
 )
 @admin_option
@@ -69,7 +62,7 @@ def wait(tolerates: int | None, timeout_ms: int, admin: str, as_json: bool) -> N
             sys.stdout.flush()
         sleep(_POLL_SECONDS)
     if as_json:
-        click.echo(json.dumps({"reached": True, **view.to_json()}, indent=2))
+        print_json({"reached": True, **view.to_json()})
     else:
         click.echo(view.verdict)
 
@@ -124,7 +117,7 @@ def _hold_seconds(pages: Mapping[str, Page]) -> float:
 def _give_up(missing: list[str], timeout_ms: int, *, as_json: bool) -> None:
     reasons = missing or ["the cluster has not been healthy for long enough"]
     if as_json:
-        click.echo(json.dumps({"reached": False, "waiting_for": reasons}, indent=2))
+        print_json({"reached": False, "waiting_for": reasons})
     else:
         click.echo(
             f"quorate: timed out after {timeout_ms / 1000:g} s: {'; '.join(reasons)}", err=True

@@ -17,6 +17,7 @@ from typing import Final
 from quorate.cli.convert.admin_address import admin_address
 from quorate.cli.convert.counterparts import counterpart
 from quorate.cli.convert.servers import ANY, Server, is_placeholder, likely_host, parse_server
+from quorate.cli.options import naming
 from quorate.cluster.addresses import Address, cluster_text, parse_address
 from quorate.errors import SettingsError, UsageError
 from quorate.node.settings.node_settings import BY_KEY
@@ -165,10 +166,8 @@ class Conversion:
     ) -> Address:
         """This server's address in the others' files: founders must all have the same list."""
         if host:
-            try:
+            with naming("--host"):
                 return parse_address(str(Address(host.strip("[] ").lower(), own.port)))
-            except SettingsError as error:
-                raise UsageError(f"--host: {error}") from None
         if not is_placeholder(own, others) and not own.is_wildcard:
             return own
         likely = Address(likely_host(node_id, others) or own.host, own.port)

@@ -6,8 +6,9 @@ import re
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from quorate.cli.options import naming
 from quorate.cluster.addresses import Address, parse_address
-from quorate.errors import SettingsError, UsageError
+from quorate.errors import UsageError
 
 ANY: Final = "::"
 
@@ -40,15 +41,13 @@ def parse_server(key: str, text: str) -> tuple[int, Server]:
             f"{key + '=' + text!r:.200} is not server.ID=HOST:PORT:PORT[:ROLE][;[HOST:]PORT]"
         )
     client = found["client"]
-    try:
+    with naming(key):
         return int(number[1]), Server(
             parse_address(found["peer"].lower()),
             (found["role"] or "").lower() == "observer",
             parse_address(client if ":" in client else f"[{ANY}]:{client}") if client else None,
             int(found["election"]),
         )
-    except SettingsError as error:
-        raise UsageError(f"{key}: {error}") from None
 
 
 def is_placeholder(own: Address, others: Mapping[int, Address]) -> bool:

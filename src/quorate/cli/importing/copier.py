@@ -33,6 +33,7 @@ from quorate.client import (
     NotEmpty,
     Permission,
 )
+from quorate.client.address import join
 from quorate.client.errors import shown_path
 from quorate.errors import UsageError
 
@@ -105,10 +106,10 @@ class Copier:
             found = await _concurrently(level, self._copy)
             seen.update(path for path, names in zip(level, found, strict=True) if names is not None)
             level = [
-                _join(path, name)
+                join(path, name)
                 for path, names in zip(level, found, strict=True)
                 for name in names or ()
-                if _join(path, name) != self.excluded
+                if join(path, name) != self.excluded
             ]
         for path in sorted(self.copied - seen, key=len, reverse=True):
             await self._delete(path)
@@ -247,10 +248,6 @@ def _restricts_only_writes(entries: tuple[AclEntry, ...]) -> bool:
         and any(each.permissions & Permission.READ for each in entries)
         and all(each.permissions != Permission.ALL for each in entries)
     )
-
-
-def _join(path: str, name: str) -> str:
-    return f"{path.rstrip('/')}/{name}"
 
 
 async def _concurrently(paths: Iterable[str], call: Callable[[str], Awaitable[_T]]) -> list[_T]:

@@ -13,13 +13,13 @@ import time
 from contextlib import suppress
 from dataclasses import asdict
 from functools import partial
-from pathlib import Path
 
 import click
 
-from quorate.cli.client_options import check_servers, client_tls, read_user
+from quorate.cli.client_options import check_servers, read_user
 from quorate.cli.importing.copier import SYSTEM, Copier, Tally
-from quorate.cli.tls_options import tls_options
+from quorate.cli.options import json_option
+from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import EventKind, NoAuth, Unsupported, Watch, connect
 from quorate.client.errors import shown_path
 from quorate.client.hosts import read_hosts
@@ -83,7 +83,7 @@ Exit codes: 0 both were equal at the end, except for counters that it warns of, 
 )
 @click.option("--once", is_flag=True, help="Copy and compare, but do not follow.")
 @click.option("--merge", is_flag=True, help="Allow a non-empty target; overwrite equal paths.")
-@click.option("--json", "as_json", is_flag=True, help="Print the result as one JSON object.")
+@json_option
 @partial(tls_options, option=_FROM_TLS)
 @tls_options
 def command(
@@ -94,19 +94,13 @@ def command(
     once: bool,
     merge: bool,
     as_json: bool,
-    from_tls_ca: Path | None,
-    from_tls_cert: Path | None,
-    from_tls_key: Path | None,
-    tls_ca: Path | None,
-    tls_cert: Path | None,
-    tls_key: Path | None,
+    from_tls: TlsFiles,
+    tls: TlsFiles,
 ) -> None:
     """Connect to both and copy."""
-    from_tls = client_tls(from_tls_ca, from_tls_cert, from_tls_key, _FROM_TLS)
-    tls = client_tls(tls_ca, tls_cert, tls_key)
     clients = (
-        connect(source, auth=from_auth, tls=from_tls),
-        connect(target, auth=auth, tls=tls),
+        connect(source, auth=from_auth, tls=from_tls.context()),
+        connect(target, auth=auth, tls=tls.context()),
     )
     are_parts = all(read_hosts(hosts).root for hosts in (source, target))
     copier = Copier(*clients, excluded="" if are_parts else SYSTEM, postpones_acls=auth is None)

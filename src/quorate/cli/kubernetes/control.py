@@ -24,13 +24,13 @@ from quorate.cli.kubernetes.api import (
     uses_tls,
 )
 from quorate.cli.kubernetes.plan import Nodes, Step, next_step, waiting
-from quorate.cli.tls_options import client_context
+from quorate.cli.options import FILE
+from quorate.cli.tls_options import TlsFiles
 from quorate.errors import NoQuorum, QuorateError
 from quorate.node.admin.tokens import read_tokens
 
 _POLL_SECONDS = 1.0
 _ADMIN_PORT = 2381
-_FILE = click.Path(dir_okay=False, path_type=Path)
 
 
 @click.command("control", short_help="Roll out and scale pods; the Helm chart runs this.")
@@ -42,14 +42,14 @@ _FILE = click.Path(dir_okay=False, path_type=Path)
 )
 @click.option(
     "--admin-token-file",
-    type=_FILE,
+    type=FILE,
     envvar="QUORATE_ADMIN_TOKEN_FILE",
     metavar="FILE",
     help="Send the first token in this file (QUORATE_ADMIN_TOKEN_FILE).",
 )
 @click.option(
     "--tls-ca",
-    type=_FILE,
+    type=FILE,
     envvar="QUORATE_TLS_CA",
     metavar="FILE",
     help="Trust these CA certificates for pods that use TLS (QUORATE_TLS_CA).",
@@ -154,7 +154,7 @@ class Controller:
                 if self._ca_file is None:
                     reason = f"{nodes.name}-{ordinal} uses TLS, and there is no --tls-ca"
                     continue
-                cluster.context = client_context(self._ca_file, None, None)
+                cluster.context = TlsFiles(self._ca_file).context(checks_hostname=False)
             try:
                 return cluster, cluster.page()
             except NoQuorum as error:

@@ -14,6 +14,7 @@ import click
 
 from quorate.cli.learn import terminal
 from quorate.cli.live import Live
+from quorate.cli.options import FILE
 from quorate.compiling.sources import reexec_with_sources
 from quorate.errors import UsageError
 from quorate.learn.catalogue import LESSONS, lesson_named
@@ -21,8 +22,6 @@ from quorate.learn.experiment import render_result
 from quorate.learn.figures import draw
 from quorate.learn.story import Story, tell
 from quorate.runpage.page import render
-
-_FILE = click.Path(dir_okay=False, path_type=Path)
 
 
 def _complete(_context: click.Context, _parameter: click.Parameter, begun: str) -> list[str]:
@@ -32,8 +31,8 @@ def _complete(_context: click.Context, _parameter: click.Parameter, begun: str) 
 @click.command("learn")
 @click.argument("words", nargs=-1, metavar="[LESSON]", shell_complete=_complete)
 @click.option("--open", "opens", is_flag=True, help="Show the lesson in a browser.")
-@click.option("--html", type=_FILE, help="Write the lesson as one self-contained page.")
-@click.option("--svg", type=_FILE, help="Write an experiment's picture.")
+@click.option("--html", type=FILE, help="Write the lesson as one self-contained page.")
+@click.option("--svg", type=FILE, help="Write an experiment's picture.")
 @click.option("--no-pause", is_flag=True, help="Print a story without waiting for keys.")
 def command(
     words: tuple[str, ...], opens: bool, html: Path | None, svg: Path | None, no_pause: bool

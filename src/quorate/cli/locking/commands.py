@@ -16,6 +16,7 @@ import click
 from quorate.cli.client_options import auth_option, servers_option
 from quorate.cli.locking.inheritance import refusal
 from quorate.cli.locking.turns import Options, run, warn
+from quorate.cli.options import read_duration_ms
 from quorate.cli.tls_options import tls_options
 from quorate.client.naming import keyed
 from quorate.errors import QuorateError, UsageError
@@ -78,13 +79,6 @@ class _Command(click.Command):
         return [*super().collect_usage_pieces(ctx), "-- COMMAND [ARGS]..."]
 
 
-def _read_time(_context: click.Context, option: click.Parameter, text: str | None) -> int | None:
-    try:
-        return None if text is None else parse_duration_ms(text)
-    except QuorateError as error:
-        raise UsageError(f"{option.opts[0]}: {error}") from None
-
-
 def _read_period(_context: click.Context, _option: click.Parameter, text: str | None) -> int | None:
     if text is None:
         return None
@@ -96,7 +90,11 @@ def _read_period(_context: click.Context, _option: click.Parameter, text: str | 
     raise UsageError(f"--once-per: {text!r} is not a time from 1s to 366d, such as 15m, 1h or 7d")
 
 
-_TIME: Final[dict[str, Any]] = {"metavar": "TIME", "callback": _read_time, "show_default": True}
+_TIME: Final[dict[str, Any]] = {
+    "metavar": "TIME",
+    "callback": read_duration_ms,
+    "show_default": True,
+}
 
 
 def _common_options(function: Callable[..., None]) -> Callable[..., None]:

@@ -13,15 +13,14 @@ import sys
 from collections.abc import Coroutine
 from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any, Final, NoReturn
 
 import click
 
-from quorate.cli.client_options import client_tls
 from quorate.cli.locking.job import Ending, Job
 from quorate.cli.locking.once import OncePer, Skipped
 from quorate.cli.locking.processes import now_ms
+from quorate.cli.tls_options import TlsFiles
 from quorate.client import Client, Hold, Lock, LockBusy, Unreachable, connect
 from quorate.client.naming import own_note
 from quorate.errors import QuorateError, UsageError
@@ -44,9 +43,7 @@ class Options:
     words: tuple[str, ...]
     servers: str
     auth: tuple[str, str] | None
-    tls_ca: Path | None
-    tls_cert: Path | None
-    tls_key: Path | None
+    tls: TlsFiles
     session_timeout_ms: int
     grace_ms: int | None
     delay_ms: int | None
@@ -141,7 +138,7 @@ class _Turns:
             client = connect(
                 options.servers,
                 auth=options.auth,
-                tls=client_tls(options.tls_ca, options.tls_cert, options.tls_key),
+                tls=options.tls.context(),
                 session_timeout_ms=options.session_timeout_ms,
                 request_timeout_ms=REQUEST_TIMEOUT_MS,
             )

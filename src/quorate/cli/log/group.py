@@ -5,12 +5,12 @@ Exit codes: 0 good; 1 damaged but repairable from other nodes; 2 unusable, or us
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 
 import click
 
 from quorate.cli.log import show
+from quorate.cli.options import DIRECTORY, json_option, print_json
 from quorate.storage.inspection import Inspection, inspect_directory
 from quorate.storage.read_only import ReadOnlyDisk
 
@@ -23,10 +23,7 @@ Exit codes:
   2  unusable: a node cannot start from it
 """
 
-_DIRECTORY = click.argument(
-    "directory", metavar="DIR", type=click.Path(path_type=Path, file_okay=False)
-)
-_JSON = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
+_DIRECTORY = click.argument("directory", metavar="DIR", type=DIRECTORY)
 
 
 @click.group("log", help=_HELP)
@@ -36,13 +33,13 @@ def command() -> None:
 
 @command.command("inspect", short_help="Show identity, files, entries and problems.")
 @_DIRECTORY
-@_JSON
+@json_option
 @click.option("--records", is_flag=True, help="List every record of the log, too.")
 def inspect(directory: Path, as_json: bool, records: bool) -> None:
     """Show the directory's identity, files, entries and problems."""
     found = _inspect(directory)
     if as_json:
-        click.echo(json.dumps(show.as_dict(found, records=records), indent=2))
+        print_json(show.as_dict(found, records=records))
     else:
         show.show(found, records=records)
     raise SystemExit(found.verdict.value)
@@ -50,12 +47,12 @@ def inspect(directory: Path, as_json: bool, records: bool) -> None:
 
 @command.command("verify", short_help="Check every byte.")
 @_DIRECTORY
-@_JSON
+@json_option
 def verify(directory: Path, as_json: bool) -> None:
     """Check every byte; say what is wrong, what it means and what to do."""
     found = _inspect(directory)
     if as_json:
-        click.echo(json.dumps(show.verdict_dict(found), indent=2))
+        print_json(show.verdict_dict(found))
     else:
         show.show_problems(found)
     raise SystemExit(found.verdict.value)

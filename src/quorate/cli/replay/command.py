@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 from bdb import BdbQuit
 from dataclasses import asdict, replace
@@ -13,6 +12,7 @@ import click
 
 from quorate.cli.columns import Painted, print_table
 from quorate.cli.live import Live
+from quorate.cli.options import FILE, json_option, print_json
 from quorate.cli.replay.page import PageObserver, first_shown_us
 from quorate.cli.replay.text import Trace, date, describe_failure
 from quorate.compiling import sources
@@ -52,7 +52,7 @@ def _parse_step(text: str) -> tuple[int, int]:
 @click.option(
     "--html",
     metavar="FILE",
-    type=click.Path(dir_okay=False, path_type=Path),
+    type=FILE,
     help="Write a page that shows the latest part of the run.",
 )
 @click.option(
@@ -94,7 +94,7 @@ def _parse_step(text: str) -> tuple[int, int]:
     type=click.Path(exists=True, file_okay=False, path_type=Path),
     help="A node's data directory, for the code of the classes that it keeps; only read.",
 )
-@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+@json_option
 def command(
     directories: tuple[Path, ...],
     html: Path | None,
@@ -168,7 +168,7 @@ def _print_json(outcomes: list[Outcome], shows_data: bool) -> None:
         for each in outcomes
     ]
     matches = not any(span["failure"] for span in spans)
-    click.echo(json.dumps({"matches": matches, "spans": spans}, indent=2))
+    print_json({"matches": matches, "spans": spans})
 
 
 def _print_table(outcomes: list[Outcome], shows_data: bool) -> None:

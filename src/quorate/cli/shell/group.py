@@ -13,24 +13,22 @@ import shlex
 import sys
 from collections.abc import Iterable
 from io import TextIOWrapper
-from pathlib import Path
 
 import click
 
 from quorate.cli.client_options import (
     auth_option,
-    client_tls,
     servers_option,
 )
+from quorate.cli.options import exit_if_unknown
 from quorate.cli.shell import objects, reading, writing
 from quorate.cli.shell.access import may_hold_password
 from quorate.cli.shell.lines import read_lines, split_words
 from quorate.cli.shell.shell import EXIT_COMMANDS, Shell
-from quorate.cli.tls_options import tls_options
+from quorate.cli.tls_options import TlsFiles, tls_options
 from quorate.client import sync
-from quorate.errors import OutcomeUnknown, QuorateError, UsageError
+from quorate.errors import QuorateError, UsageError
 
-EXIT_UNKNOWN = 3
 REQUEST_TIMEOUT_MS = 10_000
 """Longer than an election, and short enough for interactive use."""
 
@@ -84,9 +82,7 @@ def command(
     auth: tuple[str, str] | None,
     digest_algorithm: str,
     as_json: bool,
-    tls_ca: Path | None,
-    tls_cert: Path | None,
-    tls_key: Path | None,
+    tls: TlsFiles,
     words: tuple[str, ...],
 ) -> None:
     """Connect, and run the command, script or prompt."""
@@ -96,32 +92,30 @@ def command(
     if words and {"--help", "-h"} & set(words[1:]):  # needs no server
         run_words(None, [words[0], "--help"])
         return
-    tls = client_tls(tls_ca, tls_cert, tls_key)
     is_terminal = sys.stdout.isatty()
-    try:
-        with sync.connect(
-            servers, auth=auth, tls=tls, request_timeout_ms=REQUEST_TIMEOUT_MS
-        ) as client:
-            shell = Shell(
-                client,
-                as_json=as_json,
-                is_exact=bool(words) and not is_terminal,
-                is_scripted=not words,
-                digest_algorithm=digest_algorithm,
-            )
-            if words:
-                run_words(shell, list(words))
-            elif is_terminal and sys.stdin.isatty():
-                from quorate.cli.shell.prompt import run_prompt  # noqa: PLC0415 - rarely needed
+    with (
+        exit_if_unknown(),
+        sync.connect(
+            servers, auth=auth, tls=tls.context(), request_timeout_ms=REQUEST_TIMEOUT_MS
+        ) as client,
+    ):
+        shell = Shell(
+            client,
+            as_json=as_json,
+            is_exact=bool(words) and not is_terminal,
+            is_scripted=not words,
+            digest_algorithm=digest_algorithm,
+        )
+        if words:
+            run_words(shell, list(words))
+        elif is_terminal and sys.stdin.isatty():
+            from quorate.cli.shell.prompt import run_prompt  # noqa: PLC0415 - rarely needed
 
-                run_prompt(shell, COMMANDS, run_line)
-            else:
-                assert isinstance(sys.stdin, TextIOWrapper)
-                sys.stdin.reconfigure(errors="surrogateescape")  # data need not be text
-                run_lines(shell, read_lines(sys.stdin, client.request_bytes_max))
-    except OutcomeUnknown as error:
-        click.echo(f"quorate: it may or may not have happened: {error}", err=True)
-        raise SystemExit(EXIT_UNKNOWN) from None
+            run_prompt(shell, COMMANDS, run_line)
+        else:
+            assert isinstance(sys.stdin, TextIOWrapper)
+            sys.stdin.reconfigure(errors="surrogateescape")  # data need not be text
+            run_lines(shell, read_lines(sys.stdin, client.request_bytes_max))
 
 
 def run_lines(shell: Shell, lines: Iterable[str]) -> None:

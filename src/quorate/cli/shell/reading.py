@@ -6,6 +6,7 @@ from contextlib import suppress
 
 import click
 
+from quorate.cli.columns import print_table
 from quorate.cli.shell.access import format_entry
 from quorate.cli.shell.objects import object_in
 from quorate.cli.shell.shell import Shell, describe
@@ -52,7 +53,8 @@ def ls(shell: Shell, is_long: bool, path: str) -> None:
         shell.answer("", path=place, children=stats)
         return
     rows = [_row(name, stat) for name, stat in found.items()]
-    shell.table(("name", "bytes", "version", "children", "modified (UTC)"), rows)
+    headings = ("name", "bytes", "version", "children", "modified (UTC)")
+    print_table(headings, rows, right=headings[1:])
 
 
 def _row(name: str, stat: Stat | None) -> tuple[str, ...]:

@@ -9,14 +9,14 @@ from __future__ import annotations
 import base64
 import json
 import sys
-from collections.abc import Iterable, Sequence
 from posixpath import join, normpath
 from typing import Any, Final
 
 import click
 
+from quorate.cli.options import print_json
 from quorate.client import Stat, sync
-from quorate.printable import printable, printable_lines
+from quorate.printable import printable_lines
 
 EXIT_COMMANDS: Final = frozenset({"exit", "quit"})
 """Lines that end a prompt or a script."""
@@ -70,7 +70,7 @@ class Shell:
             self.answer("", path=path, **_as_json(data), **shown, stat=stat._asdict())
             return
         if shown:
-            click.echo(json.dumps(shown["state"], indent=2))
+            print_json(shown["state"])
         elif self.is_exact:
             sys.stdout.flush()
             sys.stdout.buffer.write(data)
@@ -79,15 +79,6 @@ class Shell:
             click.echo(readable(data))
         if with_stat:
             click.echo(describe(stat), err=self.is_exact)
-
-    def table(self, headings: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
-        """Print a table; all columns but the first are right-aligned."""
-        lines = [tuple(map(printable, row)) for row in (headings, *rows)]
-        widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-        for line in lines:
-            cells = [line[0].ljust(widths[0])]
-            cells += [cell.rjust(width) for cell, width in zip(line[1:], widths[1:], strict=True)]
-            click.echo("  ".join(cells).rstrip())
 
 
 def readable(data: bytes) -> str:

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import json
-
 import click
 
 from quorate.cli.columns import print_table
 from quorate.cli.live import Live
-from quorate.cli.simulate import options as given
+from quorate.cli.options import json_option, print_json
 from quorate.learn.engine_costs import Figures, each_figure
 
 _NUMBERS = ("writes", "messages", "bytes", "syncs", "elections", "recovery")
@@ -25,7 +23,7 @@ _NUMBERS = ("writes", "messages", "bytes", "syncs", "elections", "recovery")
     show_default=True,
     help="Runs per line; the one with the median recovery is shown.",
 )
-@given.as_json
+@json_option
 def command(first_seed: int, seeds: int, as_json: bool) -> None:
     """Give each engine the same writes and faults on three nodes, and count what it spends.
 
@@ -39,7 +37,7 @@ def command(first_seed: int, seeds: int, as_json: bool) -> None:
             line.show(f"measured {figures.engine}: {figures.situation}")
     if as_json:
         rows = [figures._asdict() for figures in found]
-        click.echo(json.dumps({"first_seed": first_seed, "seeds": seeds, "runs": rows}, indent=2))
+        print_json({"first_seed": first_seed, "seeds": seeds, "runs": rows})
     else:
         headings = ("situation", "engine", *_NUMBERS)
         print_table(headings, map(_row, found), right=_NUMBERS)

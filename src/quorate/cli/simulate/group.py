@@ -13,15 +13,8 @@ from __future__ import annotations
 
 import click
 
+from quorate.cli.options import InOrder
 from quorate.cli.simulate import compare, lists, mutants, run, scenarios
-
-
-class _InOrder(click.Group):
-    """Subcommands in the order in which they are used."""
-
-    def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002 - click's signature
-        return list(self.commands)
-
 
 _HELP = """Run quorate's own code on simulated clusters under faults, from seeds.
 
@@ -37,7 +30,7 @@ quorate simulate mutants                 check that removing any safety rule is 
 """
 
 
-@click.group("simulate", cls=_InOrder, help=_HELP)
+@click.group("simulate", cls=InOrder, help=_HELP)
 def command() -> None:
     """Find the subcommand and run it."""
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import textwrap
 from importlib import import_module
@@ -10,7 +9,7 @@ from importlib import import_module
 import click
 
 from quorate.cli.columns import print_table
-from quorate.cli.simulate import options as given
+from quorate.cli.options import json_option, print_json
 from quorate.simulation.faults.actions import ACTIONS, method_name, usage
 from quorate.simulation.faults.plan import KINDS, PLOT_KINDS
 from quorate.simulation.faults.plots import claim
@@ -32,15 +31,13 @@ def claim_of(action: str) -> str:
 
 
 @click.command("properties")
-@given.as_json
+@json_option
 def properties(as_json: bool) -> None:
     """List the properties that runs are checked against."""
     import_module("quorate.testing.machines.class_checker")  # late, because it loads msgspec
     known = catalogue()
     if as_json:
-        click.echo(
-            json.dumps([{**one._asdict(), "kind": one.kind.value} for one in known], indent=2)
-        )
+        print_json([{**one._asdict(), "kind": one.kind.value} for one in known])
         return
     for kind, words in _KINDS.items():
         click.echo(f"{kind.value.capitalize()}: {words}\n")
@@ -50,7 +47,7 @@ def properties(as_json: bool) -> None:
 
 
 @click.command("faults", short_help="List the faults that a run can inject.")
-@given.as_json
+@json_option
 def faults(as_json: bool) -> None:
     """List the fault kinds that seeds draw from, and the actions of scenario files.
 
@@ -63,7 +60,7 @@ def faults(as_json: bool) -> None:
     actions = {name: (usage(name), claim_of(name)) for name in ACTIONS}
     if as_json:
         described = {name: {"usage": use, "claim": claim} for name, (use, claim) in actions.items()}
-        click.echo(json.dumps({"kinds": KINDS, "plots": plots, "actions": described}, indent=2))
+        print_json({"kinds": KINDS, "plots": plots, "actions": described})
         return
     _show_definitions([("kind", "for --faults: what it does"), *KINDS.items()])
     click.echo()

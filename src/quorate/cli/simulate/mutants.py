@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 from typing import Any
 
@@ -10,10 +9,11 @@ import click
 
 from quorate.cli.columns import print_table
 from quorate.cli.live import Live
+from quorate.cli.options import json_option, naming, print_json
 from quorate.cli.simulate import options as given
 from quorate.cli.simulate import pages
 from quorate.compiling.sources import reexec_with_sources
-from quorate.errors import SettingsError, UsageError
+from quorate.errors import UsageError
 from quorate.fuzzing.pages import ENDLESS, record
 from quorate.mutants.campaign import Campaign, CampaignBudget, CampaignProgress
 from quorate.mutants.catalogue import mutant_named, mutants
@@ -44,7 +44,7 @@ from quorate.simulation.workloads.catalogue import workload_named
 @click.option("--only", default="", metavar="NAME,...", help="Only these mutants.")
 @click.option("--jobs", type=click.IntRange(1), help="Processes [default: one for each core].")
 @pages.html
-@given.as_json
+@json_option
 def command(
     seeds: int,
     first_seed: int,
@@ -72,7 +72,7 @@ def command(
 
         progress = Campaign(chosen, budget, show).run()
     if as_json:
-        click.echo(json.dumps(_as_dict(chosen, progress), indent=2))
+        print_json(_as_dict(chosen, progress))
     else:
         _show(chosen, progress)
     if html is not None:
@@ -92,10 +92,8 @@ def _write_page(path: Path, mutant: Mutant, found: Found, duration_us: int) -> N
 
 def _chosen(only: str) -> list[Mutant]:
     names = [name.strip() for name in only.split(",") if name.strip()]
-    try:
+    with naming("--only"):
         return [mutant_named(name) for name in names] or mutants()
-    except SettingsError as error:
-        raise UsageError(f"--only: {error}") from None
 
 
 def _as_dict(chosen: list[Mutant], progress: CampaignProgress) -> dict[str, Any]:

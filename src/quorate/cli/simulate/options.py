@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from quorate.cli.options import naming
 from quorate.consensus.registry import DEFAULT_ENGINE, ENGINES
-from quorate.errors import SettingsError, UsageError
+from quorate.errors import UsageError
 from quorate.fuzzing.trial import WorkloadOf
 from quorate.simulation.faults.plan import MEMBERSHIP, ScenarioOptions, parse_kinds
 from quorate.simulation.scenario import (
@@ -59,7 +60,6 @@ machine = click.option(
     metavar="MODULE:NAME",
     help="Your replicated class or MachineTest, in a module or as FILE.py:NAME.",
 )
-as_json = click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
 _run_options = [
     click.option("--nodes", type=click.IntRange(1, NODES_MAX), help="Voters [default: 3 or 5]."),
     click.option(
@@ -111,10 +111,8 @@ def scenario_options(options: dict[str, Any]) -> ScenarioOptions:
     Raises:
         UsageError: conflicting options or unknown faults.
     """
-    try:
+    with naming("--faults"):
         faults = parse_kinds(options["faults"])
-    except SettingsError as error:
-        raise UsageError(f"--faults: {error}") from None
     where = options["machine"] or ""
     if where and options["workload"]:
         raise UsageError("--machine is a workload of its own: leave --workload out")

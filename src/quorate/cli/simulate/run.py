@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import shlex
 import time
 from collections.abc import Generator
@@ -14,6 +13,7 @@ from typing import Any
 import click
 
 from quorate.cli.live import Live
+from quorate.cli.options import DIRECTORY, json_option, print_json
 from quorate.cli.simulate import options as given
 from quorate.cli.simulate import pages
 from quorate.cli.simulate.report import (
@@ -137,13 +137,13 @@ class _Runs:
 @click.option("--keep-going", is_flag=True, help="Continue after a violation.")
 @click.option(
     "--out",
-    type=click.Path(file_okay=False, path_type=Path),
+    type=DIRECTORY,
     default=".",
     help="Where the scenarios and pages of violations are written [default: here].",
 )
 @pages.html
 @pages.shiviz
-@given.as_json
+@json_option
 def command(
     first_seed: int,
     seeds: int,
@@ -188,7 +188,7 @@ def command(
 
 def _report(runs: _Runs, notes: list[str], *, as_json: bool) -> None:
     if as_json:
-        click.echo(json.dumps(runs.as_dict(), indent=2))
+        print_json(runs.as_dict())
         return
     tally = runs.tally
     last = runs.line(tally.digest if runs.is_whole else "")

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 from typing import Any
 
 import click
 
 from quorate.cli.live import Live
+from quorate.cli.options import FILE, json_option, print_json
 from quorate.cli.simulate import options as given
 from quorate.cli.simulate import pages
 from quorate.cli.simulate.report import (
@@ -42,7 +42,7 @@ def _machine_arguments(machine: str | None) -> list[str]:
 @pages.html
 @pages.shiviz
 @given.machine
-@given.as_json
+@json_option
 def replay(
     file: Path,
     trace: bool,
@@ -80,7 +80,7 @@ def replay(
         found = {**identity.as_dict(), "digest": verdict.digest, **_as_dict(verdict)}
         if trace:
             found["timeline"] = [happening._asdict() for happening in happenings]
-        click.echo(json.dumps(found, indent=2))
+        print_json(found)
     else:
         line = identity.line(*facts, f"digest {verdict.digest}")
         click.echo(f"{line}\n")
@@ -116,7 +116,7 @@ def _show(verdict: Any) -> None:
 @given.run_options
 @click.option(
     "--out",
-    type=click.Path(dir_okay=False, path_type=Path),
+    type=FILE,
     help="Output file [default: beside FILE, or here].",
 )
 @click.option(
@@ -127,7 +127,7 @@ def _show(verdict: Any) -> None:
     help="Maximum number of scenarios to try.",
 )
 @click.option("--time", "time_us", type=given.Duration(), help="Maximum real time [default: none].")
-@given.as_json
+@json_option
 def shrink(
     file: Path | None,
     seed: int | None,
@@ -173,7 +173,7 @@ def shrink(
             "file": path,
             "violation": small.failure.as_dict(),
         }
-        click.echo(json.dumps(found, indent=2))
+        print_json(found)
         return
     failure = small.failure
     click.echo(f"before: {counts(scenario)}")

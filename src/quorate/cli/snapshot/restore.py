@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from quorate.cli.new_directory import describe_member, make_directory, member_options
+from quorate.cli.options import DIRECTORY, FILE
 from quorate.cli.snapshot.files import with_data
 from quorate.cluster.incarnations import before_era_after
 from quorate.errors import UsageError
@@ -31,12 +32,12 @@ from the clock: check it on every member before you start them.
 
 
 @click.command("restore", help=_HELP, short_help="Make a member of a new cluster from FILE.")
-@click.argument("file", metavar="FILE", type=click.Path(path_type=Path, dir_okay=False))
+@click.argument("file", metavar="FILE", type=FILE)
 @click.option(
     "--data",
     required=True,
     metavar="DIR",
-    type=click.Path(path_type=Path, file_okay=False),
+    type=DIRECTORY,
     help="The data directory to create.",
 )
 @member_options

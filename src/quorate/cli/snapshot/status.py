@@ -6,13 +6,13 @@ accepts can be restored.
 
 from __future__ import annotations
 
-import json
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import click
 
+from quorate.cli.options import FILE, json_option, print_json
 from quorate.cli.snapshot.files import with_data
 from quorate.consensus.membership import Configuration
 from quorate.errors import BadInput, CorruptData, RemoteProtocolError, UsageError
@@ -23,8 +23,8 @@ from quorate.tree.tree import Tree
 
 
 @click.command("status", short_help="Check FILE and show what is in it.")
-@click.argument("file", metavar="FILE", type=click.Path(path_type=Path, dir_okay=False))
-@click.option("--json", "as_json", is_flag=True, help="Print one JSON object.")
+@click.argument("file", metavar="FILE", type=FILE)
+@json_option
 def command(file: Path, as_json: bool) -> None:
     """Check a backup byte by byte, and show what is in it.
 
@@ -43,7 +43,7 @@ def command(file: Path, as_json: bool) -> None:
     except (CorruptData, RemoteProtocolError) as error:
         raise BadInput(str(file), 0, f"the backup is damaged: {error}") from None
     if as_json:
-        click.echo(json.dumps(found, indent=2))
+        print_json(found)
         return
     for name, value in found.items():
         shown = ", ".join(map(str, value)) if isinstance(value, list) else str(value)

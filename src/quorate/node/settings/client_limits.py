@@ -57,7 +57,8 @@ LIMIT_SETTINGS: tuple[Setting, ...] = (
     Setting.size("request_max", "1048575B", "Largest request that a client may send, and so the "
             "largest znode (ZooKeeper: jute.maxbuffer)."),
     Setting.size("path_max", "64KiB", "Maximum path length of a new znode."),
-    Setting.size("reply_max", "64MiB", "Largest reply; a list of children that is longer is refused."),
+    Setting.size("reply_max", "64MiB",
+            "Largest reply; a list of children that is longer is refused."),
     Setting.count("connections_max", "10000", "Maximum number of client connections."),
     Setting.count("connections_per_address_max", "0",
             "Maximum number of connections from one address (0: no separate limit)."),
