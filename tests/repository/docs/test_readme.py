@@ -23,6 +23,12 @@ from support.local_cluster import local_cluster, on_ports
 
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 LINK = re.compile(r"\]\(([^)#:]*)(?:#([^)]*))?\)")
+SOURCE_PATH = re.compile(
+    r"(?<=`)(?:\w+/)+(?:\w+\.\w+)?(?=`|::)|(?<= )(?:tests|tools|bench|deploy)/[\w/-]*(?:\.[\w*]+)?"
+)
+NOT_SOURCES = {"code/", "tests/released/COMMIT/programs/"}
+FOLDERS = {f"{path.name}/" for top in ("src", "tests") for path in (ROOT / top).glob("**/")}
+"""A folder's name alone is relative to one that its sentence or row names."""
 PAGES = sorted(
     str(page.relative_to(ROOT))
     for folder in (".", "docs", "bench", "examples", "deploy")
@@ -143,13 +149,14 @@ def test_links_lead_somewhere(page: str) -> None:
         assert not anchor or anchor in anchors(target), f"{name}#{anchor}"
 
 
-def test_files_named_in_architecture_exist() -> None:
-    """ARCHITECTURE.md names only files that exist."""
-    text = (ROOT / "ARCHITECTURE.md").read_text(encoding="utf-8")
-    named = sorted(set(re.findall(r"`((?:[a-z]+/)+(?:[a-z_-]+\.\w+)?)`", text)))
-    assert len(named) > 20
-    bases = (ROOT, ROOT / "src" / "quorate", ROOT / "src" / "quorate" / "consensus")
-    assert [name for name in named if not any((base / name).exists() for base in bases)] == []
+@pytest.mark.parametrize("page", [page for page in PAGES if page != "CHANGELOG.md"])
+def test_source_paths_exist(page: str) -> None:
+    """A page names only source files and folders that exist, in its text and in its commands."""
+    named = SOURCE_PATH.findall((ROOT / page).read_text(encoding="utf-8"))
+    assert named or page not in ("ARCHITECTURE.md", "docs/design.md")
+    bases = (ROOT, ROOT / "src" / "quorate", (ROOT / page).parent)
+    missing = {name for name in named if not any(any(base.glob(name)) for base in bases)}
+    assert missing - NOT_SOURCES - FOLDERS == set()
 
 
 def test_blocks_and_promises_are_found() -> None:
