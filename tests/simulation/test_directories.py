@@ -20,7 +20,7 @@ def run_of(*lines, nodes=3, seconds=12, seed=5, **head):
 
 @pytest.mark.parametrize("nodes", [2, 3, 5])
 def test_a_founder_whose_volume_is_missing_founds_nothing(nodes):
-    """It is refused by those who have begun, and serves again once its volume is mounted."""
+    """It is refused by the founded nodes, and serves again once its volume is mounted."""
     run = run_of("at 3s unmount 1", "at 9s mount 1", nodes=nodes)
     run.cluster.world.at(8_900_000, lambda: seen.append(run.cluster.outsiders.at(1).retired))
     seen = []
@@ -108,7 +108,7 @@ def test_the_id_of_a_removed_node_is_closed_to_a_machine_with_an_empty_disk():
 
 
 def test_an_id_that_is_given_to_a_second_directory_is_seen():
-    """The judge of this rule objects when nobody keeps it."""
+    """The checker of this rule objects when nobody keeps it."""
     run = run_of(*RETURNS, spares=1, seconds=16, seed=2)
     with mutant_named("gives-a-used-id-away").applied(), pytest.raises(Violation) as caught:
         run.run()

@@ -1,6 +1,6 @@
 """RA-1, ZB-1, PL-9: seeded fault schedules; every declared property at every step, then calm.
 
-Each seed draws which faults exist, how strong and when; the judges check Fig. 3, the broadcast
+Each seed draws which faults exist, how strong and when; the checkers check Fig. 3, the broadcast
 contract, durability, exactly-once and what clients saw. A failing seed is named in the message.
 """
 

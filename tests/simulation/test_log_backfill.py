@@ -1,4 +1,4 @@
-"""All logs of a cluster are damaged at once, at different places: the nodes mend each other."""
+"""All logs of a cluster are damaged at once, at different places: the nodes backfill each other."""
 
 from __future__ import annotations
 

@@ -14,14 +14,14 @@ TURNS_PER_SEGMENT = 150
 
 
 def checkpoint_of(source):
-    replica, pieces = source.server.replica, []
-    judged = replica.engine, replica.machine
+    replica, chunks = source.server.replica, []
+    observed = replica.engine, replica.machine
     replica.engine, replica.machine = replica.engine.inner, source.server.service
     take = vars(source.server).pop("take")
-    source.write_checkpoint(pieces.append)
+    source.write_checkpoint(chunks.append)
     source.server.take = take
-    replica.engine, replica.machine = judged
-    return b"".join(pieces)
+    replica.engine, replica.machine = observed
+    return b"".join(chunks)
 
 
 def replay_seed(monkeypatch, seed, engine):

@@ -40,8 +40,8 @@ def simulate(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("a.scenario").write_text(LAGGING_CANDIDATE)
 
-    def simulate(words, code=0):
-        result = CliRunner().invoke(cli, ["simulate", *words.split()])
+    def simulate(line, code=0):
+        result = CliRunner().invoke(cli, ["simulate", *line.split()])
         assert result.exit_code == code, result.output
         return result
 
@@ -151,7 +151,7 @@ def test_commands_write_the_files_that_are_asked_for(simulate, command):
 
 
 @pytest.mark.parametrize(
-    ("words", "advice"),
+    ("line", "advice"),
     [
         ("run --seeds 2 --html x.html", "one run"),
         ("mutants --html x.html", "--only"),
@@ -159,9 +159,9 @@ def test_commands_write_the_files_that_are_asked_for(simulate, command):
         ("replay a.scenario --html a.scenario", "name the file to write"),
     ],
 )
-def test_bad_outputs_are_refused_before_the_run(simulate, words, advice):
-    """The message says what to do."""
-    result = CliRunner().invoke(cli, ["simulate", *words.split()])
+def test_bad_outputs_are_refused_before_the_run(simulate, line, advice):
+    """The message tells what to do."""
+    result = CliRunner().invoke(cli, ["simulate", *line.split()])
     assert result.exit_code != 0
     assert advice in f"{result.output}{result.exception}"
 

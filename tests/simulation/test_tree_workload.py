@@ -1,4 +1,4 @@
-"""Seeded faults under whole coordination servers: what ZooKeeper's clients are promised, judged.
+"""Seeded faults under whole coordination servers: what ZooKeeper's clients are promised, checked.
 
 RA-7, ZK-2, ZK-3, ZK-5, ZK-6, ZK-7, ZK-9, ZK-10: every reply, event and session of every run is held
 against one account of the log, and the whole history against the checker.

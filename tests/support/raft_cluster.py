@@ -106,7 +106,7 @@ class MemoryDisk:
         self.entries = self.entries[:entries]
         if hard_state is not None:
             self.hard_state = hard_state
-        self.damage = Damage(is_hard_state_known=hard_state is None, words="planted damage")
+        self.damage = Damage(is_hard_state_known=hard_state is None, reason="planted damage")
 
     def read(self, first: int, last: int, bytes_max: int) -> list[Entry]:
         """Entries from ``first`` on, as many as fit; nothing when the first one is gone."""

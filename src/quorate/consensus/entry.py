@@ -141,11 +141,11 @@ class Damage:
     Attributes:
         is_hard_state_known: the recovered hard state is the newest that was ever durable. If false,
             a later vote may be lost.
-        words: human-readable description of the damage and its location.
+        reason: what is damaged, and where.
     """
 
     is_hard_state_known: bool
-    words: str
+    reason: str
 
 
 @dataclass(slots=True)

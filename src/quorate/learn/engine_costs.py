@@ -66,7 +66,7 @@ def scenarios(seed: int) -> dict[str, Scenario]:
     return {
         situation: replace(
             calm,
-            actions=tuple(parse_action(FAULT_AT_US + us, words.split()) for us, words in faults),
+            actions=tuple(parse_action(FAULT_AT_US + us, line.split()) for us, line in faults),
         )
         for situation, faults in _FAULTS.items()
     }

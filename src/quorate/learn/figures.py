@@ -1,6 +1,6 @@
 """The pictures of experiments: bars, a table, histories and a cycle, each as text and as SVG.
 
-They need no plotting library. Colour is never the only signal: every mark also has words.
+They need no plotting library. Colour is never the only signal: every mark also has a text.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ line { stroke: var(--plain); stroke-width: 1.5; marker-end: url(#tip) }
 
 
 class Cell(NamedTuple):
-    """Words, their colour, and how much of a table's cell the colour fills, as a bar."""
+    """A text, its colour, and how much of a table's cell the colour fills, as a bar."""
 
     text: str
     tone: Tone = "plain"
@@ -44,9 +44,9 @@ Rows: TypeAlias = list[list[Cell]]
 """A figure for the terminal; the caller aligns the columns."""
 
 
-def _text(x: float, y: float, words: str, style: str = "", anchor: str = "start") -> str:
+def _text(x: float, y: float, text: str, style: str = "", anchor: str = "start") -> str:
     place = f'x="{x:.0f}" y="{y:.0f}" text-anchor="{anchor}"'
-    return f'<text {place} class="{style}">{escape(words)}</text>'
+    return f'<text {place} class="{style}">{escape(text)}</text>'
 
 
 def _box(x: float, y: float, width: float, height: float, style: str) -> str:
@@ -55,11 +55,11 @@ def _box(x: float, y: float, width: float, height: float, style: str) -> str:
 
 
 class Bar(NamedTuple):
-    """One bar, with ``words`` at its end."""
+    """One bar, with ``text`` at its end."""
 
     label: str
     value: float
-    words: str
+    text: str
     tone: Tone = "good"
 
 
@@ -78,7 +78,7 @@ class Bars:
         return [
             [
                 Cell(bar.label),
-                Cell(f"{'#' * self._length(bar, _BAR_COLUMNS)} {bar.words}", bar.tone),
+                Cell(f"{'#' * self._length(bar, _BAR_COLUMNS)} {bar.text}", bar.tone),
             ]
             for bar in self.bars
         ]
@@ -86,13 +86,13 @@ class Bars:
     def svg(self, width: float) -> tuple[list[str], float]:
         """Its elements and its height."""
         left = max(len(bar.label) for bar in self.bars) * _CHARACTER_PX + 16
-        longest = width - left - max(len(bar.words) for bar in self.bars) * _CHARACTER_PX - 16
+        longest = width - left - max(len(bar.text) for bar in self.bars) * _CHARACTER_PX - 16
         parts = []
         for row, bar in enumerate(self.bars):
             y, length = row * _ROW_PX, self._length(bar, longest)
             parts.append(_text(0, y + 10, bar.label))
             parts.append(_box(left, y, length, 20, bar.tone))
-            parts.append(_text(left + length + 8, y + 10, bar.words))
+            parts.append(_text(left + length + 8, y + 10, bar.text))
         return parts, len(self.bars) * _ROW_PX
 
 
@@ -130,7 +130,7 @@ class Span(NamedTuple):
     client: str
     start: int
     end: int
-    words: str
+    text: str
     tone: Tone
 
 
@@ -156,8 +156,8 @@ class Timeline:
         for client, spans in self._rows(66).items():
             line = ""
             for start, length, span in spans:
-                words = f" {span.words} WRONG " if span.tone == "bad" else f" {span.words} "
-                line = f"{line.ljust(start)}[{words.center(length - 2, '-')}]"
+                text = f" {span.text} WRONG " if span.tone == "bad" else f" {span.text} "
+                line = f"{line.ljust(start)}[{text.center(length - 2, '-')}]"
             rows.append([Cell(client), Cell(line)])
         return rows
 
@@ -168,9 +168,9 @@ class Timeline:
             y = row * _ROW_PX
             parts.append(_text(0, y + 12, client))
             for start, length, span in spans:
-                words = f"✗ {span.words}" if span.tone == "bad" else span.words
+                text = f"✗ {span.text}" if span.tone == "bad" else span.text
                 parts.append(_box(left + start, y, length, 24, f"pale {span.tone}"))
-                parts.append(_text(left + start + length / 2, y + 12, words, anchor="middle"))
+                parts.append(_text(left + start + length / 2, y + 12, text, anchor="middle"))
         return parts, len(rows) * _ROW_PX
 
 

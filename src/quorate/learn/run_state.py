@@ -35,7 +35,7 @@ class Request:
     """A client's request; ``answer`` stays None if its outcome is unknown."""
 
     node: int
-    words: str
+    text: str
     is_waiting: bool = True
     answer: str | None = None
 

@@ -1,6 +1,6 @@
 """A simulated run that a script drives: it injects a fault, then waits for a condition.
 
-Nodes, disks, network and judges are those of ``quorate simulate``. The script also chooses the
+Nodes, disks, network and checkers are those of ``quorate simulate``. The script also chooses the
 election timeouts that the engines draw, so no outcome depends on the seed. As in the papers, nodes
 notice failures only by timeouts: they are told nothing about connections and do not retry early.
 """
@@ -118,7 +118,7 @@ class ScriptedRun(RunState):
         self.world.run(duration_ms * 1_000)
         self.update()
 
-    def until(self, condition: Callable[[], bool], words: str = "the script's condition") -> None:
+    def until(self, condition: Callable[[], bool], text: str = "the script's condition") -> None:
         """Run until the condition holds.
 
         Raises:
@@ -129,7 +129,7 @@ class ScriptedRun(RunState):
         while not condition():
             while not self.update():
                 if self.world.now_us >= end_us:
-                    raise InvariantBroken(f"the run never reached {words}")
+                    raise InvariantBroken(f"the run never reached {text}")
                 self.world.run(_POLL_US)
 
     def check_liveness(self) -> None:
@@ -138,23 +138,23 @@ class ScriptedRun(RunState):
 
     # ---- clients -------------------------------------------------------------------------------
 
-    def ask(self, node: int, words: str) -> Request:
+    def ask(self, node: int, text: str) -> Request:
         """Send a request of the ``cells`` workload to a node, as soon as the run continues."""
         # The page shows the client's number: 3, 13, 23 ... for node 3.
         client = next(n for n in range(node, CLIENTS_MAX, 10) if n not in self._busy_clients)
-        step = Step(self.world.now_us, client, tuple(words.split()))
+        step = Step(self.world.now_us, client, tuple(text.split()))
         done = partial(self._busy_clients.discard, client)
         self._busy_clients.add(client)
         self._workload.connect(client, node)
-        self.requests.append(Request(node, words))
+        self.requests.append(Request(node, text))
         self.world.after(0, partial(self._run.request, step, done))
         return self.requests[-1]
 
-    def write(self, node: int, words: str) -> None:
+    def write(self, node: int, text: str) -> None:
         """Write "KEY VALUE" once the node knows a leader, and wait for the acknowledgement."""
         self.until(lambda: self.nodes[node].leader > 0, f"a leader for node {node}")
-        request = self.ask(node, f"write {words}")
-        self.until(lambda: request.answer == "ok", f"the answer to write {words}")
+        request = self.ask(node, f"write {text}")
+        self.until(lambda: request.answer == "ok", f"the answer to write {text}")
 
     # ---- faults and operators ------------------------------------------------------------------
 

@@ -32,7 +32,7 @@ class Step(NamedTuple):
 
 
 class Breach(NamedTuple):
-    """The last step of a mutant's run: the judges report a violation of ``property``."""
+    """The last step of a mutant's run: the checkers report a violation of ``property``."""
 
     what: str
     why: str

@@ -210,7 +210,7 @@ def skips_batches_for_which_there_is_no_space(patches: Patches) -> None:
 
 @GROUP.mutant("Raft Fig. 2; storage/space.py", _SPACE)
 def writes_entries_ahead_of_votes(patches: Patches) -> None:
-    """Nothing is written ahead of a hard state that was handed over before it."""
+    """Nothing is written ahead of a hard state that was submitted before it."""
 
     def next_write(waiting: list[Persist], has_capacity: Callable[..., bool]) -> Write:
         steps, is_ahead = original(waiting, has_capacity)

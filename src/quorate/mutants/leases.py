@@ -100,7 +100,7 @@ def the_only_voter_starts_without_a_promise(patches: Patches) -> None:
 
 @GROUP.mutant("known bug of etcd: a paused leader", faults=("pause", "unrest"))
 def judges_leases_by_the_last_tick(patches: Patches) -> None:
-    """A lease is judged by a clock that is read after the read came in."""
+    """A lease is checked against a clock that is read after the read came in."""
 
     def answer(raft: RaftState, leading: LeaderState, _clock_ms: int) -> None:
         original(raft, leading, raft.now_ms)

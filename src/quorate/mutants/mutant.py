@@ -158,7 +158,7 @@ class Group:
 
         def register(patch: Patch) -> Patch:
             removes = " ".join((patch.__doc__ or "").split())
-            assert removes, f"{patch.__name__} does not say which rule it removes"
+            assert removes, f"{patch.__name__} does not state which rule it removes"
             name = patch.__name__.replace("_", "-")
             kinds = faults or self.faults
             self.mutants.append(

@@ -130,7 +130,7 @@ def open_store(
         raise CorruptData(
             "hard state",
             0,
-            f"{damage.words}. Its last vote may be lost, too, so it must not come back under its "
+            f"{damage.reason}. Its last vote may be lost, too, so it must not come back under its "
             "id: remove this node from the cluster and let it join as a new one",
         )
     return store, recovered

@@ -486,7 +486,7 @@ class Node:
         if links := service_links(os.environ):
             events.SERVICE_LINKS.log(variables=", ".join(links))
         if self._damage is not None:
-            events.DISK_DAMAGED.log(damage=self._damage.words)
+            events.DISK_DAMAGED.log(damage=self._damage.reason)
         self._manager.ready()
 
     # ---- what ends a node ----------------------------------------------------------------------

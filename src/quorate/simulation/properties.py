@@ -5,7 +5,7 @@ something good happens in the end; checked after faults have stopped, within a s
 (Alpern & Schneider 1985; the two modes of Paxos Made Live §5.1). A replica that always answers 42
 is perfectly live: only both kinds together mean anything.
 
-A property is a method of a *judge*, a checker that observes the run. It returns None if the
+A property is a method of a *checker*, an object that observes the run. It returns None if the
 property holds, else a description of the violation, which the decorator raises under the method's
 name. Mutant reports and ``quorate simulate properties`` use that name and the docstring's first
 paragraph.
@@ -13,7 +13,7 @@ paragraph.
 A violation also names nodes and entries as data, for the run page: the method's arguments
 ``node_id``, ``node``, ``index`` and ``entry``, and whatever a returned ``Finding`` adds.
 
-Invariant: the catalogue is complete: a judge can only raise through a declared property.
+Invariant: the catalogue is complete: a checker can only raise through a declared property.
 """
 
 from __future__ import annotations
@@ -98,7 +98,7 @@ def _declare(kind: Kind, source: str) -> Callable[[Rule[J, P]], Check[J, P]]:
         declared = Property(
             rule.__name__.strip("_").replace("_", " "), kind, " ".join(claim.split()), source
         )
-        assert claim, f"property {declared.name} does not say what it claims"
+        assert claim, f"property {declared.name} has no claim"
         assert declared.name not in _CATALOGUE, f"two properties are called {declared.name}"
         _CATALOGUE[declared.name] = declared
 
@@ -138,5 +138,5 @@ def liveness(source: str) -> Callable[[Rule[J, P]], Check[J, P]]:
 
 
 def catalogue() -> list[Property]:
-    """All properties declared by the judges that have been imported, by kind and name."""
+    """All properties declared by the checkers that have been imported, by kind and name."""
     return sorted(_CATALOGUE.values(), key=lambda known: (known.kind.value, known.name))

@@ -90,7 +90,7 @@ class Run:
 
     Attributes:
         world: virtual time.
-        checkers: the judges.
+        checkers: the checkers.
         cluster: the nodes.
         workload: the clients.
     """
@@ -188,13 +188,13 @@ class Run:
 
     def _wait_for_leaders(self, links: DialledLinks) -> None:
         """Check that every cluster elects a leader in time, unless a disk was damaged."""
-        begun_us = self.world.now_us
+        started_us = self.world.now_us
         stalls_us = [host.timing.busy_until_us for host in self.cluster.hosts.values()]
-        end_us = max(begun_us, links.noticed_us, *stalls_us) + LEADER_US
+        end_us = max(started_us, links.noticed_us, *stalls_us) + LEADER_US
         while self.cluster.leaderless() and self.world.now_us < end_us:
             self.world.run(CALM_STEP_US)
         if self.cluster.is_whole:
-            waited_us = self.world.now_us - begun_us
+            waited_us = self.world.now_us - started_us
             self.checkers.identity.clusters_serve_soon(self.cluster.leaderless(), waited_us)
 
     def _is_settled(self) -> bool:

@@ -185,7 +185,7 @@ def _marked(marker: Marker) -> Problem:
     return Problem(
         "repair.q",
         0,
-        marker.damage.words,
+        marker.damage.reason,
         f"found at an earlier start; until it is repaired the node does not vote{vote}",
         REPAIRABLE,
         Verdict.DAMAGED,

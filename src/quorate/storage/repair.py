@@ -58,7 +58,7 @@ class Marker(NamedTuple):
     def encode(self) -> bytes:
         """Encode in a stable format, with a trailing CRC."""
         hard_state = self.hard_state or b""
-        reason = self.damage.words.encode()[:_REASON_BYTES_MAX]
+        reason = self.damage.reason.encode()[:_REASON_BYTES_MAX]
         head = _HEAD.pack(
             _MAGIC,
             _VERSION,
@@ -84,7 +84,7 @@ class Marker(NamedTuple):
                 reason = body[reason_at:].decode(errors="replace")
                 hard_state = body[_HEAD.size : reason_at] or None
                 return cls(Damage(is_known, reason), is_pending, hard_state)
-        return cls(Damage(is_hard_state_known=False, words=f"{MARKER_NAME} itself is damaged"))
+        return cls(Damage(is_hard_state_known=False, reason=f"{MARKER_NAME} itself is damaged"))
 
 
 def load_marker(disk: Disk) -> Marker | None:

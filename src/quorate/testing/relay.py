@@ -73,7 +73,7 @@ class Relay:
         self._call(self._partitions.append, selector)
 
     def heal(self, selector: Selector) -> None:
-        """End the partition that was begun with this selector."""
+        """End the partition that was started with this selector."""
 
         def heal() -> None:
             self._partitions.remove(selector)
@@ -99,7 +99,7 @@ class Relay:
             for listener in self._listeners:
                 self._loop.remove_reader(listener)
                 listener.close()
-            await asyncio.sleep(0)  # a task that has not begun would not close its socket
+            await asyncio.sleep(0)  # a task that has not started would not close its socket
             for task in self._tasks:
                 task.cancel()
             await asyncio.gather(*self._tasks, return_exceptions=True)

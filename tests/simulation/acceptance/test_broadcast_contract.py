@@ -123,7 +123,7 @@ class PrimaryIntegrity:
                 raise InvariantBroken(f"command at {entry.index} before its epoch was ready")
 
     def note_leadership(self, leadership: Leadership) -> None:
-        """Judge the news."""
+        """Check the news."""
         if leadership.established and not self.leadership.established:
             PrimaryIntegrity.established += 1
             last = max([self.found, *(i for i, e in self.log.items() if e < leadership.epoch)])

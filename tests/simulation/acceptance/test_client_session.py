@@ -1,7 +1,7 @@
 """The client's session machine on simulated nodes whose power is cut while it writes and watches.
 
 The very same ``SessionCore`` runs below ``quorate.connect``; here time, network and nodes are
-virtual, and the nodes are judged as in every simulation.
+virtual, and the nodes are checked as in every simulation.
 """
 
 from __future__ import annotations
@@ -65,8 +65,8 @@ def test_ordinary_writes_are_done_at_most_once_and_say_what_they_know(monkeypatc
     """Without numbers (ZooKeeper) no write is doubled, and success and failure are both true."""
     proofs = []
 
-    def spy(request, stat, judge=in_doubt_writes.has_not_happened):
-        proofs.append(judge(request, stat))
+    def spy(request, stat, prove=in_doubt_writes.has_not_happened):
+        proofs.append(prove(request, stat))
         return proofs[-1]
 
     monkeypatch.setattr(in_doubt_writes, "has_not_happened", spy)

@@ -1,4 +1,4 @@
-"""ZK-2: what clients of a faulty ensemble were told, judged by the linearizability checker.
+"""ZK-2: what clients of a faulty ensemble were told, checked by the linearizability checker.
 
 Clients speak bytes to all nodes. Writes are unconditional or conditional on a version, and their
 answers tell the new version, so the model of a znode leaves the checker little freedom. Reads are

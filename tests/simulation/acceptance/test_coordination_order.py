@@ -179,9 +179,9 @@ class Subscriber(RoamingClient):
             ready = self.replies[self.round[0]]
             self.round = None
             if ready.error == 0:
-                self.judge(ready.data())
+                self.check(ready.data())
 
-    def judge(self, generation):
+    def check(self, generation):
         told_at = self.told_at if self.heeds_events else None
         trusted = self.values if told_at is None else self.values[:told_at]
         assert trusted == [generation] * len(trusted), f"a mix: {generation} and {self.values}"

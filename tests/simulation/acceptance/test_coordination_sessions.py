@@ -38,7 +38,7 @@ class Tenant(RoamingClient):
     Attributes:
         mine: ephemerals whose creation was acknowledged.
         maybe: those of which it never heard.
-        is_closing: closeSession was sent; nothing can be said until it is over.
+        is_closing: closeSession was sent; nothing is known until it is over.
     """
 
     def __init__(self, ensemble, node_id, number):
@@ -141,7 +141,7 @@ def disturb(ensemble) -> None:
 
 
 def sessions_under_faults(seed: int) -> tuple[int, int, int]:
-    """Eight seconds of tenants under faults, then judgement.
+    """Eight seconds of tenants under faults, then the checks.
 
     Returns:
         How many sessions ended, how many live, and how many ephemerals were made.
@@ -162,7 +162,7 @@ def sessions_under_faults(seed: int) -> tuple[int, int, int]:
     agree(ensemble)
     settle_sessions(ensemble, witness, tenants)
     for tenant in tenants:
-        judge(witness, tenant)
+        check_tenant(witness, tenant)
     made = sum(len(tenant.mine) for tenant in tenants)
     over = [tenant for tenant in tenants if tenant.is_over]
     return len(over), len(tenants) - len(over), made
@@ -181,7 +181,7 @@ def settle_sessions(ensemble, witness, tenants) -> None:
                 tenant.move()
 
 
-def judge(witness: Witness, tenant: Tenant) -> None:
+def check_tenant(witness: Witness, tenant: Tenant) -> None:
     """Ephemerals are there while the session lives, and gone, once, when it is over."""
     witness.ask(sync())
     for path in tenant.mine:

@@ -2,7 +2,7 @@
 
 The cluster's disks confirm one step at a time, so there is a moment between any two events at
 which a node can die with some of its unconfirmed steps on disk and some not. Every such moment of
-a run with an election, writes and a change of leader is tried. A judge compares each message with
+a run with an election, writes and a change of leader is tried. A checker compares each message with
 what its sender's disk holds when it leaves, and each vote with all votes of the node's earlier
 lives.
 """
@@ -25,7 +25,7 @@ from support.raft_cluster import Letter, RaftCluster
 QUICK = EngineSettings(election_timeout_ms=100, heartbeat_ms=30)
 
 
-class Judge(list[Letter]):
+class PromiseChecker(list[Letter]):
     """The network, which looks into the sender's disk before it takes a message."""
 
     def __init__(self, cluster: RaftCluster) -> None:
@@ -36,10 +36,10 @@ class Judge(list[Letter]):
 
     def extend(self, letters: Iterable[Letter]) -> None:
         for letter in letters:
-            self.judge(letter)
+            self.check(letter)
             self.append(letter)
 
-    def judge(self, letter: Letter) -> None:
+    def check(self, letter: Letter) -> None:
         """Raise unless everything that this message promises is durable."""
         disk = self.cluster.nodes[letter.sender].disk
         term, vote = decode_hard_state(disk.hard_state) if disk.hard_state else (0, 0)
@@ -76,8 +76,8 @@ class Run:
 
     def __init__(self, crash_at: int = -1, keep: int = 0) -> None:
         self.cluster = RaftCluster(3, settings=QUICK, instant_disk=False)
-        self.judge = Judge(self.cluster)
-        self.cluster.network = self.judge
+        self.checker = PromiseChecker(self.cluster)
+        self.cluster.network = self.checker
         self.crash_at = crash_at
         self.keep = keep
         self.confirmed = 0
@@ -130,7 +130,7 @@ class Run:
 
 
 def check(crash_at: int, keep: int) -> int:
-    """Run the story and judge its end; give the number of confirmations."""
+    """Run the story and check its end; give the number of confirmations."""
     run = Run(crash_at, keep)
     cluster = run.tell()
     assert cluster.leader()
@@ -141,7 +141,7 @@ def check(crash_at: int, keep: int) -> int:
     applied = {text.split(" applies ")[1] for text in seen}
     lost = [text for text in sorted(applied) if text.split(" at ")[0] not in nodes[0].applied]
     assert not lost, f"applied once, and gone: {lost}"
-    assert run.judge.promises > 20
+    assert run.checker.promises > 20
     assert run.crashes == (crash_at >= 0)
     return run.confirmed
 

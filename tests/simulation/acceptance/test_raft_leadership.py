@@ -120,7 +120,7 @@ def test_ra_9_clients_do_not_notice_a_node_that_returns(seed: int) -> None:
 
 @pytest.mark.parametrize("seed", range(6))
 def test_ra_10_leadership_moves_on_request_and_no_client_sees_an_error(seed: int) -> None:
-    """RA-10: five hand-overs under load; each takes less than an election timeout."""
+    """RA-10: five transfers under load; each takes less than an election timeout."""
     ensemble = started(seed, nodes=3 + 2 * (seed % 2))
     settings = ensemble.settings.engine
     clients = [RoamingClient(ensemble, node, 40_000) for node in ensemble.hosts]

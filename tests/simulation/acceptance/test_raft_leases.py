@@ -1,7 +1,7 @@
 """RA-8: reads by lease are never stale while clocks keep to the drift bound, and may be beyond it.
 
 Engines first, rule by rule, each with the same story told without the rule; then whole servers
-under drifting clocks, judged by the linearizability checker.
+under drifting clocks, checked by the linearizability checker.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ def test_ra_8_leader_with_a_lease_answers_without_a_message() -> None:
     assert cluster.network == []
 
 
-def test_ra_8_follower_gets_its_read_point_by_the_leaders_lease() -> None:
+def test_ra_8_follower_gets_its_read_barrier_by_the_leaders_lease() -> None:
     """RA-8: one question, one answer; nobody else is asked."""
     cluster = leased()
     cluster.network.clear()
@@ -201,7 +201,7 @@ def echoes_that_come_late() -> None:
     assert "late" not in cluster.reads_done
 
 
-def a_hand_over() -> None:
+def a_transfer() -> None:
     """The target leads at once, promises or not: its predecessor holds nothing any more."""
     cluster = leased()
     cluster.isolate([1, 2, 3])
@@ -217,14 +217,14 @@ def a_hand_over() -> None:
 
 
 def an_order_to_campaign_that_was_held_up() -> None:
-    """A hand-over is given up, the leader leads on; much later its order arrives after all."""
+    """A transfer is given up, the leader leads on; much later its order arrives after all."""
     cluster = leased()
     cluster.transfer(1, 2)
     orders = [letter for letter in cluster.network if isinstance(letter.message, TimeoutNow)]
     cluster.network = [letter for letter in cluster.network if letter not in orders]
     cluster.settle()
     cluster.run(TIMEOUT_MS + 250)
-    assert cluster.nodes[1].leadership.established, "the hand-over was given up"
+    assert cluster.nodes[1].leadership.established, "the transfer was given up"
     cluster.isolate([1], [2, 3])
     cluster.step(2, Received(1, orders[0].message))
     cluster.settle()
@@ -331,7 +331,7 @@ def the_only_voter_restarts() -> None:
 STORIES: tuple[Callable[[], None], ...] = (
     a_pause_of_the_leader,
     echoes_that_come_late,
-    a_hand_over,
+    a_transfer,
     an_order_to_campaign_that_was_held_up,
     a_hint_that_is_wrong,
     a_voter_that_restarts,
@@ -369,11 +369,11 @@ def from_the_echo(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(reads, "renew_lease", renew)
 
 
-def kept_across_a_hand_over(patch: pytest.MonkeyPatch) -> None:
+def kept_across_a_transfer(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Lease, "bar", lambda self: None)
 
 
-def only_dropped_at_a_hand_over(patch: pytest.MonkeyPatch) -> None:
+def only_dropped_at_a_transfer(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Lease, "bar", Lease.drop)
 
 
@@ -444,8 +444,8 @@ def new_terms_end_promises(patch: pytest.MonkeyPatch) -> None:
     [
         (by_the_last_tick, a_pause_of_the_leader),
         (from_the_echo, echoes_that_come_late),
-        (kept_across_a_hand_over, a_hand_over),
-        (only_dropped_at_a_hand_over, an_order_to_campaign_that_was_held_up),
+        (kept_across_a_transfer, a_transfer),
+        (only_dropped_at_a_transfer, an_order_to_campaign_that_was_held_up),
         (hints_end_promises, a_hint_that_is_wrong),
         (starts_without_a_promise, a_voter_that_restarts),
         (the_only_voter_starts_without_a_promise, the_only_voter_restarts),
@@ -576,7 +576,7 @@ def test_ra_8_reads_by_lease_are_linearizable_while_clocks_keep_to_the_bound() -
 
 @pytest.fixture
 def _only_the_checker_looks(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The judge that sees leases overlap before anybody reads is sent away."""
+    """Turn off the check that sees leases overlap before anybody reads."""
     monkeypatch.setattr(EngineChecker, "leases_end_before_another_leads", lambda *_: None)
 
 
@@ -586,7 +586,7 @@ def test_ra_8_beyond_the_bound_a_read_by_lease_is_stale_and_the_checker_sees_it(
     assert not all(is_linearizable(history_under_drift(seed, BEYOND)) for seed in range(8))
 
 
-def test_ra_8_beyond_the_bound_the_judge_of_engines_sees_leases_overlap() -> None:
+def test_ra_8_beyond_the_bound_the_checker_of_engines_sees_leases_overlap() -> None:
     """RA-8: another leads while a lease runs: a property of every simulated run."""
     with pytest.raises(InvariantBroken, match="leases end before another leads"):
         for seed in range(8):

@@ -24,7 +24,7 @@ SLOW = ServerSettings(
         resend_ms=20, snapshot_bytes_min=6_000, snapshot_factor=0.5, digest_interval=16
     ),
 )
-"""A snapshot of this tree takes half a second to send, in pieces of which forty are needed."""
+"""A snapshot of this tree takes half a second to send, in chunks of which forty are needed."""
 
 ZNODES = 60
 
@@ -63,8 +63,8 @@ class Story:
             self.written += 1
             assert self.client.ask(set_data(path, self.draw.randbytes(80))).error == 0
 
-    def until_pieces(self, count: int) -> None:
-        """Let time pass until so many more pieces were sent to the one that is behind."""
+    def until_chunks(self, count: int) -> None:
+        """Let time pass until so many more chunks were sent to the one that is behind."""
         before = len(self.sent)
         self.ensemble.run_until(lambda: len(self.sent) >= before + count)
 
@@ -79,17 +79,17 @@ def test_ra_6_receiver_that_dies_in_the_middle_goes_on_where_it_was(seed: int) -
     """RA-6: killed in the middle; of what it had stored next to nothing travels again."""
     story = Story(seed)
     story.ensemble.restart(story.away)
-    story.until_pieces(15)
+    story.until_chunks(15)
     first = story.sent[-1]
     story.ensemble.cluster.kill(story.away)
     story.sent.clear()
     story.ensemble.world.run(30_000)
     story.ensemble.restart(story.away)
     story.end()
-    again = [piece for piece in story.sent if piece.identity == first.identity]
-    is_replaced = any(piece.meta.index > first.meta.index for piece in story.sent)
+    again = [chunk for chunk in story.sent if chunk.identity == first.identity]
+    is_replaced = any(chunk.meta.index > first.meta.index for chunk in story.sent)
     assert again or is_replaced, "the same snapshot was sent on, if there was no newer one"
-    repeated = {piece.offset for piece in again if 0 < piece.offset < first.offset - 300}
+    repeated = {chunk.offset for chunk in again if 0 < chunk.offset < first.offset - 300}
     assert not repeated, f"{repeated} of {first.offset} bytes travelled twice"
 
 
@@ -112,11 +112,11 @@ def test_ra_6_receiver_that_loses_power_again_and_again_ends_equal(seed: int) ->
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("blow", ["crash", "transfer", "cut"])
 def test_ra_6_leader_change_in_the_middle_of_a_snapshot(seed: int, blow: str) -> None:
-    """RA-6, ZK-3642: the next leader goes on or begins again; pieces of two are never mixed."""
+    """RA-6, ZK-3642: the next leader goes on or begins again; chunks of two are never mixed."""
     story = Story(seed)
     ensemble = story.ensemble
     ensemble.restart(story.away)
-    story.until_pieces(story.draw.randrange(1, 30))
+    story.until_chunks(story.draw.randrange(1, 30))
     leader = ensemble.leader()
     if blow == "crash":
         ensemble.crash(leader)
@@ -139,15 +139,15 @@ def test_ra_6_two_snapshots_in_short_time(seed: int) -> None:
     ensemble = story.ensemble
     ensemble.restart(story.away)
     if seed % 2:
-        story.until_pieces(20)
+        story.until_chunks(20)
     else:
-        ensemble.run_until(lambda: any(piece.is_last for piece in story.sent))
+        ensemble.run_until(lambda: any(chunk.is_last for chunk in story.sent))
     first = story.sent[-1].meta.index
     ensemble.network.partition([story.away], others(ensemble, story.away))
     story.write(200)
     ensemble.network.heal()
     story.end()
-    assert max(piece.meta.index for piece in story.sent) > first, "there was a second one"
+    assert max(chunk.meta.index for chunk in story.sent) > first, "there was a second one"
 
 
 @pytest.mark.parametrize("seed", range(4))
@@ -157,19 +157,19 @@ def test_ra_6_log_is_compacted_while_a_snapshot_travels(seed: int) -> None:
     ensemble = story.ensemble
     leader = ensemble.hosts[ensemble.leader()]
     ensemble.restart(story.away)
-    story.until_pieces(5)
+    story.until_chunks(5)
     first = story.sent[-1]
     before = leader.core.replica.engine.statistics().first_index
     story.write(150)
     assert leader.core.replica.engine.statistics().first_index > before, "compacted meanwhile"
     story.end()
-    begun = {piece.meta.index for piece in story.sent}
-    ended = {piece.meta.index for piece in story.sent if piece.is_last}
-    assert first.meta.index in ended, f"{begun} were begun, only {ended} were sent to the end"
+    started = {chunk.meta.index for chunk in story.sent}
+    ended = {chunk.meta.index for chunk in story.sent if chunk.is_last}
+    assert first.meta.index in ended, f"{started} were started, only {ended} were sent to the end"
 
 
 def test_ra_6_commits_go_on_as_fast_while_a_snapshot_travels() -> None:
-    """RA-6: what is sent in a second is bounded, and a write waits for no piece of it."""
+    """RA-6: what is sent in a second is bounded, and a write waits for no chunk of it."""
     story = Story(1)
     ensemble = story.ensemble
     client = Client(ensemble, ensemble.leader()).ready()
@@ -183,16 +183,16 @@ def test_ra_6_commits_go_on_as_fast_while_a_snapshot_travels() -> None:
 
     alone = writes_in(300_000)
     ensemble.restart(story.away)
-    story.until_pieces(1)
+    story.until_chunks(1)
     story.sent.clear()
     beside = writes_in(300_000)
-    sent = sum(len(piece.data) for piece in story.sent)
+    sent = sum(len(chunk.data) for chunk in story.sent)
     assert 2_000 < sent < 10_000 * 0.3 + 1_000 + 2 * 100
     assert beside > 0.8 * alone
     story.end()
 
 
-def test_ra_6_without_resuming_the_same_pieces_travel_again(monkeypatch) -> None:
+def test_ra_6_without_resuming_the_same_chunks_travel_again(monkeypatch) -> None:
     """The check above can fail: who forgets what is durable is sent all of it again."""
     monkeypatch.setattr(snapshots, "_same_snapshot", lambda *_: None)
     with pytest.raises(AssertionError, match=r"in time|twice"):

@@ -78,7 +78,7 @@ def calm_run(workload: CellsWorkload) -> Run:
 
 
 def test_th_10_class_that_asks_the_clock_is_caught_by_the_digests_alone() -> None:
-    """TH-10: every answer is right, no judge of the simulator objects; the nodes' digests do."""
+    """TH-10: every answer is right, no checker of the simulator objects; the nodes' digests do."""
     calm_run(CellsWorkload()).run()
     with pytest.raises(Violation, match="state digest") as caught:
         calm_run(ClockedWorkload()).run()

@@ -1,4 +1,4 @@
-"""Rules of locks that the simulator's judges do not reach: here the test plays the service.
+"""Rules of locks that the simulator's checkers do not reach: here the test plays the service.
 
 Each scenario passes as the code is, and fails with its mutant. The other mutants of locks are in
 ``quorate.mutants.locks``.

@@ -24,7 +24,7 @@ def spent_counter(monkeypatch):
 
 @pytest.mark.parametrize("seed", range(1, 11))
 def test_recipes_keep_their_promises(seed):
-    """Locks, delays, semaphores, elections and barriers pass the same judges as ever."""
+    """Locks, delays, semaphores, elections and barriers pass the same checkers as ever."""
     assert hunt(None, OPTIONS, seed, 1) == Survived("none", 1)
 
 

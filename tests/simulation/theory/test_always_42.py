@@ -1,7 +1,7 @@
 """Convergence alone is worth nothing: a system that always answers 42 converges (TH-13).
 
 Bailis' point: "all replicas end up equal" is a liveness property, and the emptiest system has it.
-So the judges of the simulator are put before such a system, and must refuse it.
+So the checkers of the simulator run against such a system, and must reject it.
 """
 
 import pytest
@@ -17,10 +17,10 @@ CALM = ScenarioOptions(workload="cells", nodes=3, duration_us=5_000_000, faults=
 FAULTY = ScenarioOptions(workload="cells", nodes=3, duration_us=10_000_000)
 
 
-class Unjudged42(Workload42):
+class Unchecked42(Workload42):
     """The emptiest system, asked for convergence alone."""
 
-    def judge(self):
+    def check(self):
         self.replicas_come_to_agree()
 
 
@@ -31,7 +31,7 @@ def run(workload, seed, options):
 @pytest.mark.parametrize("options", [CALM, FAULTY], ids=["calm", "faults"])
 def test_always_42_converges_th_13(options):
     """It passes the pure convergence property: all replicas equal, every request answered."""
-    outcomes = [run(Unjudged42(), seed, options) for seed in range(3)]
+    outcomes = [run(Unchecked42(), seed, options) for seed in range(3)]
     assert sum(outcome.delivered for outcome in outcomes) > 30
     assert sum(outcome.figures["acknowledged"] for outcome in outcomes) > 30
 
@@ -55,5 +55,5 @@ def test_always_42_is_not_linearizable_th_13():
 
 
 def test_honest_registers_pass_both_th_13():
-    """The judges are not simply against everything."""
+    """The checkers do not reject everything."""
     assert run(CellsWorkload(), 1, CALM).figures["acknowledged"] > 10

@@ -72,7 +72,7 @@ def test_crystal_ball_changes_nothing():
 
 
 def test_forged_votes_are_seen_th_2():
-    """The judge that sits in all these runs can fail: two leaders of one epoch are reported."""
+    """The checker that sits in all these runs can fail: two leaders of one epoch are reported."""
     letters = []
     settings = EngineSettings(election_timeout_spread_ms=0)  # all campaign at once
     cluster = BareCluster(3, settings, draw_for=lambda _: lambda _: 0, post=letters.append)
@@ -183,7 +183,7 @@ def test_valence_never_comes_back_th_3(graph):
 
 
 def test_acceptors_that_forget_their_promise_are_seen_th_3(monkeypatch):
-    """Without promises the explorer finds two decisions: the judge can fail."""
+    """Without promises the explorer finds two decisions: the checker can fail."""
     from quorate.learn.theory import single_decree
 
     def accept_anything(proposer, acceptor, number):

@@ -125,7 +125,7 @@ def test_open_hands_the_page_to_a_browser(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("arguments", "words"),
+    ("arguments", "message"),
     [
         (["elektion"], "did you mean election"),
         ([""], "there is no lesson"),
@@ -133,7 +133,7 @@ def test_open_hands_the_page_to_a_browser(tmp_path, monkeypatch):
         (["cap", "--svg", "cap.svg"], "use --html"),
     ],
 )
-def test_mistakes_are_explained(arguments, words):
+def test_mistakes_are_explained(arguments, message):
     """A wrong name or option gets an error that says what to do."""
-    with pytest.raises(UsageError, match=words):
+    with pytest.raises(UsageError, match=message):
         learn(*arguments)

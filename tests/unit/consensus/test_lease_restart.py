@@ -100,5 +100,5 @@ def test_the_disk_shows_that_nobody_else_can_have_led(
     assert state.configuration == ALONE
     assert may_have_promised(state, recovered) is expected
     assert state.promise.is_kept(0) is expected
-    recovered.damage = Damage(is_hard_state_known=True, words="a record is gone")
+    recovered.damage = Damage(is_hard_state_known=True, reason="a record is gone")
     assert may_have_promised(state, recovered), "what is lost may have said otherwise"

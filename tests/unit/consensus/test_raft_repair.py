@@ -210,7 +210,7 @@ def test_the_only_voter_refuses_to_begin_with_less():
             "raft",
             node_id=1,
             configuration=Configuration.of([1]),
-            recovered=Recovered(damage=Damage(is_hard_state_known=True, words="wal-1")),
+            recovered=Recovered(damage=Damage(is_hard_state_known=True, reason="wal-1")),
             settings=EngineSettings(),
             draw=lambda n: 0,
             now_ms=0,

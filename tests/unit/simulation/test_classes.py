@@ -171,7 +171,7 @@ def test_a_call_is_text_in_a_scenario(value):
 
 
 @pytest.mark.parametrize(
-    ("cls", "commands", "words"),
+    ("cls", "commands", "message"),
     [
         (Stock(), None, "not an instance"),
         (Stock, ["sell"], "it has put, take, worth"),
@@ -184,9 +184,9 @@ def test_a_call_is_text_in_a_scenario(value):
         (Shop, [Shop.mail], "commands={Shop.mail: {'to': "),
     ],
 )
-def test_wrong_commands_are_refused(cls, commands, words):
-    """The message says what to write."""
-    with pytest.raises(UsageError, match=words):
+def test_wrong_commands_are_refused(cls, commands, message):
+    """The message tells what to write."""
+    with pytest.raises(UsageError, match=message):
         drawn(cls, commands)
 
 
@@ -247,7 +247,7 @@ def test_a_call_that_goes_wrong_is_explained(name, calls):
     def run():
         for call in calls:
             machine.apply(call.encode(), ApplyContext())
-            test.judge(machine, call)
+            test.check_state(machine, call)
 
     with pytest.raises(Violation) as caught:
         run()

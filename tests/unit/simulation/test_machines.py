@@ -1,4 +1,4 @@
-"""A user's state machine: what is judged is seen to fail once each, and a good one passes."""
+"""A user's state machine: what is checked is seen to fail once each, and a good one passes."""
 
 from __future__ import annotations
 
@@ -95,22 +95,22 @@ def test_th_10_a_run_of_ones_own_machine_repeats_bit_for_bit():
 
 
 @pytest.mark.parametrize(
-    ("said", "seen"),
+    ("result", "seen"),
     [
         (False, "small: does not hold"),
         ("too many", "small: too many"),
         (AssertionError("9"), "small: 9"),
     ],
 )
-def test_an_invariant_may_answer_tell_or_assert(said, seen):
+def test_an_invariant_may_answer_tell_or_assert(result, seen):
     """False, a text and a failing assert are violations; the command is named."""
 
     def small(machine):
         if sum(machine.counts.values()) < 5:
             return None
-        if isinstance(said, Exception):
-            raise said
-        return said
+        if isinstance(result, Exception):
+            raise result
+        return result
 
     name, detail = broken(MachineTest(Counters, a_word, invariant=small))
     assert name == "your invariant holds"
@@ -300,7 +300,7 @@ def test_what_a_test_gets_wrong_is_said():
 
 
 def test_machines_are_found_by_name(tmp_path):
-    """By file or module; what is missing is said, and what is there."""
+    """By file or module; what is missing is reported, and what is there."""
     file = tmp_path / "mine.py"
     file.write_text(
         "from quorate.testing.machines.workload import MachineTest\n"

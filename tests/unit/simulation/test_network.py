@@ -215,7 +215,7 @@ def test_every_shape_of_partition_cuts_its_links_and_heals(act, lost):
 
 
 def test_a_flapping_link_is_cut_half_of_the_time_until_its_time_is_over():
-    """And mended at the end, whatever it was then."""
+    """And restored at the end, whatever it was then."""
     net = Net(LinkQuality(latency_us=(0, 0)))
     net.network.flap(1, 2, 10_000, 95_000)
     seen = []

@@ -59,14 +59,14 @@ def run(pytester, monkeypatch):
     installed = [point.value for point in entry_points(group="pytest11")]
     options = [] if "quorate.pytest_plugin" in installed else ["-p", "quorate.pytest_plugin"]
 
-    def run(text, *words):
+    def run(text, *arguments):
         pytester.makepyfile(test_mine=text)
-        return pytester.runpytest_inprocess(*options, "-p", "no:cacheprovider", *words)
+        return pytester.runpytest_inprocess(*options, "-p", "no:cacheprovider", *arguments)
 
     return run
 
 
-def said(result):
+def output_of(result):
     return "\n".join(result.outlines)
 
 
@@ -101,15 +101,15 @@ def test_the_example_finds_its_bug(run):
     seed = unlucky_seed()
     result = run(BANK.read_text(), "--runxfail", "--quorate-seed", str(seed))
     result.assert_outcomes(passed=1, failed=1)
-    assert f"VIOLATION in seed {seed}: " in said(result)
-    assert "transfer" in said(result)
+    assert f"VIOLATION in seed {seed}: " in output_of(result)
+    assert "transfer" in output_of(result)
 
 
 def test_a_failure_is_short_and_says_what_to_do(run, pytester):
     """Property, what was seen, a small scenario, its story, two ways back; none of our insides."""
     result = run(failing(duration="3s", seeds=5))
     result.assert_outcomes(failed=1)
-    output = said(result)
+    output = output_of(result)
     assert "VIOLATION in seed 0: your invariant holds (safety; the user's test)" in output
     assert "seen     small: " in output
     assert "is too much (after '" in output
@@ -153,8 +153,8 @@ def test_a_saved_scenario_replays(run):
     )
     result = run(again)
     result.assert_outcomes(passed=1, failed=1)
-    assert "your invariant holds" in said(result)
-    assert "what happens:" in said(result)
+    assert "your invariant holds" in output_of(result)
+    assert "what happens:" in output_of(result)
 
 
 @pytest.mark.parametrize(
@@ -174,5 +174,5 @@ def test_what_the_test_gets_wrong_is_one_line(run, call, wrong):
     """The author of the test hears what to write instead."""
     result = run(f"{COUNTER}\n    def test_it(quorate_cluster):\n        quorate_cluster.{call}\n")
     result.assert_outcomes(failed=1)
-    assert wrong in said(result)
-    assert "Traceback" not in said(result)
+    assert wrong in output_of(result)
+    assert "Traceback" not in output_of(result)

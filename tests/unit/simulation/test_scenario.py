@@ -62,7 +62,7 @@ def test_what_is_no_duration_is_refused(text):
 
 
 @pytest.mark.parametrize(
-    ("text", "line", "words"),
+    ("text", "line", "message"),
     [
         ("", 1, "first line"),
         ("seed 1\n", 1, "first line"),
@@ -91,9 +91,9 @@ def test_what_is_no_duration_is_refused(text):
         (HEAD + "hello world again\n", 4, "is not valid"),
     ],
 )
-def test_what_is_wrong_is_named_by_file_and_line(text, line, words):
+def test_what_is_wrong_is_named_by_file_and_line(text, line, message):
     """Bad input says which file and line, and what would be right."""
-    with pytest.raises(BadInput, match=words) as caught:
+    with pytest.raises(BadInput, match=message) as caught:
         parse_scenario(text, "bad.scenario")
     assert (caught.value.source, caught.value.line) == ("bad.scenario", line)
 
@@ -126,7 +126,7 @@ def test_kinds_of_faults_are_chosen_by_name():
     assert parse_kinds("ambush:rivals,distance") == ("ambush:rivals", "distance")
 
 
-def test_a_plot_that_is_wished_for_is_in_every_run_and_the_only_one():
+def test_a_plot_that_is_asked_for_is_in_every_run_and_the_only_one():
     """``ambush:told-twice`` draws no other plot, and leaves the other kinds as they were."""
     told = {"link-quality", "partition", "heal"}
     for seed in range(10):
@@ -164,7 +164,7 @@ def test_every_action_is_drawn_and_has_a_usage():
     assert all(usage(name).startswith(name) for name in ACTIONS)
 
 
-def test_wishes_are_kept():
+def test_scenario_options_are_kept():
     """What the caller gives is not drawn."""
     scenario = drawn(3, nodes=5, clients=2, faults=("crash",), workload="cells")
     assert (scenario.nodes, scenario.clients) == (5, 2)

@@ -34,15 +34,15 @@ at 5s heal-disk 2
 
 
 class Sender:
-    """Node 1, which sends batches to node 2 and is judged."""
+    """Node 1, which sends batches to node 2 and is checked."""
 
     def __init__(self):
         self.reasons = 0
-        self.judge = TrafficChecker(lambda: self.reasons, SECOND)
+        self.checker = TrafficChecker(lambda: self.reasons, SECOND)
 
     def send(self, at_us, *batches):
         core = SimpleNamespace(node_id=1)
-        self.judge.on_send(at_us, core, 2, Channel.FORWARD, b"".join(batches))
+        self.checker.on_send(at_us, core, 2, Channel.FORWARD, b"".join(batches))
 
 
 def test_what_is_sent_again_and_again_without_a_reason_is_reported():
@@ -70,8 +70,8 @@ def test_what_a_full_disk_dropped_may_be_sent_again():
     sender = Sender()
     for second in range(20):
         sender.send(second, *BATCHES)
-        sender.judge.on_dropped(1, 2)
-    sender.judge.on_dropped(1, 3)  # of which nothing is known
+        sender.checker.on_dropped(1, 2)
+    sender.checker.on_dropped(1, 3)  # of which nothing is known
 
 
 def test_a_follower_with_a_full_disk_is_no_reason_to_report_its_leader():

@@ -87,7 +87,7 @@ def test_conduct_is_read():
     ],
 )
 def test_anything_else_is_refused(text):
-    """The message says what could be written instead."""
+    """The message tells what could be written instead."""
     with pytest.raises(ValueError, match=r"."):
         parse(text)
 

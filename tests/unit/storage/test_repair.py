@@ -65,7 +65,7 @@ def test_what_is_before_the_damage_stays_and_the_newest_vote_is_found(sequence, 
     _, recovered = open_store(disk)
     assert recovered.damage is not None
     assert recovered.damage.is_hard_state_known
-    assert "is damaged at byte" in recovered.damage.words
+    assert "is damaged at byte" in recovered.damage.reason
     assert recovered.hard_state == b"11"
     assert is_beginning(recovered, 2 * (sequence - 2))
 
@@ -75,7 +75,7 @@ def test_the_newest_vote_is_found_in_every_group():
     disk = log_of(12, votes=False)
     damage_group(disk, 6)
     assert open_store(disk)[1].damage == Damage(
-        is_hard_state_known=True, words=open_store(disk)[1].damage.words
+        is_hard_state_known=True, reason=open_store(disk)[1].damage.reason
     )
 
 
@@ -180,7 +180,7 @@ def test_a_damaged_snapshot_that_nothing_replaces_is_set_aside():
     name = f"snapshot-{28:016d}-{1:016d}.q"
     disk.flip(name, 60)
     store, recovered = open_store(disk)
-    assert recovered.damage == Damage(is_hard_state_known=True, words=recovered.damage.words)
+    assert recovered.damage == Damage(is_hard_state_known=True, reason=recovered.damage.reason)
     assert (recovered.snapshot, recovered.entries) == (None, [])
     assert recovered.hard_state == b"30"
     assert f"damaged-{name}" in disk.names()

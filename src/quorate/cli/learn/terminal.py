@@ -71,7 +71,7 @@ def _show_run(run: Narration, epoch: str, *, pauses: bool) -> bool:
         requests = []
         for request in moment.requests:
             outcome = "waiting" if request.is_waiting else request.answer or "outcome unknown"
-            requests.append([Cell(f"client at node {request.node}: {request.words} -> {outcome}")])
+            requests.append([Cell(f"client at node {request.node}: {request.text} -> {outcome}")])
         _show_rows(requests)
         before = rows
         if pauses and not _wants_more():

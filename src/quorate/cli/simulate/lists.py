@@ -39,8 +39,8 @@ def properties(as_json: bool) -> None:
     if as_json:
         print_json([{**one._asdict(), "kind": one.kind.value} for one in known])
         return
-    for kind, words in _KINDS.items():
-        click.echo(f"{kind.value.capitalize()}: {words}\n")
+    for kind, description in _KINDS.items():
+        click.echo(f"{kind.value.capitalize()}: {description}\n")
         rows = [(one.name, one.claim, one.source) for one in known if one.kind is kind]
         print_table(("property", "what must hold", "source"), rows)
         click.echo()

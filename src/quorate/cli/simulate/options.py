@@ -132,12 +132,12 @@ def scenario_options(options: dict[str, Any]) -> ScenarioOptions:
 
 def arguments_of(options: dict[str, Any]) -> list[str]:
     """The options as command-line arguments."""
-    words: list[str] = []
+    arguments: list[str] = []
     for name in _RUN_OPTION_NAMES:
         value = options.get(name)
         if value is not None:
-            words += [f"--{name}", format_duration(value) if name == "duration" else str(value)]
-    return words
+            arguments += [f"--{name}", format_duration(value) if name == "duration" else str(value)]
+    return arguments
 
 
 def machine_test(machine: str) -> MachineTest:

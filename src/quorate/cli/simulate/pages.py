@@ -44,7 +44,7 @@ class Outputs(NamedTuple):
     shiviz: Path | None = None
 
     def write(self, run: RunWriter, *others: RunWriter) -> None:
-        """Write them, and say so on standard error.
+        """Write them, and report that on standard error.
 
         Raises:
             UsageError: a file cannot be written.

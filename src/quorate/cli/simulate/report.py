@@ -89,8 +89,8 @@ def commit() -> str:
 class Identity:
     """The reproduction line that starts and ends a run's output."""
 
-    def __init__(self, words: list[str]) -> None:
-        self.command = shlex.join(["quorate", "simulate", *words])
+    def __init__(self, arguments: list[str]) -> None:
+        self.command = shlex.join(["quorate", "simulate", *arguments])
         self.version = quorate.__version__
         self.commit = commit()
 
@@ -227,5 +227,5 @@ def counts(scenario: Scenario) -> str:
         (scenario.nodes, "node"),
         (scenario.clients, "client"),
     ]
-    words = [f"{size} {word}{'' if size == 1 else 's'}" for size, word in sizes]
-    return ", ".join([*words, format_duration(scenario.duration_us)])
+    parts = [f"{size} {word}{'' if size == 1 else 's'}" for size, word in sizes]
+    return ", ".join([*parts, format_duration(scenario.duration_us)])

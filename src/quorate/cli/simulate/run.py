@@ -69,8 +69,8 @@ class _Runs:
         return len(self.tally.digests) == self.seeds
 
     def _identity(self, first_seed: int, seeds: int) -> Identity:
-        words = ["run", "--first-seed", str(first_seed), "--seeds", str(seeds)]
-        return Identity([*words, *self._fixed])
+        arguments = ["run", "--first-seed", str(first_seed), "--seeds", str(seeds)]
+        return Identity([*arguments, *self._fixed])
 
     def line(self, digest: str = "") -> str:
         """The reproduction line for all seeds."""

@@ -53,7 +53,7 @@ def replay(
 ) -> None:
     """Run the scenario in FILE; exit with 0 only if no property is violated.
 
-    The first and the last line say what ran, and its digest: equal digests mean equal runs.
+    The first and the last line show what ran, and its digest: equal digests mean equal runs.
     After a violation, a web page beside FILE shows the run.
     """
     scenario = given.read_scenario(file, machine)

@@ -55,7 +55,7 @@ def begin(state: RaftState, damage: Damage) -> None:
         raise CorruptData(
             "log",
             0,
-            f"{damage.words}. This is the only voter, so no other node has the lost data: restore "
+            f"{damage.reason}. This is the only voter, so no other node has the lost data: restore "
             "a backup (quorate snapshot restore), or accept the loss (quorate cluster recover)",
         )
     state.repair = Repair(state.draw(1 << 62), damage.is_hard_state_known)

@@ -1,4 +1,4 @@
-"""Experiments on the simulator's judges: safety against liveness, and how small a run may be."""
+"""Experiments on the simulator's checkers: safety against liveness, and how small a run may be."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ class _Always42(Cells):
 
 
 class Workload42(CellsWorkload):
-    """The usual clients and judges, on a state machine that does nothing and answers 42."""
+    """The usual clients and checkers, on a state machine that does nothing and answers 42."""
 
     def machine(self) -> Cells:
         """Make such a machine."""
@@ -128,7 +128,7 @@ def _verdict(check: Callable[[], Any]) -> Cell:
     return _HOLDS
 
 
-def _judge_each(workload: CellsWorkload) -> list[Cell]:
+def _check_each(workload: CellsWorkload) -> list[Cell]:
     """Write and read, then check three properties one by one; a run stops at the first."""
     steps = (Step(500_000, 1, ("write", "a", "1")), Step(700_000, 2, ("read", "a")))
     run = Run(Scenario(1, "cells", duration_us=1_000_000, steps=steps), workload=workload)
@@ -143,7 +143,7 @@ def _judge_each(workload: CellsWorkload) -> list[Cell]:
 
 def _always_42(_: Progress) -> Result:
     workload = Workload42()
-    honest, constant = _judge_each(CellsWorkload()), _judge_each(workload)
+    honest, constant = _check_each(CellsWorkload()), _check_each(workload)
     names = (
         "liveness: replicas come to agree",
         "safety: nothing acknowledged is lost",

@@ -130,8 +130,8 @@ def _models(_: Progress) -> Result:
         (SESSIONS, "a client misses another's write"): (*writes, ("B", "read", None, (1, 1))),
     }
     checked = [
-        _checked(f"{model}, {words}", model, _in_turn(*calls))
-        for (model, words), calls in cases.items()
+        _checked(f"{model}, {case}", model, _in_turn(*calls))
+        for (model, case), calls in cases.items()
     ]
     return Result(
         "A model says what one copy of an object would answer to one operation at a time. Each "

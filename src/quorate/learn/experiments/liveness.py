@@ -51,8 +51,8 @@ def _timeouts(progress: Progress) -> Result:
         if median_us < _CAP_US:
             bars.append(Bar(label, median_us, f"{median_us // 1000:,} ms"))
         else:
-            words = f"over 5 s in {times.count(None)} of {_CRASHES} runs"
-            bars.append(Bar(label, _CAP_US, words, "bad"))
+            text = f"over 5 s in {times.count(None)} of {_CRASHES} runs"
+            bars.append(Bar(label, _CAP_US, text, "bad"))
     return Result(
         "The leader of five nodes with equal logs crashes after a heartbeat, as in Figure 16 of "
         "the Raft paper. Messages take 7.5 ms, and quorate's early retries are turned off.",
@@ -148,7 +148,7 @@ def _ask_both_sides(
     early = run.ask(node, "read x")
     run.write(3, "x 2")
     run.wait(50)
-    minority, majority = ([run.ask(side, words) for words in asked] for side in (node, 3))
+    minority, majority = ([run.ask(side, text) for text in asked] for side in (node, 3))
     run.wait(1_000)
     return _outcome(early, "1"), list(map(_outcome, minority)), list(map(_outcome, majority))
 

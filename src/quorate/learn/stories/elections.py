@@ -237,7 +237,7 @@ def _flp(run: ScriptedRun) -> Script:
         _campaign_unheard(run, candidate, epoch=3 + candidate)
         _release_when_too_late(run, previous)
     yield Step(
-        "Six terms have begun without a leader, a crash or a lost message.",
+        "Six terms have started without a leader, a crash or a lost message.",
         "Fischer, Lynch and Paterson proved that every deterministic consensus protocol that "
         "tolerates a crash has such a run without end.",
         lambda: three.epoch == 6 and not run.sent("append") and not run.lost(),

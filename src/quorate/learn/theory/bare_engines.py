@@ -57,12 +57,12 @@ class BareCluster:
         engine: str = "raft",
     ) -> None:
         self.settings = settings
-        self.judge = EngineChecker()
+        self.checker = EngineChecker()
         self.post = post
         self.clocks: dict[int, int] = {}  # each node's own time, in the engine's milliseconds
         self.leaderships: dict[int, Leadership] = {}
         self.committed: dict[int, list[Entry]] = {}
-        self.read_points: dict[Hashable, int] = {}
+        self.read_barriers: dict[Hashable, int] = {}
         self.reads_failed: list[Hashable] = []
         self.engines: dict[int, ObservedEngine] = {}
         configuration = Configuration.of(range(1, nodes + 1))
@@ -80,7 +80,7 @@ class BareCluster:
             self.clocks[node] = 0
             self.leaderships[node] = Leadership(0, 0, established=False)
             self.committed[node] = []
-            self.engines[node] = self.judge.observe(node, made, recovered)
+            self.engines[node] = self.checker.observe(node, made, recovered)
 
     # ---- steps ---------------------------------------------------------------------------------
 
@@ -133,7 +133,7 @@ class BareCluster:
         if effects.leadership is not None:
             self.leaderships[node] = effects.leadership
         for token, index in effects.barriers:
-            self.read_points[token] = index
+            self.read_barriers[token] = index
         self.reads_failed += effects.barriers_failed
 
     # ---- queries ---------------------------------------------------------------------------------

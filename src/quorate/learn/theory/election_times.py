@@ -13,7 +13,7 @@ Time is counted in ``resolution_us``: the engine's "milliseconds" stand for that
 a range of one millisecond, on a clock of whole milliseconds, would be no range at all.
 
 Invariants:
-    * safety is judged throughout
+    * safety is checked throughout
     * one seed fixes a trial; skipping idle ticks (``next_wake``) changes no outcome
 """
 
@@ -68,7 +68,7 @@ class Downtime:
         seed: fixes the trial.
         leader_us: from the crash until another node led: what the paper measures.
         serving_us: until it had confirmed that with a majority and took proposals.
-        epochs: how many epochs were begun until then: 1 unless votes were split.
+        epochs: how many epochs were started until then: 1 unless votes were split.
     """
 
     seed: int

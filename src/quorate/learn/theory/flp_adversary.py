@@ -13,7 +13,7 @@ fairness in time is enough).
 
 Invariants:
     * every message arrives exactly once, or is still in flight
-    * safety is judged at every effect
+    * safety is checked at every effect
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class AdversaryReport:
     Attributes:
         steps: deliveries and ticks in adversarial mode.
         delivered: messages that arrived.
-        epochs: epochs that were begun.
+        epochs: epochs that were started.
         depositions: elections that were one message from being won.
         withheld_most: most messages withheld at one time.
         delay_most: longest delay of a message that arrived, in steps.

@@ -6,7 +6,7 @@ Before GST, messages are lost or take seconds and nodes pause. A run measures th
 until a proposal made after it is delivered on all nodes.
 
 Invariants:
-    * safety is judged at every effect, before and after
+    * safety is checked at every effect, before and after
     * what was sent before GST and not lost arrives within the bound after it
 """
 
@@ -36,7 +36,7 @@ class Stabilised:
 
     Attributes:
         seed: fixes everything.
-        epochs_before: epochs begun before GST: how much turmoil there was.
+        epochs_before: epochs started before GST: how much turmoil there was.
         lost: messages lost before GST.
         serving_ms: from GST until some node led and took proposals.
         decided_ms: from GST until a proposal of that time was delivered on all nodes.

@@ -1,7 +1,7 @@
 """Checks that each batch is applied once, in order and at the same index on every replica.
 
-The judge wraps each node's state machine and observes the batches that the replica passes to it. It
-treats their contents as opaque.
+The checker wraps each node's state machine and observes the batches that the replica passes to it.
+It treats their contents as opaque.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ Origin = tuple[int, int]
 
 
 class ApplicationChecker:
-    """Judge of what all replicas apply.
+    """Checks what all replicas apply.
 
     Attributes:
         on_first: called just before a batch is first applied on any node: once each, in log order.
@@ -29,9 +29,9 @@ class ApplicationChecker:
         self._places: dict[tuple[int, int, int], tuple[int, int]] = {}
         self._last: dict[Origin, int] = {}  # number of the newest batch applied anywhere
 
-    def observe(self, node_id: int, machine: StateMachine) -> JudgedMachine:
+    def observe(self, node_id: int, machine: StateMachine) -> ObservedMachine:
         """Wrap a node's state machine (again after each restart)."""
-        return JudgedMachine(node_id, machine, self)
+        return ObservedMachine(node_id, machine, self)
 
     def on_apply(self, node_id: int, payload: bytes, context: ApplyContext) -> None:
         """A replica applies a batch."""
@@ -70,19 +70,19 @@ class ApplicationChecker:
         return f"node {node_id} applies batch {number} of {origin} after batch {last}"
 
 
-class JudgedMachine:
-    """A state machine wrapper that reports each batch to the judge."""
+class ObservedMachine:
+    """A state machine wrapper that reports each batch to the checker."""
 
-    def __init__(self, node_id: int, machine: StateMachine, judge: ApplicationChecker) -> None:
+    def __init__(self, node_id: int, machine: StateMachine, checker: ApplicationChecker) -> None:
         self.inner = machine
         self._node_id = node_id
-        self._judge = judge
+        self._checker = checker
         self._apply = machine.apply
         self.digest: Callable[[], int] = machine.digest
 
     def apply(self, payload: bytes, context: ApplyContext) -> Any:
         """Check the batch, then apply it."""
-        self._judge.on_apply(self._node_id, payload, context)
+        self._checker.on_apply(self._node_id, payload, context)
         return self._apply(payload, context)
 
     def snapshot(self) -> Iterator[bytes]:

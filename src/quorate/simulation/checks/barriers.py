@@ -1,7 +1,7 @@
 """Safety of barriers: compares what parties are told with what the tree has done to their znodes.
 
-A znode can be counted and deleted within one turn of a node, so the judge does not sample the tree.
-It hears of every change through a recursive watch, from whichever node applies it first. It
+A znode can be counted and deleted within one turn of a node, so the checker does not sample the
+tree. It hears of every change through a recursive watch, from whichever node applies it first. It
 identifies a znode by its first data, so it shares no code with the recipe.
 """
 
@@ -59,7 +59,7 @@ class _Listener:
 
 
 class BarrierChecker:
-    """Judge of all barriers of a run.
+    """Checks all barriers of a run.
 
     Attributes:
         parties: by note.

@@ -37,7 +37,7 @@ class ConductChecker:
         """A node asks for repair only after its disk was damaged."""
         if damage is None or is_harmed:
             return None
-        return f"node {node_id} reports damage on an intact disk: {damage.words}"
+        return f"node {node_id} reports damage on an intact disk: {damage.reason}"
 
     @liveness("protocol-aware recovery, FAST '18")
     def damaged_nodes_are_repaired(self, node_id: int, *, is_repaired: bool) -> str | None:
@@ -61,7 +61,7 @@ class ConductChecker:
 
 
 class Checkers:
-    """The judges of one cluster that apply to every workload."""
+    """The checkers of one cluster that apply to every workload."""
 
     def __init__(self) -> None:
         self.durability = DurabilityChecker()
@@ -72,7 +72,7 @@ class Checkers:
         self.identity = IdentityChecker()
 
 
-class _UnjudgedEngines(EngineChecker):
+class _UncheckedEngines(EngineChecker):
     """Leaves engines as they are."""
 
     def observe(self, node_id: int, engine: Engine, *_: Any, **__: Any) -> Any:  # noqa: ARG002
@@ -80,7 +80,7 @@ class _UnjudgedEngines(EngineChecker):
         return engine
 
 
-class _UnjudgedMachines(ApplicationChecker):
+class _UncheckedMachines(ApplicationChecker):
     """Leaves state machines as they are."""
 
     def observe(self, node_id: int, machine: StateMachine) -> Any:  # noqa: ARG002
@@ -89,10 +89,10 @@ class _UnjudgedMachines(ApplicationChecker):
 
 
 class OutsideCheckers(Checkers):
-    """The judges of outsiders (``outsiders.py``).
+    """The checkers of outsiders (``outsiders.py``).
 
-    Outsiders start in the middle of a history that these judges have not seen, so only durability,
-    fault handling and identity are checked, not engines or state machines.
+    Outsiders start in the middle of a history that these checkers have not seen, so only
+    durability, fault handling and identity are checked, not engines or state machines.
 
     Args:
         identity: of the whole run.
@@ -100,6 +100,6 @@ class OutsideCheckers(Checkers):
 
     def __init__(self, identity: IdentityChecker) -> None:
         super().__init__()
-        self.engine = _UnjudgedEngines()
-        self.application = _UnjudgedMachines()
+        self.engine = _UncheckedEngines()
+        self.application = _UncheckedMachines()
         self.identity = identity

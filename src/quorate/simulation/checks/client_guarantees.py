@@ -1,6 +1,6 @@
 """Checks ZooKeeper's guarantees to a client on every frame that the client receives.
 
-Each reply is compared with the reference model (``tree_log.py``) at the reply's zxid. The judge
+Each reply is compared with the reference model (``tree_log.py``) at the reply's zxid. The checker
 also checks order: among replies, of events before replies, and of writes and syncs in real time.
 
 Together these imply linearizability: zxids order all writes, each write and sync is newer than

@@ -1,6 +1,6 @@
 """Checks consensus safety at every effect: Raft's Fig. 3 and ZAB's broadcast properties.
 
-An observer wraps each node's engine, so the checks apply to any Engine. The judge remembers the
+An observer wraps each node's engine, so the checks apply to any Engine. The checker remembers the
 effects of all nodes across restarts.
 
 From Raft: election safety, leader append-only, log matching (by induction: entries with equal index
@@ -64,7 +64,7 @@ class _Broadcast:
 
 
 class EngineChecker:
-    """Judge of one simulated cluster's engines.
+    """Checks one simulated cluster's engines.
 
     Attributes:
         on_moment: called as ``on_moment(moment, node)``; see ``ambush.py``.
@@ -376,19 +376,19 @@ def _with_epoch(table: dict[int, _T], epoch: int, value: _T) -> dict[int, _T]:
 
 
 class ObservedEngine:
-    """An engine wrapper that reports events and effects to the judge."""
+    """An engine wrapper that reports events and effects to the checker."""
 
     def __init__(
         self,
         node_id: int,
         engine: Engine,
-        judge: EngineChecker,
+        checker: EngineChecker,
         delivered: int,
         settings: EngineSettings | None,
     ) -> None:
         self.inner = engine
         self._node_id = node_id
-        self._judge = judge
+        self._checker = checker
         self._delivered = delivered
         self._settings = settings
         self._follows = self._silent_ms = self._ticked_ms = 0
@@ -402,52 +402,54 @@ class ObservedEngine:
 
     def step(self, event: Event) -> None:
         """Pass the event in."""
-        judge = self._judge
+        checker = self._checker
         if type(event) is Tick:
             self._count_silence(event.now_ms)
         elif type(event) is Received and event.sender == self._follows:
             self._silent_ms = 0
         if self._established and type(event) is Propose:
-            judge.on_propose(self._node_id, self._epoch, event.payload, self._delivered)
+            checker.on_propose(self._node_id, self._epoch, event.payload, self._delivered)
         elif type(event) is Received and getattr(event.message, "reports_data_loss", False):
-            if judge.membership is not None:
-                judge.membership.on_told(self._node_id, event.sender)
+            if checker.membership is not None:
+                checker.membership.on_told(self._node_id, event.sender)
         elif type(event) is ReadBarrier and not self._leads:
-            judge.on_moment(ASKS, self._node_id)
+            checker.on_moment(ASKS, self._node_id)
         elif type(event) is PeerOpened:  # a paused node learns it long after the link broke
-            judge.news += 1
+            checker.news += 1
         elif type(event) is SnapshotSaved:
-            judge.on_moment(SAVES, self._node_id)
+            checker.on_moment(SAVES, self._node_id)
         self.inner.step(event)
 
     def _count_silence(self, now_ms: int) -> None:
         gap_ms, self._ticked_ms = now_ms - self._ticked_ms, now_ms
         if self._follows and (settings := self._settings) is not None:
             self._silent_ms += min(gap_ms, settings.heartbeat_ms)  # a paused node hears nothing
-            self._judge.silent_leaders_are_forgotten(
+            self._checker.silent_leaders_are_forgotten(
                 self._node_id, self._follows, self._silent_ms, settings
             )
 
     def take(self) -> Effects:
         """Check the effects, then return them."""
         effects = self.inner.take()
-        judge, node_id, news = self._judge, self._node_id, effects.leadership
+        checker, node_id, news = self._checker, self._node_id, effects.leadership
         if news is not None:
             self._leads = news.leader == node_id
             self._follows, self._silent_ms = 0 if self._leads else news.leader, 0
         epoch = self._epoch if news is None else news.epoch
         if effects.persist is not None:
-            judge.on_persist(node_id, effects.persist, epoch, leads=self._leads)
+            checker.on_persist(node_id, effects.persist, epoch, leads=self._leads)
         if effects.install is not None:
             self._delivered = effects.install.index
         if effects.committed:
-            self._delivered = judge.on_committed(node_id, effects.committed, self._delivered, epoch)
+            self._delivered = checker.on_committed(
+                node_id, effects.committed, self._delivered, epoch
+            )
             self._delivered_epoch = effects.committed[-1].epoch
         if news is not None:
-            judge.on_leadership(node_id, news)
+            checker.on_leadership(node_id, news)
             self._established, self._epoch = news.established, news.epoch
-        if judge.membership is not None:
-            judge.membership.on_turn(node_id, effects, self._delivered, self._delivered_epoch)
+        if checker.membership is not None:
+            checker.membership.on_turn(node_id, effects, self._delivered, self._delivered_epoch)
         return effects
 
     def snapshot_meta(self, index: int) -> SnapshotMeta:

@@ -1,6 +1,6 @@
 """Checks durability: every write confirmed to a node is present when it restarts.
 
-The judge tracks each persistence step from request to confirmation and compares that with what
+The checker tracks each persistence step from request to confirmation and compares that with what
 recovery returns.
 
 Invariant: recovery returns everything confirmed, plus at most the writes in flight, or it reports
@@ -40,7 +40,7 @@ class _Life:
 
 
 class _Loss(NamedTuple):
-    """A start at which a node said that its disk was damaged."""
+    """A start at which a node reported that its disk was damaged."""
 
     before: ShadowLog  # what was confirmed
     told: set[int]  # nodes that know
@@ -52,7 +52,7 @@ class _Loss(NamedTuple):
 
 
 class DurabilityChecker:
-    """Judge of what all nodes' disks keep.
+    """Checks what all nodes' disks keep.
 
     Attributes:
         on_moment: called as ``on_moment(moment, node)``; see ``ambush.py``.
@@ -79,7 +79,7 @@ class DurabilityChecker:
         self._lives[node_id] = _Life(recovered)
 
     def on_asked(self, node_id: int, steps: list[Persist]) -> None:
-        """The node hands these steps to its disk."""
+        """The node passes these steps to its disk."""
         self._lives[node_id].waiting += steps
 
     def on_confirmed(self, node_id: int, sequence: int) -> None:

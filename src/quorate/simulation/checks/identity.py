@@ -1,6 +1,6 @@
 """Checks cluster and node identity: which clusters exist and which directories belong to them.
 
-The judge gets the ground truth about machines (right directory, copy, removed) and observes every
+The checker gets the ground truth about machines (right directory, copy, removed) and observes every
 node that starts, becomes a member, links to a peer or stops.
 """
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class IdentityChecker:
-    """Judge of all clusters and data directories of one run."""
+    """Checks all clusters and data directories of one run."""
 
     def __init__(self) -> None:
         # Cluster id by the source of its first directories; all empty ones count as one source.

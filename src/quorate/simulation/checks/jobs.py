@@ -1,7 +1,7 @@
 """Safety of a periodic job: compares the runs that really happen with each version of its record.
 
-The judge reads the tree of whichever node has applied the most, before that node's replies leave.
-Each write of the record follows a read of the version before, so the judge sees every version. It
+The checker reads the tree of whichever node has applied the most, before that node's replies leave.
+Each write of the record follows a read of the version before, so the checker sees every version. It
 counts occurrences by itself.
 """
 
@@ -25,13 +25,13 @@ EARLY_MAX_MS: Final = 120_000
 
 @dataclass(eq=False)
 class Work:
-    """A run that has really begun. ``has_failed`` is None until it has ended."""
+    """A run that has really started. ``has_failed`` is None until it has ended."""
 
     process: ClientProcess
     job: JobCore
     claim: Claim
     session: int
-    begun_us: int
+    started_us: int
     has_failed: bool | None = None
 
     def __str__(self) -> str:
@@ -39,7 +39,7 @@ class Work:
 
 
 class JobChecker:
-    """Judge of one job.
+    """Checks one job.
 
     Attributes:
         record: its newest valid version.
@@ -117,8 +117,8 @@ class JobChecker:
         self._done[work.claim.occurrence.due_ms] = work
         self._by_claim[_key(work.claim.occurrence)] = work
 
-    def has_begun(self, claim: Claim) -> bool:
-        """Whether the run of this claim has begun."""
+    def has_started(self, claim: Claim) -> bool:
+        """Whether the run of this claim has started."""
         work = self._by_claim.get(_key(claim.occurrence))
         return work is not None and work.claim is claim
 

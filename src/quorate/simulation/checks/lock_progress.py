@@ -1,8 +1,9 @@
 """Liveness of locks and barriers, with deadlines that are checked throughout a run.
 
-Every ``SAMPLE_US`` the judge lists what is pending: a znode that must go, or a waiter that must get
-a znode or the lock. Each may take its stated time (a timeout, a delay, or none) plus ``SLACK_US``.
-A fault of the cluster or of that client extends the deadline to ``RECOVERY_US`` after its end.
+Every ``SAMPLE_US`` the checker lists what is pending: a znode that must go, or a waiter that must
+get a znode or the lock. Each may take its stated time (a timeout, a delay, or none) plus
+``SLACK_US``. A fault of the cluster or of that client extends the deadline to ``RECOVERY_US`` after
+its end.
 
 Together the deadlines bound the time that waiters spend without a holder.
 """
@@ -31,7 +32,7 @@ DEFAULT_HANGUP_MS: Final = 500
 
 
 class LockProgressChecker:
-    """Judge of how soon locks are handed over.
+    """Checks how soon locks pass to the next waiter.
 
     Attributes:
         strict_us: for how long no fault of the cluster extended any deadline.

@@ -1,10 +1,10 @@
 """Safety of locks: compares what clients believe with the newest state of the tree.
 
-The judge reads the tree of whichever node has applied the most, before that node's replies leave.
+The checker reads the tree of whichever node has applied the most, before that node's replies leave.
 It identifies a znode by its data and orders znodes by czxid, so it shares no code with the recipes.
 
-The recipes promise no exclusion for a holder whose znode another client deletes. The judge exempts
-such a holder from exclusion, but not from the fence or the guard.
+The recipes promise no exclusion for a holder whose znode another client deletes. The checker
+exempts such a holder from exclusion, but not from the fence or the guard.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ class Child(NamedTuple):
 
 
 class LockChecker:
-    """Judge of all locks, semaphores and elections of a run.
+    """Checks all locks, semaphores and elections of a run.
 
     Attributes:
         attempts: by note.
@@ -145,7 +145,7 @@ class LockChecker:
         *,
         are_dates_right: bool,
     ) -> None:
-        """Check a hold that has just begun."""
+        """Check a hold that has just started."""
         if not self.is_exempt(attempt):
             earlier = [other for other in self._granted if attempt.conflicts_with(other)]
             self.no_two_sure_holders(attempt, earlier)

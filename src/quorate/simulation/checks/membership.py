@@ -1,7 +1,7 @@
 """Checks membership changes: the sequence of configurations and the quorum of each commit.
 
 It observes persistence steps and deliveries, so it applies to any engine that logs its
-configurations. It tracks those of every node and asks the durability judge what was confirmed.
+configurations. It tracks those of every node and asks the durability checker what was confirmed.
 
 The rule that everything else serves is ``deliveries_have_a_quorum``: when an entry is delivered for
 the first time anywhere, a majority of every half of the configuration in force there has it on
@@ -22,7 +22,7 @@ Place = tuple[int, Configuration]
 
 
 class MembershipChecker:
-    """Judge of one simulated cluster's configurations.
+    """Checks one simulated cluster's configurations.
 
     Attributes:
         steps: configurations that were proposed, each counted once.
@@ -165,7 +165,7 @@ class MembershipChecker:
         """A change that is reported done is committed and delivered where it was asked for."""
         if index <= delivered:
             return None
-        return f"node {node_id} says that the change at {index} is done, at {delivered}"
+        return f"node {node_id} reports that the change at {index} is done, at {delivered}"
 
     @safety("Raft §6; dissertation §4.3")
     def deliveries_have_a_quorum(

@@ -63,14 +63,14 @@ def _contents(state: State, path: bytes) -> tuple[bytes, dict[bytes, bytes | Non
 
 
 class CopyChecker:
-    """Judge of all nodes.
+    """Checks all nodes.
 
     Args:
         nodes: how many the cluster begins with.
         kinds: all texts of the class.
 
     Attributes:
-        objects: the judge of the reference.
+        objects: the checker of the reference.
         spoiled: by path, the nodes whose copy a fault may have reached; ``b""``: every path.
         odd: by node, the paths at which its copy is wrong now.
         offered: by text, the nodes that have been started with it.
@@ -126,7 +126,7 @@ class CopyChecker:
         self._at_index.append((ending, sealed))
 
     def _apply(self, run: Run, context: ApplyContext) -> None:
-        """Apply one run to the reference, and judge a switch or an audit."""
+        """Apply one run to the reference, and check a switch or an audit."""
         state = self.reference.state
         if isinstance(run, Switch):
             self.objects.compare()

@@ -1,8 +1,8 @@
 """Checks replicated objects against plain ones that are never encoded, replayed or restored.
 
-The judge watches a reference replica (``object_copies.py``). It runs each command that this tries
+The checker watches a reference replica (``object_copies.py``). It runs each command that this tries
 on a copy of its plain object, and keeps the copy if the command returns. Callers must be told what
-the judge saw, unless some node had a wrong copy of the object meanwhile.
+the checker saw, unless some node had a wrong copy of the object meanwhile.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Call:
         token: unique in the run.
         outcome: in the log: its result, its error as text, or ``WAITS``; None if it was not tried.
         position: of its change among all changes.
-        is_abandoned: the caller has begun to withdraw it.
+        is_abandoned: the caller has started to withdraw it.
         is_denied: the caller was told that it did not happen.
         is_suspect: while it was open, some node had a wrong copy of its object.
     """
@@ -83,7 +83,7 @@ def _has_items_for(it: StockV1, call: Call) -> bool:
 
 
 class ObjectChecker:
-    """Judge of what the reference does with calls, and of what callers are told.
+    """Checks what the reference does with calls, and of what callers are told.
 
     Attributes:
         calls: by token.

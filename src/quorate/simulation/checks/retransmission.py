@@ -5,8 +5,8 @@ Between two such events a node may repeat everything once, plus one probe per el
 node with a full disk drops what it receives and asks again; that rate has its own rule
 (``consensus/raft/space.py``) and is not checked here.
 
-Forwarded batches, entries and snapshot chunks count; heartbeats and votes do not. The judge decodes
-every message, so it runs only when bandwidth is limited.
+Forwarded batches, entries and snapshot chunks count; heartbeats and votes do not. The checker
+decodes every message, so it runs only when bandwidth is limited.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ Item = tuple[Hashable, int]
 class _Account:
     """What one node sent to another since the last reason to repeat anything."""
 
-    __slots__ = ("begun_us", "items", "largest", "repeated", "useful")
+    __slots__ = ("items", "largest", "repeated", "started_us", "useful")
 
     def __init__(self, now_us: int) -> None:
-        self.begun_us = now_us
+        self.started_us = now_us
         self.items: set[Hashable] = set()
         self.useful = self.repeated = self.largest = 0
 
 
 class TrafficChecker:
-    """Judge of what nodes send to each other.
+    """Checks what nodes send to each other.
 
     Args:
         reasons: numbers that change whenever there was a reason to repeat something.
@@ -81,10 +81,10 @@ class TrafficChecker:
         self, link: tuple[int, int], account: _Account, now_us: int
     ) -> str | None:
         """Without loss or a new leader, a node resends data at most once, apart from probes."""
-        probes = 2 + (now_us - account.begun_us) // self._interval_us
+        probes = 2 + (now_us - account.started_us) // self._interval_us
         if account.repeated <= account.useful + account.largest * probes:
             return None
-        total, elapsed_us = account.useful + account.repeated, now_us - account.begun_us
+        total, elapsed_us = account.useful + account.repeated, now_us - account.started_us
         return (
             f"node {link[0]} has sent node {link[1]} {total} bytes in {elapsed_us / 1e6:.1f} s, "
             f"{total / account.useful:.1f} for each that was new"

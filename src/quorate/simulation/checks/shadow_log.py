@@ -1,7 +1,7 @@
 """ShadowLog: what one node's log must hold, computed from the persistence steps it asked for.
 
-The judges keep this copy independently of engine and storage. It holds a fingerprint of each entry
-instead of the entry.
+The checkers keep this copy independently of engine and storage. It holds a fingerprint of each
+entry instead of the entry.
 """
 
 from __future__ import annotations

@@ -157,7 +157,7 @@ class TreeLog:
         sessions: living ones, by id.
         ended: zxid at which a session was closed or expired.
         expired: how many expired.
-        session_of: session by connection number; filled in by the session judge.
+        session_of: session by connection number; filled in by the session checker.
         activity: session activity by (node, incarnation).
     """
 

@@ -56,15 +56,15 @@ class _Shape(NamedTuple):
     is_optional: bool = False
 
 
-def _one_of(words: Sequence[str], refusal: str) -> _Shape:
-    """An argument that is one of ``words``; ``refusal`` is the error text for any other."""
+def _one_of(choices: Sequence[str], refusal: str) -> _Shape:
+    """An argument that is one of ``choices``; ``refusal`` is the error text for any other."""
 
     def parse(text: str) -> str:
-        if text not in words:
-            raise ValueError(f"{text!r} {refusal}: write one of {', '.join(words)}")
+        if text not in choices:
+            raise ValueError(f"{text!r} {refusal}: write one of {', '.join(choices)}")
         return text
 
-    return _Shape("|".join(words), parse, str)
+    return _Shape("|".join(choices), parse, str)
 
 
 def _parse_nodes(text: str) -> tuple[int, ...]:

@@ -34,12 +34,12 @@ PROMISED = "promised"
 SAVES = "saves"
 
 MOMENTS = {
-    ASKS: "asks its leader for a read point",
+    ASKS: "asks its leader for a read barrier",
     COMMITS: "is the first to know that an entry is committed",
     ELECTED: "is elected",
     FORWARDS: "forwards a batch of its clients",
-    INSTALLS: "hands the end of a received snapshot to its disk",
-    PROMISES: "hands a promise (Raft: term and vote) to its disk",
+    INSTALLS: "passes the end of a received snapshot to its disk",
+    PROMISES: "passes a promise (Raft: term and vote) to its disk",
     PROMISED: "has a promise on disk",
     SAVES: "has saved a snapshot of its own",
 }

@@ -43,8 +43,8 @@ class _Schedule:
 
 def _grow(schedule: _Schedule, at_us: int) -> None:
     rng, node = schedule.rng, schedule.any()
-    words = ("add-member", "add-member", "add-member", "add-learner", "add-witness")
-    schedule.add(at_us, rng.pick(words), node)
+    names = ("add-member", "add-member", "add-member", "add-learner", "add-witness")
+    schedule.add(at_us, rng.pick(names), node)
     if rng.chance(0.3):  # the new node fails during the change
         schedule.add(at_us + rng.between(MS, 500 * MS), rng.pick(("crash", "kill", "pause")), node)
         back_us = at_us + rng.between(500 * MS, 6 * SECOND)
@@ -113,8 +113,8 @@ def _rolled_back(schedule: _Schedule, at_us: int) -> None:
     rng = schedule.rng
     away_us = rng.between(300 * MS, 2 * SECOND)
     schedule.add(at_us, "strike-leader", rng.pick(("isolate", "isolate-outbound")), away_us)
-    words = rng.pick(("remove-member", "remove-member", "demote-member"))
-    schedule.add(at_us + rng.between(MS, 50 * MS), words, schedule.any())
+    name = rng.pick(("remove-member", "remove-member", "demote-member"))
+    schedule.add(at_us + rng.between(MS, 50 * MS), name, schedule.any())
     at_us += away_us
     for _ in range(2 + rng.draw(4)):
         at_us += rng.between(50 * MS, 800 * MS)

@@ -335,7 +335,7 @@ IDENTITY_SHARE = 0.2
 DRAWN_APART = (MEMBERSHIP, REPAIR, WALL_CLOCKS, LOAD, IDENTITY)
 """Kinds with their own random stream: enabling them leaves a seed's other faults unchanged."""
 
-KINDS = {name: words for name, (_, words) in _KINDS.items()} | {
+KINDS = {name: description for name, (_, description) in _KINDS.items()} | {
     REPAIR: "damage to data that a majority needs, while other nodes are down or ask for votes",
     MEMBERSHIP: "members added, removed, replaced, promoted and preferred, several at once",
     WALL_CLOCKS: "wall clocks of one node, some or all are wrong by up to 400 days, for a while",

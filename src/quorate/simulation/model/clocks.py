@@ -93,7 +93,7 @@ class DiskTiming:
         range_us: shortest and longest sync of the healthy disk.
 
     Attributes:
-        busy_until_us: when the stalled operations that have begun will end, even after ``calm``.
+        busy_until_us: when the stalled operations that have started will end, even after ``calm``.
     """
 
     def __init__(self, world: World, range_us: tuple[int, int] = (100, 1_000)) -> None:

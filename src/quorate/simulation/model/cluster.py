@@ -126,7 +126,7 @@ class VirtualCluster:
         if costs.link_bytes_per_ms:
             self._traffic = TrafficChecker(self._reasons_to_repeat, costs.patience_us)
         for host in self.hosts.values():
-            host.send = self.links.send if self._traffic is None else self._send_judged
+            host.send = self.links.send if self._traffic is None else self._send_checked
             host.on_read = None if self._traffic is None else self._traffic.on_read
             host.on_down = self._host_down
             host.on_up = self._host_up
@@ -612,14 +612,14 @@ class VirtualCluster:
         can ask only the nodes on its own list.
         """
         members = [host for host in self.hosts.values() if host.life and host.retired is None]
-        begun = [host for host in members if host.is_founded]
+        founded = [host for host in members if host.is_founded]
         addresses = {host.node_id: host.address for host in members}
-        wrong = [host for host in members if host not in begun]
+        wrong = [host for host in members if host not in founded]
         leaders = self.checkers.engine.leaders
         if leaders:
             voters = self.checkers.membership.in_force(leaders[max(leaders)]).voters
-            begun = [host for host in begun if host.node_id in voters] or begun
-        wrong += [self.world.rng("settings").pick(begun)] if begun else []
+            founded = [host for host in founded if host.node_id in voters] or founded
+        wrong += [self.world.rng("settings").pick(founded)] if founded else []
         for host in wrong:
             current = {node: addresses.get(node, host.listed[node]) for node in host.listed}
             if host.is_founded:
@@ -637,7 +637,7 @@ class VirtualCluster:
 
     # ---- links ---------------------------------------------------------------------------------
 
-    def _send_judged(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
+    def _send_checked(self, sender: int, receiver: int, channel: int, payload: bytes) -> None:
         assert self._traffic is not None
         if self.hosts[receiver].gauge.is_full:
             self._traffic.on_dropped(sender, receiver)

@@ -64,7 +64,7 @@ class DialledLinks:
         network: carries messages between machines.
         ports: where processes listen.
         machines: the host on each machine, including outsiders.
-        judge: checks which nodes get linked.
+        checker: checks which nodes get linked.
         hints: whether a closed connection is noticed at once.
 
     Attributes:
@@ -79,12 +79,12 @@ class DialledLinks:
         network: VirtualNetwork,
         ports: PeerPorts,
         machines: dict[int, Host],
-        judge: IdentityChecker,
+        checker: IdentityChecker,
         *,
         hints: bool,
     ) -> None:
         self.world = world
-        self.judge = judge
+        self.checker = checker
         self.rng = world.rng("links")
         self.ports = ports
         self.listeners: dict[int, Any] = ports.listeners
@@ -313,7 +313,7 @@ class Process:
             self.host.runner.start(at_once(self.answer(request)), then)
 
     def answer(self, request: Message) -> Message:
-        """Tell a founder that the cluster has begun."""
+        """Tell a founder that the cluster has started."""
         if request.get("ask") == "found":
             return answer_founded(self.host.identity, request)
         return self.membership_api.permission(request)
@@ -449,7 +449,7 @@ class Link:
             assert isinstance(listener, Process)
             one, other = process.host, listener.host
             if not (_may_be_deceived(one, other) or _may_be_deceived(other, one)):
-                self._exchange.judge.outsiders_are_never_linked(
+                self._exchange.checker.outsiders_are_never_linked(
                     one.node_id, self.node_id, one.outsider, other.outsider
                 )
             self.far, self.hello, self.is_established = listener, hello, True

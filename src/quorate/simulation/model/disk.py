@@ -213,7 +213,7 @@ class VirtualDisk:
         self._pending.clear()
         for name in sorted(survivors):
             survivors[name].settle(draw, self._sector_bytes)
-        self._faults.judge_power_loss(survivors)
+        self._faults.check_power_loss(survivors)
         self.restart()
 
     def restart(self) -> None:

@@ -143,7 +143,7 @@ class DiskFaults:
         self._count("no_space")
         return DiskFull(f"cannot {operation} {name}: No space left on device (ENOSPC)")
 
-    def judge_power_loss(self, names: Mapping[str, Inode]) -> None:
+    def check_power_loss(self, names: Mapping[str, Inode]) -> None:
         """After a power failure, set ``is_silent`` if the newest WAL write was lost."""
         logs = [inode for name, inode in names.items() if is_log(name)]
         lost = max((inode.lost_number for inode in logs), default=0)

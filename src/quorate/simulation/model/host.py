@@ -313,7 +313,7 @@ class Host:
             found = error
         self._checkers.conduct.damage_is_reported_only_if_there_is_some(
             self.node_id,
-            Damage(is_hard_state_known=True, words=str(found)),
+            Damage(is_hard_state_known=True, reason=str(found)),
             self.is_harmed or self.may_stop,
         )
         timeouts = self._backfill_rng.pick(self.backfill_timeouts)
@@ -435,27 +435,27 @@ class Host:
         self.disk.restart()
         self._down()
 
-    def obey(self, words: str) -> None:
+    def obey(self, reason: str) -> None:
         """Stop permanently because a peer reports that the data directory is wrong."""
-        self._judge_end(words)
-        self.give_up(words)
+        self._check_end(reason)
+        self.give_up(reason)
 
-    def leave(self, words: str) -> None:
+    def leave(self, reason: str) -> None:
         """Stop permanently because the node was removed or may not join."""
         assert self._store is not None
-        self._judge_end(words)
-        if self._guarded(partial(self._store.retire, REMOVED_NAME, words)):
+        self._check_end(reason)
+        if self._guarded(partial(self._store.retire, REMOVED_NAME, reason)):
             self.is_removed = True
-            self.give_up(words)
+            self.give_up(reason)
 
-    def _judge_end(self, words: str) -> None:
+    def _check_end(self, reason: str) -> None:
         self._checkers.identity.healthy_nodes_stop_for_nobody(
-            self.node_id, words, is_excused=self.is_harmed or self.is_leaving
+            self.node_id, reason, is_excused=self.is_harmed or self.is_leaving
         )
 
-    def give_up(self, words: str) -> None:
+    def give_up(self, reason: str) -> None:
         """Stop permanently, without checking any property."""
-        self.retired = words
+        self.retired = reason
         self.disk.restart()
         self._down()
 
@@ -771,7 +771,7 @@ class Host:
     def _start_snapshot(self, job: SnapshotJob) -> None:
         assert self._store is not None
         self._job = job
-        self._write_piece(job, self._store.begin_snapshot(job.meta), iter(job.chunks))
+        self._write_chunk(job, self._store.begin_snapshot(job.meta), iter(job.chunks))
 
     def _use_space(self, job: SnapshotJob, action: Callable[[], None]) -> None:
         """Run one step of a snapshot; abandon the snapshot if the disk is full."""
@@ -784,14 +784,14 @@ class Host:
                 self._job = None
                 self.core.control(SnapshotFailed())
 
-    def _write_piece(self, job: SnapshotJob, writer: Any, chunks: Iterator[bytes]) -> None:
+    def _write_chunk(self, job: SnapshotJob, writer: Any, chunks: Iterator[bytes]) -> None:
         if self._job is not job:
             writer.abandon()
             return
-        piece = next(chunks, None)
-        if piece is not None:
-            writer.write(piece)
-            step = partial(self._write_piece, job, writer, chunks)
+        chunk = next(chunks, None)
+        if chunk is not None:
+            writer.write(chunk)
+            step = partial(self._write_chunk, job, writer, chunks)
             guarded = partial(self._guard, partial(self._use_space, job, step))
             self._soon(self.timing.next_us(), guarded)
             return
@@ -811,8 +811,8 @@ class Host:
                 self.core.control(LogRead(request.peer, request.first, entries))
                 return
             meta, offset = request.meta, request.offset
-            piece = store.read_snapshot(meta, offset, request.size_bytes)
-            self.core.control(SnapshotRead(request.peer, meta, offset, *piece))
+            chunk = store.read_snapshot(meta, offset, request.size_bytes)
+            self.core.control(SnapshotRead(request.peer, meta, offset, *chunk))
 
         if self._guarded(read):
             self.drive()

@@ -64,7 +64,7 @@ class VirtualMembershipApi:
                 self._ask_to_be_added()
         elif is_committed:
             if host.node_id in configuration.members:
-                process.exchange.judge.a_member_has_one_directory(host.identity)
+                process.exchange.checker.a_member_has_one_directory(host.identity)
             if host.replica.leadership.established:
                 self._write_rows([peer.node_id for peer in engine.peers])
             if not configuration.is_changing and self._polls % ASK_EVERY_POLLS == 0:

@@ -50,7 +50,7 @@ class Operator:
         self, machines: Machines, checkers: Checkers, spares: int, *, is_present: bool
     ) -> None:
         self._machines = machines
-        self._judge = checkers.membership
+        self._checker = checkers.membership
         self._leaders = checkers.engine.leaders  # epoch -> node
         self._is_present = is_present
         # node -> whether it is a witness; a node that has kept data never becomes one
@@ -147,7 +147,7 @@ class Operator:
 
     def may_change(self, leader: Host, change: Change) -> bool:
         """Whether enough voters would be left whose disks are sound."""
-        current = self._judge.in_force(leader.node_id)
+        current = self._checker.in_force(leader.node_id)
         voters = set(current.voters) - set(change.remove) - set(change.demote)
         voters |= {new.node_id for new in change.add if new.role is not MemberRole.LEARNER}
         voters |= set(change.promote)
@@ -159,7 +159,7 @@ class Operator:
         """Whether all configurations can do without this node's disk for good."""
         if not self._is_present:
             return True
-        return all(self._is_sound(half, node) for half in self._judge.halves())
+        return all(self._is_sound(half, node) for half in self._checker.halves())
 
     def _is_sound(self, half: Iterable[int], also: int = 0) -> bool:
         hosts = self._machines.hosts

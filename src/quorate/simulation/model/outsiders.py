@@ -110,7 +110,7 @@ class Outsiders:
         return True
 
     def has_other_founder(self, host: Host) -> bool:
-        """Whether the directory of another founder says that the cluster has begun."""
+        """Whether the directory of another founder shows that the cluster exists."""
         return any(
             other.is_founded and not other.joins and not self.is_displaced(other.number)
             for other in self._hosts.values()

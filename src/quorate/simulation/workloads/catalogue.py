@@ -34,4 +34,4 @@ def workload_named(name: str) -> Workload:
 
 def workload_names() -> dict[str, str]:
     """All workloads, with a description of each."""
-    return {name: words for name, (_, words) in _WORKLOADS.items()}
+    return {name: description for name, (_, description) in _WORKLOADS.items()}

@@ -49,10 +49,10 @@ class JobsWorkload(LocksWorkload):
     parse_step = staticmethod(parse_step)
 
     def enter(self, stage: Stage) -> None:
-        """Set up the judge."""
+        """Set up the checker."""
         super().enter(stage)
         are_dates_right = not any("clock" in each.name for each in stage.scenario.actions)
-        self._judge = JobChecker(stage.world, JOB, are_dates_right=are_dates_right)
+        self._checker = JobChecker(stage.world, JOB, are_dates_right=are_dates_right)
         self._programs: dict[int, dict[str, int]] = {}  # the options of each client's job
         self._errors_ms: dict[int, int] = {}  # of each machine's wall clock
         self._jobs: dict[ClientProcess, JobCore] = {}
@@ -60,8 +60,8 @@ class JobsWorkload(LocksWorkload):
         self._has_gone_on = False
 
     def on_turn(self, host: Host, turn: Any) -> None:
-        """Show the judge a node's tree, then send the node's replies."""
-        self._judge.on_tree(host.core.service.tree)
+        """Show the checker a node's tree, then send the node's replies."""
+        self._checker.on_tree(host.core.service.tree)
         super().on_turn(host, turn)
 
     def begin(self, step: Step, done: Callable[[], None]) -> None:
@@ -74,7 +74,7 @@ class JobsWorkload(LocksWorkload):
         client = client or step.client
         process, options = self._processes.get(client) or self._start(client), parsed.options
         if parsed.verb == "clock":
-            self._judge.are_clocks_equal = False
+            self._checker.are_clocks_equal = False
             self._errors_ms[client] = (options.get("ahead", 0) - options.get("behind", 0)) // MS
         elif parsed.verb in INTRUSIONS:
             process.after(0, partial(self._intrude, process, parsed))
@@ -86,7 +86,7 @@ class JobsWorkload(LocksWorkload):
         done()
 
     def _sample(self) -> None:
-        """Check no deadline: a job's hand-over and closing wait for its run."""
+        """Check no deadline: a job changes its leader, or closes, only after its run."""
 
     # ---- processes -----------------------------------------------------------------------------
 
@@ -96,7 +96,7 @@ class JobsWorkload(LocksWorkload):
         return process
 
     def _holder_of(self, path: str) -> int | None:
-        contenders = self._judge.contenders.items()
+        contenders = self._checker.contenders.items()
         leaders = [
             process for contender, (process, _) in contenders if contender.stage is JobStage.HOLDING
         ]
@@ -115,7 +115,7 @@ class JobsWorkload(LocksWorkload):
             return
         period_ms = options.get("every", SECOND) // MS
         schedule = Every(period_ms)
-        self._judge.periods_ms[schedule.text] = period_ms
+        self._checker.periods_ms[schedule.text] = period_ms
         missed: Missed = "all" if "all" in options else "skip" if "skip" in options else "once"
         wall_ms = partial(self._wall_ms, client)
         job = self._jobs[process] = JobCore(JOB, schedule, missed, wall_ms, note=b"c%d" % client)
@@ -133,15 +133,15 @@ class JobsWorkload(LocksWorkload):
     def _on_job_change(self, process: ClientProcess, job: JobCore, work_us: int) -> None:
         """What ``client/job_work.py`` does."""
         if job.term is not None:
-            self._judge.contenders[job.term] = process, job
+            self._checker.contenders[job.term] = process, job
         while job.remarks:
             self._remarks[job].append(job.remarks.popleft())
             self._report_event(process.name, self._remarks[job][-1])
         claim = job.running
-        if claim is not None and not self._judge.has_begun(claim):
+        if claim is not None and not self._checker.has_started(claim):
             work = Work(process, job, claim, process.core.session.id, self._world.now_us)
             self._report_event(process.name, f"begins {work}")
-            self._judge.on_start(work, self._remarks[job])
+            self._checker.on_start(work, self._remarks[job])
             self._remarks[job] = []
             duration_us = work_us // 2 + process.route.rng.draw(work_us // 2 + 1)
             process.after(self._limited(duration_us), partial(self._end_run, work))
@@ -161,12 +161,12 @@ class JobsWorkload(LocksWorkload):
         if step.verb == "depose":
             contenders = [
                 contender
-                for contender in self._judge.contenders
+                for contender in self._checker.contenders
                 if contender.stage is JobStage.HOLDING
             ]
             if not contenders:
                 return
-            self._judge.deposed.add(contenders[-1].path)
+            self._checker.deposed.add(contenders[-1].path)
             request = requests.delete(contenders[-1].path.encode(), contenders[-1].path, None)
         elif step.verb == "erase":
             request = requests.delete(*_RECORD, None)
@@ -198,11 +198,11 @@ class JobsWorkload(LocksWorkload):
         ]
 
     def _goes_on(self) -> bool:
-        """Whether a run has begun since the faults, or the job rightly waits for its record."""
-        works, record = self._judge.works, self._judge.record
-        if not self._programs or (works and works[-1].begun_us > self._scenario.duration_us):
+        """Whether a run has started since the faults, or the job rightly waits for its record."""
+        works, record = self._checker.works, self._checker.record
+        if not self._programs or (works and works[-1].started_us > self._scenario.duration_us):
             return True
-        if self._judge.are_dates_right or record is None:
+        if self._checker.are_dates_right or record is None:
             return False
         dates_ms = [host.clock.wall_ms() for host in self._cluster.members()]
         return any(10_000 < record.settled_ms - date_ms <= AHEAD_MAX_MS for date_ms in dates_ms)
@@ -213,7 +213,7 @@ class JobsWorkload(LocksWorkload):
             self._has_gone_on = True
             for process, _ in self._open_jobs():
                 process.after(0, partial(self._close_job, process))
-        is_closed = not self._open_jobs() and not self._judge.fences
+        is_closed = not self._open_jobs() and not self._checker.fences
         return self._has_gone_on and is_closed and super().is_settled()
 
     def check(self) -> None:
@@ -238,15 +238,15 @@ class JobsWorkload(LocksWorkload):
             f"{process.name}: {job.term and job.term.stage.value}; {job.refusal}"
             for process, job in self._open_jobs()
         ]
-        return "\n".join([super().describe(), str(self._judge.record), *jobs])
+        return "\n".join([super().describe(), str(self._checker.record), *jobs])
 
     def counters(self) -> dict[str, int]:
         """Counters of the run."""
-        works, record = self._judge.works, self._judge.record
+        works, record = self._checker.works, self._checker.record
         return {
             "runs": len(works),
             "runs_cut_short": sum(bool(w.claim.term.lost) or w.has_failed is None for w in works),
             "missed": record.missed if record else 0,
-            "leaders": sum(contender.was_granted for contender in self._judge.contenders),
+            "leaders": sum(contender.was_granted for contender in self._checker.contenders),
             **self._counts,
         }

@@ -30,20 +30,20 @@ class Parties:
     def __init__(
         self,
         world: World,
-        judge: BarrierChecker,
+        checker: BarrierChecker,
         progress: LockProgressChecker,
         counts: Counter[str],
         report_event: Callable[[str, str], None],
     ) -> None:
         self.active: list[Party] = []
-        self._world, self._judge, self._progress = world, judge, progress
+        self._world, self._checker, self._progress = world, checker, progress
         self._counts, self._report_event = counts, report_event
 
     def wait(self, process: ClientProcess, path: str, size: int, wait_us: int) -> None:
         """Start a party."""
-        note = b"party %d" % len(self._judge.parties)
+        note = b"party %d" % len(self._checker.parties)
         party = Party(note, process, PartyCore(path, size, note=note, wait=wait_us > 0), size)
-        self._judge.parties[note] = party
+        self._checker.parties[note] = party
         self.active.append(party)
         party.core.observers.append(partial(self._on_change, party))
         process.enter(party.core)
@@ -81,5 +81,5 @@ class Parties:
             outcome = "in_doubt" if isinstance(party.failure, OutcomeUnknown) else "withdrawn"
         self._counts[f"parties_{outcome}"] += 1
         self._report_event(party.process.name, str(party.failure or f"passes {party.core.parent}"))
-        self._judge.parties_pass_all_or_none(party)
+        self._checker.parties_pass_all_or_none(party)
         self._progress.only_faults_leave_a_party_in_doubt(party)

@@ -43,7 +43,7 @@ def parse_step(words: Sequence[str]) -> LockStep:
     """Parse a step.
 
     Raises:
-        ValueError: the step is invalid; the message says what is allowed.
+        ValueError: the step is invalid; the message tells what is allowed.
     """
     verb, *rest = words
     if verb not in _OPTIONS:

@@ -56,7 +56,7 @@ class LocksWorkload(ServerWorkload):
     parse_step = staticmethod(parse_step)
 
     def enter(self, stage: Stage) -> None:
-        """Set up the judges. A client's process starts with its first step."""
+        """Set up the checkers. A client's process starts with its first step."""
         super().enter(stage)
         self._locks = LockChecker(stage.world)
         self._barriers = BarrierChecker()
@@ -78,7 +78,7 @@ class LocksWorkload(ServerWorkload):
         self._barriers.listen_to(server.service.tree, server.service.watches)
 
     def on_turn(self, host: Host, turn: Any) -> None:
-        """Show the judge a node's tree, then send the node's replies."""
+        """Show the checker a node's tree, then send the node's replies."""
         self._locks.on_tree(host.core.service.tree)
         self._barriers.on_turn()
         super().on_turn(host, turn)

@@ -31,18 +31,18 @@ RETRY_US: Final = 200 * MS
 
 
 class ObjectNodes:
-    """Configures the servers, and shows the judge what they do.
+    """Configures the servers, and shows the checker what they do.
 
     Attributes:
         texts: by node, the index in ``TEXTS`` of the code on its machine.
-        on_compared: called after ``judge.odd`` may have changed.
+        on_compared: called after ``checker.odd`` may have changed.
     """
 
     def __init__(self, stage: Stage, counts: Counter[str]) -> None:
         self._scenario, self._world, self._cluster, self._checkers = stage
         self._counts = counts
         self._kinds = [register(text, is_checked=False) for text in TEXTS]
-        self.judge = CopyChecker(stage.scenario.nodes, self._kinds)
+        self.checker = CopyChecker(stage.scenario.nodes, self._kinds)
         self.texts = dict.fromkeys(self._cluster.hosts, 0)
         self.on_compared: Callable[[], None] = lambda: None
         is_old = any(step.words[0] == "renew" for step in stage.scenario.steps)
@@ -73,27 +73,27 @@ class ObjectNodes:
 
     def watch(self, node: int, server: CoordinationServer) -> None:
         """Show the checker what a new server does."""
-        self.judge.offered[self._kinds[self.texts[node]].cls].add(node)
+        self.checker.offered[self._kinds[self.texts[node]].cls].add(node)
         machine: Any = server.replica.machine
         tree, apply = server.service.tree, machine.apply
 
-        def judged(payload: bytes, context: ApplyContext) -> Any:
+        def checked_apply(payload: bytes, context: ApplyContext) -> Any:
             EFFECTS.update(self._effects[node])
             try:
                 result = apply(payload, context)
             finally:
                 EFFECTS.clear()
-            self.judge.on_applied(node, tree, context)
+            self.checker.on_applied(node, tree, context)
             self.on_compared()
             return result
 
         def ticked(runs: list[Run]) -> None:
-            self.judge.on_tick(node, tree, server.replica.applied_index, runs)
+            self.checker.on_tick(node, tree, server.replica.applied_index, runs)
             reports = tree.host.reports
             self._counts["repaired"] += sum(event == "object_repaired" for event, _ in reports)
             reports.clear()
 
-        machine.apply, tree.host.tick_observer = judged, ticked
+        machine.apply, tree.host.tick_observer = checked_apply, ticked
         tree.host.observer = partial(self._on_tried, node)
         self._restored(node, server, is_own=True)
 
@@ -101,20 +101,20 @@ class ObjectNodes:
         tree = server.service.tree
         self._counts["restored"] += bool(tree.host.instances)
         if tree.zxid:  # a witness keeps no state
-            self.judge.on_restored(node, tree, server.replica.applied_index, is_own=is_own)
+            self.checker.on_restored(node, tree, server.replica.applied_index, is_own=is_own)
             self.on_compared()
 
     def _on_first(self, payload: bytes, context: ApplyContext) -> None:
         effects = dict(EFFECTS)
         EFFECTS.clear()
-        self.judge.on_first(payload, context)
+        self.checker.on_first(payload, context)
         EFFECTS.update(effects)
 
     def on_turn(self, host: Host, turn: Any) -> None:
         """Note new configurations and installed snapshots."""
         if turn.configuration is not None and (now := turn.configuration.configuration).voters:
             witnesses = set(now.witnesses)
-            self.judge.on_members(set(now.members) - witnesses, len(set(now.voters) - witnesses))
+            self.checker.on_members(set(now.members) - witnesses, len(set(now.voters) - witnesses))
         if turn.install is not None:
             self._restored(host.node_id, host.core, is_own=False)
 
@@ -128,7 +128,7 @@ class ObjectNodes:
         if when != "always":
             self._next_effects[node, call.token] = what if when == "replay" else None
         # A method that rests on one node is put off there for every object.
-        self.judge.spoiled[b"" if effect == "spin" else call.path].add(node)
+        self.checker.spoiled[b"" if effect == "spin" else call.path].add(node)
         call.is_suspect = True
 
     def _on_tried(self, node: int, *tried: Any) -> None:
@@ -166,9 +166,9 @@ class ObjectNodes:
     def _on_class_missing(self, kinds: list[Any], host: Host, error: Exception) -> None:
         """Copy the code that the other nodes have kept, or install this release."""
         had = {version.cls for kind in kinds for version in kind.versions()}
-        is_excused = any(nodes and text not in had for text, nodes in self.judge.offered.items())
+        is_excused = any(nodes and text not in had for text, nodes in self.checker.offered.items())
         if isinstance(error, ReleaseTooOld):  # the level has risen while it was no member
-            is_excused = host.node_id not in self.judge.stayers
+            is_excused = host.node_id not in self.checker.stayers
             self._old.discard(host.node_id)
         self._checkers.conduct.nodes_stop_only_for_a_fault(host.node_id, str(error), is_excused)
         self._counts["lacked_code"] += 1

@@ -43,7 +43,7 @@ def parse_step(words: Sequence[str]) -> tuple[str, list[Any]]:
     """The verb of a step, and its arguments.
 
     Raises:
-        ValueError: the step is invalid; the message says what is allowed.
+        ValueError: the step is invalid; the message tells what is allowed.
     """
     verb, *rest = words
     if verb not in USAGE:

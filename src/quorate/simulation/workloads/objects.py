@@ -4,7 +4,7 @@ Servers and the client's core are the production code. ``object_steps.py`` defin
 blocks its client's next one.
 
 Invariant: when the faults end, callers withdraw the calls that wait for a change. The operator
-completes an upgrade that has begun, and sets the objects that the nodes cannot repair or convert.
+completes an upgrade that has started, and sets the objects that the nodes cannot repair or convert.
 """
 
 from __future__ import annotations
@@ -54,18 +54,18 @@ class ObjectsWorkload(ServerWorkload):
     _entries = 0
 
     def enter(self, stage: Stage) -> None:
-        """Set up the judge. A client's process starts with its first step."""
+        """Set up the checker. A client's process starts with its first step."""
         super().enter(stage)
         self._entries += 1
         if self._is_for_outsiders:
             return
         self._nodes = ObjectNodes(stage, self._counts)
         self._nodes.on_compared = self._suspect
-        self._copies, self._judge = self._nodes.judge, self._nodes.judge.objects
+        self._copies, self._checker = self._nodes.checker, self._nodes.checker.objects
         self._processes: dict[int, ClientProcess] = {}
         self._open: dict[Call, ClientProcess] = {}
         self._parked: dict[Call, calls.ParkedCall] = {}
-        self._is_mending = False
+        self._is_repairing = False
         self._world.at(stage.scenario.duration_us + 1, self._wind_up)
 
     @property
@@ -164,7 +164,7 @@ class ObjectsWorkload(ServerWorkload):
         """A method that rests on one node is also put off there for other objects."""
         steps = self._scenario.steps if "spin" in arguments else ()
         paths = {path, *(step.words[1] for step in steps if step.words[1].startswith("/"))}
-        return any(each.encode() not in self._judge.plain for each in paths)
+        return any(each.encode() not in self._checker.plain for each in paths)
 
     def _write(
         self, process: ClientProcess, verb: str, path: str, then: Callable[[Any], None]
@@ -175,12 +175,12 @@ class ObjectsWorkload(ServerWorkload):
             process.submit(requests.set_data(path.encode(), path, data, None), then)
             return
         acl = OPEN_ACL if verb == "permit" else FORBIDDING_ACL
-        self._judge.unusable.add(path.encode())
+        self._checker.unusable.add(path.encode())
         process.submit(requests.set_acl(path.encode(), path, acl, None), then)
 
     def _send(self, process: ClientProcess, verb: str, path: str, arguments: Sequence[Any]) -> None:
-        call = Call(len(self._judge.calls), path.encode(), verb, list(arguments))
-        self._judge.calls.append(call)
+        call = Call(len(self._checker.calls), path.encode(), verb, list(arguments))
+        self._checker.calls.append(call)
         self._open[call] = process
         if verb in ("shaky", "first"):
             call.verb, call.arguments[2:] = "shaky", [call.token]
@@ -197,14 +197,14 @@ class ObjectsWorkload(ServerWorkload):
             request = calls.command(call.path, path, NAME, asked, call.token)
             process.call(request, partial(self._on_answer, call, again))
             return
-        least, synced = self._judge.seen_position(call.path), list[Exception | None]()
+        least, synced = self._checker.seen_position(call.path), list[Exception | None]()
 
         def on_look(answer: bytes, error: Exception | None) -> None:
             if _has_failed(answer, error):
-                self._judge.sound_objects_are_served(call, str(error or answer))
+                self._checker.sound_objects_are_served(call, str(error or answer))
             elif error is None and synced == [None] and answer[:1] != INACTIVE:
                 self._counts["queries"] += 1
-                self._judge.queries_are_current(call, call.read(answer), least)
+                self._checker.queries_are_current(call, call.read(answer), least)
             del self._open[call]
 
         process.submit(requests.sync(call.path, path), synced.append)
@@ -216,7 +216,7 @@ class ObjectsWorkload(ServerWorkload):
         process = self._open[call]
         if _has_failed(answer, error):
             self._counts["failed"] += 1
-            self._judge.sound_objects_are_served(call, str(error or answer))
+            self._checker.sound_objects_are_served(call, str(error or answer))
             self._finish(call, WITHDRAWN)
         elif isinstance(error, DidNotHappen):
             self._finish(call, WITHDRAWN)
@@ -257,33 +257,33 @@ class ObjectsWorkload(ServerWorkload):
         if answer in (WITHDRAWN, INACTIVE):
             self._counts["withdrawn"] += 1
             call.is_denied, told = True, "did not happen"
-            self._judge.denied_calls_never_happen(call)
+            self._checker.denied_calls_never_happen(call)
         elif answer:
             told = call.read(answer)
             self._counts["acknowledged" if isinstance(call.outcome, int) else "refused"] += 1
-            self._judge.callers_get_their_outcome(call, told)
+            self._checker.callers_get_their_outcome(call, told)
         self._report_event(process.name, f"{call}: {told}")
 
     # ---- the end -------------------------------------------------------------------------------
 
     def _wind_up(self) -> None:
-        self._counts["upgraded_under_faults"] = self._judge.converted
+        self._counts["upgraded_under_faults"] = self._checker.converted
         self._nodes.finish()
         self._tidy()
 
     def _tidy(self) -> None:
         self._world.after(RETRY_US, self._tidy)
         for call in self._parked:
-            if call in self._open and call.verb != "hold" and not self._judge.could_run(call):
+            if call in self._open and call.verb != "hold" and not self._checker.could_run(call):
                 self._open[call].after(0, partial(self._withdraw, call))
-        for path in [] if self._is_mending else self._lost_objects()[:1]:
-            self._is_mending = True
-            self._process(OPERATOR).after(0, partial(self._mend, path))
+        for path in [] if self._is_repairing else self._lost_objects()[:1]:
+            self._is_repairing = True
+            self._process(OPERATOR).after(0, partial(self._repair, path))
 
     def _lost_objects(self) -> list[str]:
         """Those that cannot be converted, or stay frozen and have no majority."""
-        judge, members = self._judge, self._cluster.members()
-        lost = [path.decode() for path in judge.plain if judge.current(path) is None]
+        checker, members = self._checker, self._cluster.members()
+        lost = [path.decode() for path in checker.plain if checker.current(path) is None]
         if members and self._copies.reference.state.frozen:
             now = members[0].core.configuration()
             trees = [host.core.service.tree for host in members if host.node_id in now.voters]
@@ -292,9 +292,9 @@ class ObjectsWorkload(ServerWorkload):
             lost += [p for p in frozen if self._copies.is_hopeless(p.encode(), trees, voters)]
         return lost
 
-    def _mend(self, path: str) -> None:
+    def _repair(self, path: str) -> None:
         def on_set(error: Exception | None) -> None:
-            self._is_mending = False
+            self._is_repairing = False
             self._counts["mended"] += error is None
 
         self._write(self._processes[OPERATOR], "permit", path, lambda _error: None)
@@ -302,23 +302,23 @@ class ObjectsWorkload(ServerWorkload):
 
     def _is_upgrade_due(self) -> bool:
         """Whether nothing holds a switch back; a member that is gone for good does."""
-        judge, members = self._judge, self._cluster.members()
+        checker, members = self._checker, self._cluster.members()
         if not members:
             return False
         now = members[0].core.configuration()
         if len(members) != len(set(now.members) - set(now.witnesses)):
             return False
         state, text = self._copies.reference.state, TEXTS[max(self._nodes.texts.values())]
-        if judge.text is text:
+        if checker.text is text:
             is_outdated = any(znode.instance.is_outdated for znode in state.objects.values())
             return is_outdated or not state.is_audited
-        return all(judge.current(path, text) for path in judge.plain)
+        return all(checker.current(path, text) for path in checker.plain)
 
     def _children(self) -> list[str]:
         """The znodes of calls; a wrong answer may have kept a caller from removing its own."""
         trees = [server.service.tree for server in self._cores()]
         paths = {path.decode() for tree in trees for path in tree.znodes if b"/call-" in path[1:]}
-        return sorted(p for p in paths if not self._judge.calls[int(p.split("-")[-1])].is_suspect)
+        return sorted(p for p in paths if not self._checker.calls[int(p.split("-")[-1])].is_suspect)
 
     def _are_copies_equal(self) -> bool:
         trees = [server.service.tree for server in self._cores()]
@@ -362,8 +362,8 @@ class ObjectsWorkload(ServerWorkload):
 
     def counters(self) -> dict[str, int]:
         """Counters of the run."""
-        judged = {"upgraded": self._judge.converted, "overruled": self._copies.overruled}
-        return {"calls": len(self._judge.calls), **self._counts, **judged}
+        observed = {"upgraded": self._checker.converted, "overruled": self._copies.overruled}
+        return {"calls": len(self._checker.calls), **self._counts, **observed}
 
 
 def _has_failed(answer: bytes, error: Exception | None) -> bool:

@@ -29,7 +29,7 @@ def build_server(
     checkers: Checkers,
     make: Callable[..., Any] = CoordinationServer,
 ) -> CoordinationServer:
-    """Build a node's coordination server, observed by the application judge.
+    """Build a node's coordination server, observed by the application checker.
 
     ``make`` can substitute an instrumented server.
     """

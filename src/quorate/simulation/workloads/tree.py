@@ -56,7 +56,7 @@ class TreeWorkload(ServerWorkload):
     parse_step = staticmethod(parse_step)
 
     def enter(self, stage: Stage) -> None:
-        """Set up the model, the judge and the clients."""
+        """Set up the model, the checker and the clients."""
         super().enter(stage)
         scenario = stage.scenario
         self.log = TreeLog()

@@ -1,6 +1,6 @@
 """Base class of workloads: the nodes' state machine, the clients' requests and their checks.
 
-The run (``run.py``) knows time, faults and the judges of consensus; a workload knows everything
+The run (``run.py``) knows time, faults and the checkers of consensus; a workload knows everything
 about commands and answers. The same run drives replicas of a small state machine, whole
 coordination servers with clients that speak ZooKeeper's protocol, or a user's own state machine.
 

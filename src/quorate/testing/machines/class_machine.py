@@ -47,7 +47,7 @@ class ClassMachine:
         self._kind, self._raises = register(cls), raises
         self._time_ms, self._date_ms, self._seed = 0, WALL_ORIGIN_MS, 0
         self._instance = Instance.new(running(self._kind), _PATH, self._packed(b""))
-        self._judged = b""
+        self._checked = b""
         self._parked: list[tuple[bytes, int]] = []  # call, and when to try again; 0: after a change
 
     def quorate_subject(self) -> Any:
@@ -91,22 +91,22 @@ class ClassMachine:
         method, asked = parse_call(self._kind.interface, text)
         call, instance = self._packed(asked), self._instance
         run = partial(instance.query if method.is_query else instance.command, call)
-        answer, judge, shown = run(), ClassChecker(instance), clip(text.decode())
+        answer, checker, shown = run(), ClassChecker(instance), clip(text.decode())
         error, instance.error = instance.error, None
         if isinstance(error, (Stuck, Overdue, KeyboardInterrupt)):  # a node answers everything
             raise error
         if answer[:1] == FAILED and not issubclass(CallFailed, self._raises):
-            judge.your_calls_can_be_carried_out(shown, answer, run)
+            checker.your_calls_can_be_carried_out(shown, answer, run)
         if answer[:1] == RAISED and error is not None:
             is_meant = self._kind.is_deliberate(error) and not isinstance(error, AssertionError)
             if not is_meant and not isinstance(error, self._raises):
-                judge.your_calls_raise_only_on_purpose(shown, error)
+                checker.your_calls_raise_only_on_purpose(shown, error)
         return _result(method, answer)
 
-    def judge(self, after: str) -> None:
+    def check_state(self, after: str) -> None:
         """Check the present state."""
-        if self._judged != (base := self._instance.base()):
-            self._judged = base
+        if self._checked != (base := self._instance.base()):
+            self._checked = base
             ClassChecker(self._instance).your_state_survives_get_and_set(after)
 
     def copy(self) -> Any:
@@ -154,8 +154,8 @@ class _ClassTest(MachineTest):
     def advice(self) -> dict[str, str]:
         return {"clock": "quorate.now()", "random": "use quorate.random()", "stuck": _UNCOUNTED}
 
-    def judge(self, machine: Any, after: str) -> None:
-        machine.judge(after)
+    def check_state(self, machine: Any, after: str) -> None:
+        machine.check_state(after)
 
     def for_invariant(self, machine: Any) -> Any:
         return machine.copy()  # even reading a defaultdict changes it

@@ -58,14 +58,14 @@ def between_processes(
 
     def causes(suspect: Suspect, source: str) -> Iterator[str]:
         for kind, name in {**suspect.reads, **({"zone": ""} if one["is_zone"] else {})}.items():
-            pattern, words = _OBSERVED[kind]
+            pattern, message = _OBSERVED[kind]
             found = re.search(rf"({pattern})\(", source)
             what = f"{name}, reached through an alias or a library," if name else "this line"
-            yield f"{f'{found[1]}()' if found else what} {words.format(**advice)}"
+            yield f"{f'{found[1]}()' if found else what} {message.format(**advice)}"
         yield from _mentioned(unequal, source)
-        for pattern, words in _WRITTEN.items():
+        for pattern, message in _WRITTEN.items():
             if found := re.search(rf"({pattern})\(", source):
-                yield f"{found[1]}() {words.format(**advice)}"
+                yield f"{found[1]}() {message.format(**advice)}"
         if suspect.has_address:
             yield _ADDRESS
         if _has_set(suspect, source):
@@ -106,8 +106,8 @@ def _explained(one: list[Any], other: list[Any], causes: Any, otherwise: list[st
 
 
 def _mentioned(by_name: dict[str, str], source: str) -> Iterator[str]:
-    words = set(re.findall(r"\w+", source))
-    return (text for name, text in by_name.items() if name in words)
+    names = set(re.findall(r"\w+", source))
+    return (text for name, text in by_name.items() if name in names)
 
 
 def _has_set(suspect: Suspect, source: str) -> bool:

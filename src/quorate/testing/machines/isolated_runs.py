@@ -82,7 +82,7 @@ class IsolatedRuns:
         return partial(_attempt, scenario, self.workload_of)
 
     def gap(self, outcomes: list[Outcome]) -> str:
-        """Say why other processes have not applied the commands of these runs; "" if they have."""
+        """Why other processes have not applied the commands of these runs; "" if they have."""
         figures = [outcome.figures for outcome in outcomes]
         if self._processes is None or all(f["compared"] >= f["acknowledged"] for f in figures):
             return ""

@@ -51,7 +51,7 @@ def load_machine_test(where: str) -> MachineTest:
     """Find a MachineTest or a replicated class by ``module:NAME`` or ``path/to/file.py:NAME``.
 
     Raises:
-        UsageError: there is none; the message says what was looked for.
+        UsageError: there is none; the message tells what was looked for.
     """
     module_name, colon, name = where.rpartition(":")
     if not colon or not module_name or not name:

@@ -3,7 +3,7 @@
 The first node that applies a command sets what the others must match. A copy of the machine is
 restored from its own snapshot after every command, so that a snapshot bug needs no crash to show.
 
-Invariant: the judge draws and schedules nothing, so it does not change a run.
+Invariant: the checker draws and schedules nothing, so it does not change a run.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from quorate.testing.machines.user_code import Stuck, first_use, mentions, share
 if TYPE_CHECKING:
     from quorate.testing.machines.specification import MachineTest
 
-PIECE_BYTES = 61
+CHUNK_BYTES = 61
 COPIED_BYTES_PER_COMMAND = 8_192
 """A larger state is restored less often than after every command."""
 _CONTRACT = "the state machine contract"
@@ -36,7 +36,7 @@ class Instance:
 
     Attributes:
         inner: the user's machine.
-        node: whose; 0 for the judge's copy.
+        node: whose; 0 for the checker's copy.
         position: how many commands it holds.
         restored_at: the position of the last snapshot that it restored, if any.
     """
@@ -80,7 +80,7 @@ class Seen(NamedTuple):
 
 
 class MachineChecker:
-    """Judge of all instances of a machine in one cluster.
+    """Checks all instances of a machine in one cluster.
 
     Attributes:
         compared: commands that other processes have applied alike.
@@ -148,7 +148,7 @@ class MachineChecker:
             result = self._apply(instance, command, context)
             if is_first:
                 shown = self._test.show(command)
-                self.guarded("get", lambda: self._test.judge(instance.inner, shown), instance)
+                self.guarded("get", lambda: self._test.check_state(instance.inner, shown), instance)
                 self._copy = self._copy or self._start(0)
                 self._apply(self._copy, command, context)
                 self._restore_copy(self._copy)
@@ -199,14 +199,14 @@ class MachineChecker:
         return int(digest)
 
     def snapshot(self, instance: Instance) -> Iterator[bytes]:
-        """Begin a snapshot on a node; it is verified when its last piece has been taken."""
-        position, pieces = instance.position, self._pieces(instance)
+        """Begin a snapshot on a node; it is verified when its last chunk has been taken."""
+        position, chunks = instance.position, self._chunks(instance)
 
         def verified() -> Iterator[bytes]:
             taken = []
-            for piece in pieces:
-                taken.append(piece)
-                yield piece
+            for chunk in chunks:
+                taken.append(chunk)
+                yield chunk
             note = f"{instance.name} took the snapshot"
             if instance.position > position:
                 note += (
@@ -218,9 +218,9 @@ class MachineChecker:
 
         return verified()
 
-    def _pieces(self, instance: Instance) -> Iterator[bytes]:
-        pieces = self.guarded("snapshot", lambda: map(_piece, instance.inner.snapshot()), instance)
-        return iter(lambda: self.guarded("snapshot", lambda: next(pieces, None), instance), None)
+    def _chunks(self, instance: Instance) -> Iterator[bytes]:
+        chunks = self.guarded("snapshot", lambda: map(_chunk, instance.inner.snapshot()), instance)
+        return iter(lambda: self.guarded("snapshot", lambda: next(chunks, None), instance), None)
 
     def restore(self, instance: Instance, data: bytes, position: int) -> None:
         """Restore a snapshot on a node."""
@@ -237,7 +237,7 @@ class MachineChecker:
         position = copy.position
         if (position - (copy.restored_at or 0)) * COPIED_BYTES_PER_COMMAND < len(self._snapshot):
             return
-        data, new = b"".join(self._pieces(copy)), self._start(0)
+        data, new = b"".join(self._chunks(copy)), self._start(0)
         self._restore(
             new, data, position, "something is left out or altered by snapshot() or restore()"
         )
@@ -300,11 +300,11 @@ class MachineChecker:
             except AssertionError as error:
                 return str(error).partition("\n")[0] or f"an assertion failed{where(error)}"
 
-        said = self.guarded("invariant", ask, instance)
-        if said is None or said is True:
+        result = self.guarded("invariant", ask, instance)
+        if result is None or result is True:
             return None
         name = getattr(invariant, "__name__", "the invariant")
-        lines = [f"{name}: {'does not hold' if said is False else said} (after {after})"]
+        lines = [f"{name}: {'does not hold' if result is False else result} (after {after})"]
         lines.append(instance.past)
         if since in self._seen:
             form = "{} changed from {} to {}"
@@ -421,12 +421,12 @@ def _finding(lines: list[str], *seen: Seen) -> str:
     return Finding("\n".join(lines), {e.node for e in seen} - {0}, {e.entry for e in seen} - {0})
 
 
-def _piece(piece: Any) -> bytes:
-    if not isinstance(piece, (bytes, bytearray, memoryview)):
-        kind = type(piece).__name__
+def _chunk(chunk: Any) -> bytes:
+    if not isinstance(chunk, (bytes, bytearray, memoryview)):
+        kind = type(chunk).__name__
         raise TypeError(f"a chunk is {kind}, not bytes; return iter([data]) with data as bytes")
-    return bytes(piece)
+    return bytes(chunk)
 
 
 def _cut(data: bytes) -> Iterator[bytes]:
-    return (data[at : at + PIECE_BYTES] for at in range(0, len(data), PIECE_BYTES))
+    return (data[at : at + CHUNK_BYTES] for at in range(0, len(data), CHUNK_BYTES))

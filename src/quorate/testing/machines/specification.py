@@ -87,7 +87,7 @@ class MachineTest:
         """What is wrong with a request in a scenario file; a state machine takes any bytes."""
         return None
 
-    def judge(self, machine: Any, after: str) -> None:
+    def check_state(self, machine: Any, after: str) -> None:
         """Check what else must hold of a new state; for a state machine, nothing."""
 
     def for_invariant(self, machine: Any) -> Any:

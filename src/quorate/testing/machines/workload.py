@@ -51,21 +51,21 @@ class NumberedMachine:
         identities: numbers of all commands that took effect, in order.
     """
 
-    def __init__(self, judge: MachineChecker, node: int) -> None:
-        self.instance = judge.start(node)
+    def __init__(self, checker: MachineChecker, node: int) -> None:
+        self.instance = checker.start(node)
         self.identities: list[int] = []
-        self._judge = judge
+        self._checker = checker
 
     def apply(self, payload: bytes, context: ApplyContext) -> Any:
         """Strip the command number and apply the rest."""
         self.identities += _NUMBER.unpack_from(payload)
-        return self._judge.apply(self.instance, payload[_NUMBER.size :], context)
+        return self._checker.apply(self.instance, payload[_NUMBER.size :], context)
 
     def snapshot(self) -> Iterator[bytes]:
         """Yield the command numbers, then the user's snapshot."""
         numbers = b"".join(_NUMBER.pack(identity) for identity in self.identities)
         return chain(
-            [_COUNT.pack(len(self.identities)) + numbers], self._judge.snapshot(self.instance)
+            [_COUNT.pack(len(self.identities)) + numbers], self._checker.snapshot(self.instance)
         )
 
     def restore(self, chunks: Iterable[bytes]) -> None:
@@ -74,11 +74,11 @@ class NumberedMachine:
         (count,) = _COUNT.unpack_from(data)
         start = _COUNT.size + count * _NUMBER.size
         self.identities = [number for (number,) in _NUMBER.iter_unpack(data[_COUNT.size : start])]
-        self._judge.restore(self.instance, data[start:], count)
+        self._checker.restore(self.instance, data[start:], count)
 
     def digest(self) -> int:
         """The user's digest."""
-        return self._judge.digest(self.instance)
+        return self._checker.digest(self.instance)
 
 
 class MachineWorkload(ReplicaWorkload):
@@ -91,9 +91,9 @@ class MachineWorkload(ReplicaWorkload):
         self._starting = 0
 
     def enter(self, stage: Stage) -> None:
-        """Set up clients and the judge."""
+        """Set up clients and the checker."""
         super().enter(stage)
-        self._judge = MachineChecker(self._test, stage.scenario.seed, self._processes)
+        self._checker = MachineChecker(self._test, stage.scenario.seed, self._processes)
 
     def build(
         self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
@@ -104,12 +104,12 @@ class MachineWorkload(ReplicaWorkload):
 
     def check(self) -> None:
         """Check the whole run."""
-        self._judge.compare_processes()
+        self._checker.compare_processes()
         super().check()
 
     def counters(self) -> dict[str, int]:
         """Counters of the run."""
-        return super().counters() | {"compared": self._judge.compared}
+        return super().counters() | {"compared": self._checker.compared}
 
     def plan(self, rng: Rng, scenario: Scenario) -> list[Step]:
         """Draw what the clients do."""
@@ -159,7 +159,7 @@ class MachineWorkload(ReplicaWorkload):
 
     def machine(self) -> NumberedMachine:
         """Make an empty machine."""
-        return NumberedMachine(self._judge, self._starting)
+        return NumberedMachine(self._checker, self._starting)
 
     def encode(self, identity: int, words: tuple[str, ...]) -> bytes | None:
         """Prefix the user's command with its number; None for a query."""
@@ -173,7 +173,7 @@ class MachineWorkload(ReplicaWorkload):
 
     def read(self, machine: NumberedMachine, words: tuple[str, ...]) -> Any:
         """Answer a question."""
-        return self._judge.read(machine.instance, request_of(words))
+        return self._checker.read(machine.instance, request_of(words))
 
     def position(self, machine: NumberedMachine) -> int:
         """How many commands took effect."""
@@ -190,7 +190,7 @@ class MachineWorkload(ReplicaWorkload):
         translate = self._test.operation
         if translate is None:
             return None
-        line = self._judge.guarded("operation", lambda: translate(request_of(call.words), result))
+        line = self._checker.guarded("operation", lambda: translate(request_of(call.words), result))
         if line is None:
             return None
         function, key, argument, told = line

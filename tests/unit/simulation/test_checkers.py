@@ -30,8 +30,8 @@ def broken(name):
     return pytest.raises(Violation, match=f"^{name}: ")
 
 
-def judge(*nodes):
-    """An engine judge that knows these nodes with empty logs."""
+def engine_checker(*nodes):
+    """An engine checker that knows these nodes with empty logs."""
     found = EngineChecker()
     for node in nodes or (1, 2, 3):
         found.logs[node] = ShadowLog(Recovered())
@@ -53,7 +53,7 @@ def test_th_12_every_property_is_declared_with_claim_and_source():
 
 def test_two_leaders_in_an_epoch_break_election_safety():
     """The second leader of an epoch is reported."""
-    found = judge()
+    found = engine_checker()
     found.on_leadership(1, Leadership(3, 1, established=True))
     found.on_leadership(2, Leadership(4, 2, established=True))
     with broken("election safety"):
@@ -62,7 +62,7 @@ def test_two_leaders_in_an_epoch_break_election_safety():
 
 def test_a_leader_that_truncates_breaks_append_only():
     """Truncation is fine for a follower and not for a leader."""
-    found = judge()
+    found = engine_checker()
     persist(found, 1, entry(1, 1), entry(2, 1))
     persist(found, 2, entry(1, 1), entry(2, 1))
     persist(found, 1, entry(2, 2), truncate=2)
@@ -81,7 +81,7 @@ def test_a_leader_that_truncates_breaks_append_only():
 )
 def test_logs_that_do_not_match_are_reported(node, bad):
     """Equal index and epoch with another content, a gap, or another predecessor."""
-    found = judge()
+    found = engine_checker()
     persist(found, 1, entry(1, 1), entry(2, 3))
     with broken("log matching"):
         persist(found, node, *bad)
@@ -89,7 +89,7 @@ def test_logs_that_do_not_match_are_reported(node, bad):
 
 def test_a_leader_without_a_committed_entry_breaks_completeness():
     """An entry of an earlier epoch must be there; one of a later epoch need not."""
-    found = judge()
+    found = engine_checker()
     persist(found, 1, entry(1, 1))
     found.on_committed(1, [entry(1, 1)], 0, 4)
     found.on_leadership(2, Leadership(3, 2, established=False))  # an old election, won late
@@ -99,7 +99,7 @@ def test_a_leader_without_a_committed_entry_breaks_completeness():
 
 def test_an_entry_committed_late_must_have_been_given_to_later_leaders():
     """An old leader that goes on after another was elected without the entry is reported."""
-    found = judge()
+    found = engine_checker()
     persist(found, 1, entry(1, 1))
     persist(found, 2, entry(1, 1), entry(2, 5))  # its own first entry is no part of what it got
     found.on_leadership(2, Leadership(5, 2, established=False))
@@ -110,7 +110,7 @@ def test_an_entry_committed_late_must_have_been_given_to_later_leaders():
 
 def test_an_old_election_that_is_won_late_hides_no_later_leader():
     """The leader of epoch 6 lacks the entry, whoever was elected in epoch 5 after it."""
-    found = judge()
+    found = engine_checker()
     persist(found, 1, entry(1, 1))
     found.on_leadership(2, Leadership(6, 2, established=False))
     found.on_leadership(1, Leadership(5, 1, established=False))
@@ -120,7 +120,7 @@ def test_an_old_election_that_is_won_late_hides_no_later_leader():
 
 def test_different_deliveries_break_state_machine_safety():
     """Another entry at an index, or a gap (RA-1, ZB-1)."""
-    found = judge()
+    found = engine_checker()
     found.on_committed(1, [entry(1, 1)], 0, 1)
     with broken("state machine safety"):
         found.on_committed(2, [entry(1, 2)], 0, 2)
@@ -130,7 +130,7 @@ def test_different_deliveries_break_state_machine_safety():
 
 def test_truncating_what_was_delivered_is_reported():
     """Deleting a delivered entry is wrong on any node that has come to the epoch of its commit."""
-    found = judge()
+    found = engine_checker()
     for node in (1, 2, 3):
         persist(found, node, entry(1, 1))
     found.on_committed(1, [entry(1, 1)], 0, 4)
@@ -140,8 +140,8 @@ def test_truncating_what_was_delivered_is_reported():
 
 
 def leading(epoch=1):
-    """A judge with node 1 leading and asked to broadcast ``a`` and ``b``."""
-    found = judge()
+    """A checker with node 1 leading and asked to broadcast ``a`` and ``b``."""
+    found = engine_checker()
     found.on_leadership(1, Leadership(epoch, 1, established=True))
     found.on_propose(1, epoch, b"a", 0)
     found.on_propose(1, epoch, b"b", 0)
@@ -151,7 +151,7 @@ def leading(epoch=1):
 def test_zb_1_integrity_reports_what_nobody_broadcast():
     """Entries from nobody, from who does not lead, never asked for, or asked for later."""
     with broken("integrity"):
-        persist(judge(), 1, entry(1, 1, b"a", BATCH))
+        persist(engine_checker(), 1, entry(1, 1, b"a", BATCH))
     with broken("integrity"):
         persist(leading(), 2, entry(1, 1, b"a", BATCH))
     with broken("integrity"):
@@ -170,7 +170,7 @@ def test_zb_1_local_primary_order_reports_a_missing_predecessor():
 
 def test_zb_1_global_primary_order_reports_an_old_epoch_after_a_new_one():
     """Epochs never fall along the delivered order."""
-    found = judge()
+    found = engine_checker()
     found.on_committed(1, [entry(1, 2)], 0, 2)
     with broken("global primary order"):
         found.on_committed(1, [entry(2, 1)], 1, 2)
@@ -178,7 +178,7 @@ def test_zb_1_global_primary_order_reports_an_old_epoch_after_a_new_one():
 
 def test_zb_1_primary_integrity_reports_a_primary_that_is_behind():
     """A primary that has not delivered what was delivered before must not broadcast."""
-    found = judge()
+    found = engine_checker()
     found.on_committed(2, [entry(1, 1)], 0, 1)
     with broken("primary integrity"):
         found.on_propose(1, 2, b"a", 0)
@@ -186,7 +186,7 @@ def test_zb_1_primary_integrity_reports_a_primary_that_is_behind():
 
 def test_zb_1_an_old_delivery_that_a_later_primary_missed_is_reported():
     """What an earlier epoch delivers late, a broadcasting later primary should have had."""
-    found = judge()
+    found = engine_checker()
     found.on_propose(1, 2, b"a", 0)
     with broken("deliveries precede later primaries"):
         found.on_committed(2, [entry(1, 1)], 0, 1)
@@ -194,7 +194,7 @@ def test_zb_1_an_old_delivery_that_a_later_primary_missed_is_reported():
 
 def test_zb_1_an_earlier_primary_that_broadcasts_late_hides_no_later_one():
     """Primary 3 began without the entry, whenever primary 2 was first asked for something."""
-    found = judge()
+    found = engine_checker()
     found.on_propose(1, 3, b"a", 0)
     found.on_propose(2, 2, b"b", 0)
     with broken("deliveries precede later primaries"):
