@@ -15,7 +15,7 @@ ROOT = Path(__file__).resolve().parents[1]
 PAGE = ROOT / "docs" / "known-bugs.md"
 SCENARIOS = ROOT / "tests" / "consensus" / "known_bugs"
 NO_SCENARIO = "no scenario"
-_NUMBER = re.compile(r"(?:test_)?kb_(\d\d|f\d)_")
+_NUMBER = re.compile(r"test_kb_(\d\d|f\d)_")
 _ROW = re.compile(r"^(\| (F?\d+) \|.* \| )(.*) \|$", re.MULTILINE)
 
 
@@ -25,18 +25,14 @@ def _number(name: str) -> str:
     return found[1].lstrip("0").upper() if found else ""
 
 
-def _registered(statement: ast.stmt) -> list[tuple[str, str]]:
-    """Mutant and scenario of a call of ``breaks``, which may be a decorator or not."""
-    match statement:
-        case ast.FunctionDef(name=mutant, decorator_list=[call]):
-            pass
-        case ast.Expr(value=ast.Call(func=call, args=[ast.Name(id=mutant)])):
-            pass
-        case _:
-            return []
-    if not isinstance(call, ast.Call) or getattr(call.func, "attr", "") != "breaks":
-        return []
-    return [(mutant, argument.id) for argument in call.args if isinstance(argument, ast.Name)]
+def _mutants(scenario: ast.FunctionDef) -> list[str]:
+    """The arguments of its ``@catches``: names in the catalogue, and patches beside it."""
+    return [
+        ast.unparse(argument).strip("'").replace("_", "-")
+        for call in scenario.decorator_list
+        if isinstance(call, ast.Call) and ast.unparse(call.func) == "catches"
+        for argument in call.args
+    ]
 
 
 def cells() -> dict[str, str]:
@@ -47,8 +43,8 @@ def cells() -> dict[str, str]:
         for statement in ast.parse(path.read_text(encoding="utf-8")).body:
             if isinstance(statement, ast.FunctionDef) and statement.name.startswith("test_kb_"):
                 scenarios[_number(statement.name)].add(f"`{statement.name}`")
-            for mutant, scenario in _registered(statement):
-                mutants[_number(scenario)].add(f"`{mutant}`")
+                for mutant in _mutants(statement):
+                    mutants[_number(statement.name)].add(f"`{mutant}`")
     made = {number: "; ".join(sorted(names)) for number, names in scenarios.items()}
     for number in made.keys() & mutants.keys():
         made[number] += "; fails with " + ", ".join(sorted(mutants[number]))

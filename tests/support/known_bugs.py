@@ -1,57 +1,21 @@
-"""Helpers for regression scenarios: words for Raft situations, and rules that can be removed.
-
-A scenario is a test function without arguments. A mutant takes one rule away; registered with
-``breaks(scenario)`` it must make that scenario fail, which shows that the scenario can.
-"""
+"""Helpers for scripted scenarios of the engines."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
-
-import pytest
 
 from quorate.consensus.engine import Received
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.membership import Configuration
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import Append
-from quorate.errors import StorageError
+from quorate.consensus.raft.state import RaftState
+from quorate.mutants.mutant import Patches
 from support.raft_cluster import RaftCluster
 from support.raft_story import replay
 
-Patch = Callable[[pytest.MonkeyPatch], None]
-Scenario = Callable[[], None]
-
 STORIES = Path(__file__).parents[1] / "consensus" / "traces" / "raft"
-CAUGHT = (AssertionError, StorageError, pytest.fail.Exception)
-"""How a scenario fails: it claims, an invariant or a rule of the product breaks, or all stands."""
-
-
-class Mutants:
-    """The mutants of one test module."""
-
-    def __init__(self) -> None:
-        self.params: list[Any] = []
-
-    def breaks(self, *scenarios: Scenario) -> Callable[[Patch], Patch]:
-        """Register a mutant with the scenarios that must notice it."""
-
-        def register(patch: Patch) -> Patch:
-            for scenario in scenarios:
-                name = f"{patch.__name__}-{scenario.__name__.removeprefix('test_')}"
-                self.params.append(pytest.param(patch, scenario, id=name))
-            return patch
-
-        return register
-
-
-def must_notice(patch: Patch, scenario: Scenario) -> None:
-    """Run the scenario with the rule removed; it has to fail."""
-    with pytest.MonkeyPatch.context() as context:
-        patch(context)
-        with pytest.raises(CAUGHT):
-            scenario()
 
 
 def goes_as_written(story: str) -> None:
@@ -103,3 +67,23 @@ def offer(cluster: RaftCluster, term: int, previous: int, *entries: Entry, commi
     previous_term = cluster.nodes[2].state.log.epoch_at(previous) or 0
     append = Append(term, previous, previous_term, commit, list(entries))
     cluster.step(2, Received(1 if term == 1 else 3, append))
+
+
+def carry_over(patches: Patches, name: str) -> None:
+    """Let a field of ``LeaderState`` pass to the same node's next leadership."""
+    stop, begin = RaftState._stop_leading, RaftState.become_leader
+    kept: dict[RaftState, Any] = {}
+
+    def keep(self: RaftState, leading: LeaderState) -> None:
+        kept[self] = getattr(leading, name)
+        setattr(leading, name, type(kept[self])())
+        stop(self, leading)
+
+    def take_up(self: RaftState) -> LeaderState:
+        leading = begin(self)
+        if self in kept:
+            setattr(leading, name, kept[self])
+        return leading
+
+    patches.put(RaftState, "_stop_leading", keep)
+    patches.put(RaftState, "become_leader", take_up)

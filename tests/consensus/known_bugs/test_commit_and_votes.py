@@ -11,8 +11,8 @@ from quorate.consensus.engine import Propose, Received
 from quorate.consensus.entry import Entry, EntryKind, Persist, SnapshotMeta
 from quorate.consensus.log import Log
 from quorate.consensus.progress import Progress
-from quorate.consensus.quorum import Quorum, VoteResult
-from quorate.consensus.raft import election, engine, follower, leader
+from quorate.consensus.quorum import Quorum
+from quorate.consensus.raft import engine, follower, leader
 from quorate.consensus.raft.messages import (
     Append,
     AppendRejected,
@@ -25,6 +25,7 @@ from quorate.consensus.raft.messages import (
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import DiskFailed, InvariantBroken
+from quorate.mutants.mutant import Patches
 from quorate.replication.replica import Replica
 from quorate.simulation.model.disk import VirtualDisk
 from quorate.simulation.world import World
@@ -32,24 +33,16 @@ from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 from support.fake_engine import Bench
 from support.known_bugs import (
-    Mutants,
-    Patch,
-    Scenario,
     batch,
     batches,
     goes_as_written,
-    must_notice,
     sent,
 )
+from support.mutants import catches
 from support.raft_cluster import RaftCluster
-from support.removed_rules import commits_old_terms_by_counting
-
-MUTANTS = Mutants()
 
 
-# ---- scenarios ---------------------------------------------------------------------------------
-
-
+@catches("commits-beyond-what-is-verified")
 def test_kb_01_no_entry_is_committed_while_a_snapshot_arrives() -> None:
     """Pieces of a snapshot verify nothing: a divergent tail below leaderCommit stays unapplied."""
     cluster = RaftCluster(3)
@@ -62,6 +55,7 @@ def test_kb_01_no_entry_is_committed_while_a_snapshot_arrives() -> None:
     assert cluster.nodes[2].applied == []
 
 
+@catches("counts-answers-instead-of-voters")
 def test_kb_02_one_voter_that_answers_twice_is_one_vote() -> None:
     """Of five voters, the candidate and one peer heard twice are no majority."""
     cluster = RaftCluster(5)
@@ -75,6 +69,7 @@ def test_kb_02_one_voter_that_answers_twice_is_one_vote() -> None:
     assert cluster.nodes[1].state.role is Role.LEADER
 
 
+@catches("truncates-without-a-conflict")
 def test_kb_03_a_late_append_deletes_nothing_acknowledged() -> None:
     """An Append that was overtaken is a prefix of the log, not its new end."""
     cluster = RaftCluster(3)
@@ -86,6 +81,21 @@ def test_kb_03_a_late_append_deletes_nothing_acknowledged() -> None:
     assert len(cluster.nodes[2].disk.entries) == 3
 
 
+def tries_a_failed_apply_again(patches: Patches) -> None:
+    apply_committed = Replica._apply_committed
+
+    def keep_on_failure(self: Replica, turn: Any, count: int = 0) -> None:
+        entries = list(self._committed)
+        try:
+            apply_committed(self, turn, count)
+        except RuntimeError:
+            self._committed = entries
+            raise
+
+    patches.put(Replica, "_apply_committed", keep_on_failure)
+
+
+@catches(tries_a_failed_apply_again)
 def test_kb_04_an_apply_that_raises_is_not_tried_again() -> None:
     """A state machine that raises stops its node's turn; its effects happen once, not per tick."""
     bench = Bench(node_id=1)
@@ -106,11 +116,22 @@ def test_kb_04_an_apply_that_raises_is_not_tried_again() -> None:
     assert bench.replica.applied_index == 0, "nothing pretends that the entry was applied"
 
 
+@catches("commits-old-terms-by-counting")
 def test_kb_05_an_old_term_is_not_committed_by_counting() -> None:
     """RA-3, Fig. 8: an entry of an earlier term on a majority may still be overwritten."""
     goes_as_written("fig_8_d")
 
 
+def takes_over_any_commit_index(patches: Patches) -> None:
+    def on_heartbeat(state: RaftState, sender: int, message: Heartbeat) -> None:
+        follower.hear_leader(state, sender)
+        state.following.leader_commit = message.commit_index
+        state.commit_index = min(state.following.leader_commit, state.following.verified_index)
+
+    patches.put_item(engine._ON_MESSAGE, Heartbeat, on_heartbeat)
+
+
+@catches(takes_over_any_commit_index)
 def test_kb_06_the_commit_index_never_falls() -> None:
     """Lower commit indexes, late and in any message, change nothing; no entry is applied twice."""
     cluster = RaftCluster(3)
@@ -126,6 +147,17 @@ def test_kb_06_the_commit_index_never_falls() -> None:
     assert cluster.nodes[2].applied == ["a", "b", "c"]
 
 
+def forgets_matches_on_a_new_connection(patches: Patches) -> None:
+    reconnected = Progress.reconnected
+
+    def forget(self: Progress, last_index: int) -> None:
+        reconnected(self, last_index)
+        self.match_index = 0
+
+    patches.put(Progress, "reconnected", forget)
+
+
+@catches(forgets_matches_on_a_new_connection)
 def test_kb_07_match_index_never_falls_after_reconnect() -> None:
     """A new connection makes the leader probe; what was acknowledged before stays counted."""
     cluster = RaftCluster(3)
@@ -150,6 +182,31 @@ def open_store(disk: VirtualDisk) -> tuple[Store, Any]:
     )
 
 
+def drops_everything_behind_the_previous_entry(patches: Patches) -> None:
+    on_append = follower.on_append
+
+    def drop_first(state: RaftState, sender: int, message: Append) -> None:
+        if message.prev_index < state.log.last_index:
+            state.commit_index = min(state.commit_index, message.prev_index)
+            state.truncate(message.prev_index + 1)
+        on_append(state, sender, message)
+
+    patches.put_item(engine._ON_MESSAGE, Append, drop_first)
+
+
+def stores_a_truncation_by_itself(patches: Patches) -> None:
+    persist = Store.persist
+
+    def in_two(self: Store, steps: list[Persist]) -> None:
+        for step in steps:
+            if step.truncate_from is not None:
+                persist(self, [Persist(step.sequence, truncate_from=step.truncate_from)])
+            persist(self, [Persist(step.sequence, entries=step.entries)])
+
+    patches.put(Store, "persist", in_two)
+
+
+@catches(drops_everything_behind_the_previous_entry, stores_a_truncation_by_itself)
 def test_kb_08_a_conflict_is_replaced_in_one_step_or_not_at_all() -> None:
     """No crash leaves a log that lost its tail and did not get the new one; a match loses none."""
     cluster = RaftCluster(3, instant_disk=False)
@@ -179,6 +236,7 @@ def test_kb_08_a_conflict_is_replaced_in_one_step_or_not_at_all() -> None:
                 assert recovered.entries in (old, new), operations
 
 
+@catches("prefers-long-logs-to-new-ones", "refuses-logs-that-are-shorter-or-older")
 def test_kb_09_a_vote_compares_the_term_before_the_index() -> None:
     """A longer log of an older term does not win over a shorter, newer one."""
     for index, term, granted in ((9, 1, False), (1, 3, True), (2, 2, False), (3, 2, True)):
@@ -191,6 +249,7 @@ def test_kb_09_a_vote_compares_the_term_before_the_index() -> None:
             assert (reply.is_pre_vote, reply.is_granted) == (is_pre_vote, granted)
 
 
+@catches("refuses-logs-that-are-shorter-or-older")
 def test_kb_10_a_shorter_but_newer_log_can_win() -> None:
     """With one node down, the only one who may lead has fewer entries, and it does lead."""
     cluster = RaftCluster(3)
@@ -203,25 +262,27 @@ def test_kb_10_a_shorter_but_newer_log_can_win() -> None:
 
 
 @pytest.mark.parametrize(("voters", "enough"), [(2, 2), (4, 3), (6, 4)])
+@catches("commits-with-less-than-a-majority")
 def test_kb_11_half_of_an_even_cluster_commits_nothing(voters: int, enough: int) -> None:
     """Of an even number of voters, one half is not a majority; one more is."""
-    half_commits_nothing(voters, enough)
-
-
-def half_commits_nothing(voters: int, enough: int) -> None:
     cluster = RaftCluster(voters)
     cluster.elect(1)
     cluster.propose(1, "a")
+    assert cluster.nodes[1].state.commit_index < 2
     for count, node in enumerate(range(2, voters + 1), start=2):
         cluster.step(1, Received(node, AppendReply(1, 2)))
         assert (cluster.nodes[1].state.commit_index == 2) == (count >= enough)
 
 
-def kb_11_half_of_four() -> None:
-    """The scenario of bug 11 for one size, to be run with its rule removed."""
-    half_commits_nothing(4, 3)
+def takes_the_middle_without_sorting(patches: Patches) -> None:
+    def committed(self: Quorum, acks: dict[int, int]) -> int:
+        values = [acks.get(voter, 0) for voter in self.configuration.voters]
+        return values[(len(values) - 1) // 2]
+
+    patches.put(Quorum, "committed", committed)
 
 
+@catches(takes_the_middle_without_sorting)
 def test_kb_12_the_order_of_acknowledgements_does_not_matter() -> None:
     """However they arrive, the commit index is what the middle voter has, never what two have."""
     for order in itertools.permutations((2, 3, 4, 5)):
@@ -236,6 +297,7 @@ def test_kb_12_the_order_of_acknowledgements_does_not_matter() -> None:
             assert cluster.nodes[1].state.commit_index == stored[2], order
 
 
+@catches("commits-beyond-what-is-verified")
 def test_kb_13_a_tail_of_an_old_term_is_not_committed_by_a_new_leaders_index() -> None:
     """The leader's commit index counts only up to what this leader has verified here."""
     cluster = RaftCluster(3)
@@ -246,6 +308,7 @@ def test_kb_13_a_tail_of_an_old_term_is_not_committed_by_a_new_leaders_index() -
     assert cluster.nodes[2].applied == ["1.1", "2.2", "2.3"]
 
 
+@catches("trusts-confirmations-of-truncated-entries")
 def test_kb_14_a_truncation_takes_back_what_a_late_write_may_vouch_for() -> None:
     """A write confirmed after its entries were replaced acknowledges none of them."""
     cluster = RaftCluster(3, instant_disk=False)
@@ -258,6 +321,7 @@ def test_kb_14_a_truncation_takes_back_what_a_late_write_may_vouch_for() -> None
     assert sent(cluster, 2, AppendReply)[-1] == AppendReply(2, 4)
 
 
+@catches("commits-beyond-what-is-verified")
 def test_kb_15_a_follower_commits_no_further_than_what_was_sent() -> None:
     """The commit index is capped by the last entry of the message, not by the own log's end."""
     cluster = RaftCluster(3)
@@ -283,6 +347,12 @@ def compacted(node: int) -> RaftCluster:
     return cluster
 
 
+def gives_unknown_indexes_term_0(patches: Patches) -> None:
+    epoch_at = Log.epoch_at
+    patches.put(Log, "epoch_at", lambda self, index: epoch_at(self, index) or 0)
+
+
+@catches(gives_unknown_indexes_term_0)
 def test_kb_16_a_compacted_index_has_no_term_that_could_match() -> None:
     """An index before the log has no term, not term 0: it commits nothing, and is never sent."""
     cluster = compacted(2)
@@ -301,6 +371,17 @@ def test_kb_16_a_compacted_index_has_no_term_that_could_match() -> None:
     assert cluster.nodes[3].applied == ["a", "b", "c"]
 
 
+def delivers_one_page_and_calls_it_all(patches: Patches) -> None:
+    def deliver(self: RaftState) -> None:
+        if self.commit_index > self.delivered_index:
+            last = min(self.commit_index, self.delivered_index + 5)
+            self.out.committed = self.log.between(self.delivered_index + 1, last)
+            self.delivered_index = self.commit_index
+
+    patches.put(RaftState, "deliver", deliver)
+
+
+@catches(delivers_one_page_and_calls_it_all)
 def test_kb_17_many_commits_at_once_are_delivered_without_gap_or_repeat() -> None:
     """Message and batch sizes page what is sent; what is delivered follows the commit index."""
     cluster = RaftCluster(3, settings=EngineSettings(append_bytes_max=3))
@@ -320,6 +401,17 @@ def test_kb_17_many_commits_at_once_are_delivered_without_gap_or_repeat() -> Non
     assert cluster.nodes[3].applied == wanted
 
 
+def truncates_committed_entries(patches: Patches) -> None:
+    truncate = RaftState.truncate
+
+    def anyway(self: RaftState, index: int) -> None:
+        self.commit_index = min(self.commit_index, index - 1)
+        truncate(self, index)
+
+    patches.put(RaftState, "truncate", anyway)
+
+
+@catches(truncates_committed_entries)
 def test_kb_18_a_committed_entry_is_never_rolled_back() -> None:
     """A leader that contradicts what is committed here stops the node, and the log stays."""
     cluster = RaftCluster(3)
@@ -331,6 +423,15 @@ def test_kb_18_a_committed_entry_is_never_rolled_back() -> None:
     assert cluster.terms(2) == [1, 1]
 
 
+def proposes_on_a_check_made_earlier(patches: Patches) -> None:
+    def on_propose(state: RaftState, payload: bytes) -> None:
+        index = state.log.last_index + 1
+        state.append_entry(Entry(index, state.term, EntryKind.BATCH, payload))
+
+    patches.put(leader, "on_propose", on_propose)
+
+
+@catches(proposes_on_a_check_made_earlier)
 def test_kb_19_no_term_changes_between_a_check_and_its_use() -> None:
     """Events are atomic: a proposal beside a newer leader's heartbeat keeps its own term or goes.
 
@@ -348,6 +449,14 @@ def test_kb_19_no_term_changes_between_a_check_and_its_use() -> None:
         assert cluster.nodes[1].state.role is Role.FOLLOWER
 
 
+def follows_a_second_leader_of_the_same_term(patches: Patches) -> None:
+    def hear_leader(state: RaftState, sender: int) -> None:
+        state.become_follower(state.term, sender)
+
+    patches.put(follower, "hear_leader", hear_leader)
+
+
+@catches(follows_a_second_leader_of_the_same_term)
 def test_kb_20_two_leaders_in_one_term_stop_the_node() -> None:
     """Election Safety broken somewhere is reported by whoever sees it, not lived with."""
     for leads in (True, False):
@@ -356,208 +465,3 @@ def test_kb_20_two_leaders_in_one_term_stop_the_node() -> None:
         node, other = (1, 2) if leads else (3, 2)
         with pytest.raises(InvariantBroken, match="Election Safety"):
             cluster.step(node, Received(other, Heartbeat(1, 0, 1)))
-
-
-# ---- the rules, removed ------------------------------------------------------------------------
-
-
-@MUTANTS.breaks(
-    test_kb_01_no_entry_is_committed_while_a_snapshot_arrives,
-    test_kb_13_a_tail_of_an_old_term_is_not_committed_by_a_new_leaders_index,
-    test_kb_15_a_follower_commits_no_further_than_what_was_sent,
-)
-def commits_up_to_the_own_last_index(patch: pytest.MonkeyPatch) -> None:
-    def advance(state: RaftState) -> None:
-        state.commit_index = max(
-            state.commit_index, min(state.following.leader_commit, state.log.last_index)
-        )
-
-    def on_heartbeat(state: RaftState, sender: int, message: Heartbeat) -> None:
-        follower.hear_leader(state, sender)
-        state.following.leader_commit = message.commit_index
-        advance(state)
-
-    patch.setattr(follower, "advance_commit", advance)
-    patch.setitem(engine._ON_MESSAGE, Heartbeat, on_heartbeat)
-
-
-@MUTANTS.breaks(test_kb_02_one_voter_that_answers_twice_is_one_vote)
-def counts_answers_instead_of_voters(patch: pytest.MonkeyPatch) -> None:
-    def record(state: RaftState, voter: int, *, granted: bool) -> None:
-        state.campaign.votes[voter + 1000 * len(state.campaign.votes)] = granted
-
-    def result(state: RaftState) -> VoteResult:
-        won = sum(state.campaign.votes.values()) > len(state.configuration.voters) // 2
-        return VoteResult.WON if won else VoteResult.PENDING
-
-    patch.setattr(election, "record_vote", record)
-    patch.setattr(election, "vote_result", result)
-
-
-@MUTANTS.breaks(
-    test_kb_03_a_late_append_deletes_nothing_acknowledged,
-    test_kb_08_a_conflict_is_replaced_in_one_step_or_not_at_all,
-)
-def drops_everything_behind_the_previous_entry(patch: pytest.MonkeyPatch) -> None:
-    on_append = follower.on_append
-
-    def drop_first(state: RaftState, sender: int, message: Append) -> None:
-        if message.prev_index < state.log.last_index:
-            state.commit_index = min(state.commit_index, message.prev_index)
-            state.truncate(message.prev_index + 1)
-        on_append(state, sender, message)
-
-    patch.setitem(engine._ON_MESSAGE, Append, drop_first)
-
-
-@MUTANTS.breaks(test_kb_04_an_apply_that_raises_is_not_tried_again)
-def tries_a_failed_apply_again(patch: pytest.MonkeyPatch) -> None:
-    apply_committed = Replica._apply_committed
-
-    def keep_on_failure(self: Replica, turn: Any, count: int = 0) -> None:
-        entries = list(self._committed)
-        try:
-            apply_committed(self, turn, count)
-        except RuntimeError:
-            self._committed = entries
-            raise
-
-    patch.setattr(Replica, "_apply_committed", keep_on_failure)
-
-
-MUTANTS.breaks(test_kb_05_an_old_term_is_not_committed_by_counting)(commits_old_terms_by_counting)
-
-
-@MUTANTS.breaks(test_kb_06_the_commit_index_never_falls)
-def takes_over_any_commit_index(patch: pytest.MonkeyPatch) -> None:
-    def on_heartbeat(state: RaftState, sender: int, message: Heartbeat) -> None:
-        follower.hear_leader(state, sender)
-        state.following.leader_commit = message.commit_index
-        state.commit_index = min(state.following.leader_commit, state.following.verified_index)
-
-    patch.setitem(engine._ON_MESSAGE, Heartbeat, on_heartbeat)
-
-
-@MUTANTS.breaks(test_kb_07_match_index_never_falls_after_reconnect)
-def forgets_matches_on_a_new_connection(patch: pytest.MonkeyPatch) -> None:
-    reconnected = Progress.reconnected
-
-    def forget(self: Progress, last_index: int) -> None:
-        reconnected(self, last_index)
-        self.match_index = 0
-
-    patch.setattr(Progress, "reconnected", forget)
-
-
-@MUTANTS.breaks(test_kb_08_a_conflict_is_replaced_in_one_step_or_not_at_all)
-def stores_a_truncation_by_itself(patch: pytest.MonkeyPatch) -> None:
-    persist = Store.persist
-
-    def in_two(self: Store, steps: list[Persist]) -> None:
-        for step in steps:
-            if step.truncate_from is not None:
-                persist(self, [Persist(step.sequence, truncate_from=step.truncate_from)])
-            persist(self, [Persist(step.sequence, entries=step.entries)])
-
-    patch.setattr(Store, "persist", in_two)
-
-
-@MUTANTS.breaks(test_kb_09_a_vote_compares_the_term_before_the_index)
-def votes_for_the_longer_log(patch: pytest.MonkeyPatch) -> None:
-    def is_up_to_date(self: Log, last_index: int, last_epoch: int) -> bool:
-        return (last_index, last_epoch) >= (self.last_index, self.last_epoch)
-
-    patch.setattr(Log, "is_up_to_date", is_up_to_date)
-
-
-@MUTANTS.breaks(
-    test_kb_09_a_vote_compares_the_term_before_the_index,
-    test_kb_10_a_shorter_but_newer_log_can_win,
-)
-def refuses_whoever_is_behind_in_either(patch: pytest.MonkeyPatch) -> None:
-    def is_up_to_date(self: Log, last_index: int, last_epoch: int) -> bool:
-        return last_index >= self.last_index and last_epoch >= self.last_epoch
-
-    patch.setattr(Log, "is_up_to_date", is_up_to_date)
-
-
-@MUTANTS.breaks(kb_11_half_of_four)
-def takes_half_for_a_majority(patch: pytest.MonkeyPatch) -> None:
-    def committed(self: Quorum, acks: dict[int, int]) -> int:
-        values = sorted(acks.get(voter, 0) for voter in self.configuration.voters)
-        return values[len(values) // 2]
-
-    patch.setattr(Quorum, "committed", committed)
-
-
-@MUTANTS.breaks(test_kb_12_the_order_of_acknowledgements_does_not_matter)
-def takes_the_middle_without_sorting(patch: pytest.MonkeyPatch) -> None:
-    def committed(self: Quorum, acks: dict[int, int]) -> int:
-        values = [acks.get(voter, 0) for voter in self.configuration.voters]
-        return values[(len(values) - 1) // 2]
-
-    patch.setattr(Quorum, "committed", committed)
-
-
-@MUTANTS.breaks(test_kb_14_a_truncation_takes_back_what_a_late_write_may_vouch_for)
-def trusts_confirmations_of_truncated_entries(patch: pytest.MonkeyPatch) -> None:
-    truncate = RaftState.truncate
-
-    def truncate_only(self: RaftState, index: int) -> None:
-        steps = [list(step) for step in self.disk.unconfirmed]
-        truncate(self, index)
-        for step, before in zip(self.disk.unconfirmed, steps, strict=True):
-            step[:] = before
-
-    patch.setattr(RaftState, "truncate", truncate_only)
-
-
-@MUTANTS.breaks(test_kb_16_a_compacted_index_has_no_term_that_could_match)
-def gives_unknown_indexes_term_0(patch: pytest.MonkeyPatch) -> None:
-    epoch_at = Log.epoch_at
-    patch.setattr(Log, "epoch_at", lambda self, index: epoch_at(self, index) or 0)
-
-
-@MUTANTS.breaks(test_kb_17_many_commits_at_once_are_delivered_without_gap_or_repeat)
-def delivers_one_page_and_calls_it_all(patch: pytest.MonkeyPatch) -> None:
-    def deliver(self: RaftState) -> None:
-        if self.commit_index > self.delivered_index:
-            last = min(self.commit_index, self.delivered_index + 5)
-            self.out.committed = self.log.between(self.delivered_index + 1, last)
-            self.delivered_index = self.commit_index
-
-    patch.setattr(RaftState, "deliver", deliver)
-
-
-@MUTANTS.breaks(test_kb_18_a_committed_entry_is_never_rolled_back)
-def truncates_committed_entries(patch: pytest.MonkeyPatch) -> None:
-    truncate = RaftState.truncate
-
-    def anyway(self: RaftState, index: int) -> None:
-        self.commit_index = min(self.commit_index, index - 1)
-        truncate(self, index)
-
-    patch.setattr(RaftState, "truncate", anyway)
-
-
-@MUTANTS.breaks(test_kb_19_no_term_changes_between_a_check_and_its_use)
-def proposes_on_a_check_made_earlier(patch: pytest.MonkeyPatch) -> None:
-    def on_propose(state: RaftState, payload: bytes) -> None:
-        index = state.log.last_index + 1
-        state.append_entry(Entry(index, state.term, EntryKind.BATCH, payload))
-
-    patch.setattr(leader, "on_propose", on_propose)
-
-
-@MUTANTS.breaks(test_kb_20_two_leaders_in_one_term_stop_the_node)
-def follows_a_second_leader_of_the_same_term(patch: pytest.MonkeyPatch) -> None:
-    def hear_leader(state: RaftState, sender: int) -> None:
-        state.become_follower(state.term, sender)
-
-    patch.setattr(follower, "hear_leader", hear_leader)
-
-
-@pytest.mark.parametrize(("patch", "scenario"), MUTANTS.params)
-def test_scenario_notices_the_missing_rule(patch: Patch, scenario: Scenario) -> None:
-    """Without its rule the scenario fails: a test must be able to."""
-    must_notice(patch, scenario)

@@ -2,26 +2,24 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.consensus.engine import Received, TransferLeadership
 from quorate.consensus.raft import engine, voting
 from quorate.consensus.raft.messages import VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
+from quorate.mutants.mutant import Patches
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import check, create, delete, get, multi, set_data
-from quorate.replication.origins import AppliedBatches
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
 from quorate.simulation.workloads.catalogue import workload_named
 from quorate.tree import multi as tree_multi
 from support.ensemble import SimulatedEnsemble
 from support.fake_engine import Bench
-from support.known_bugs import Mutants, Patch, Scenario, must_notice, sent
+from support.known_bugs import sent
+from support.mutants import catches
 from support.raft_cluster import RaftCluster
 from support.virtual_client import Client
 
-MUTANTS = Mutants()
 EPHEMERAL = 1
 
 
@@ -32,9 +30,17 @@ def started(seed: int) -> SimulatedEnsemble:
     return ensemble
 
 
-# ---- scenarios ---------------------------------------------------------------------------------
+def ignores_requests_of_lower_terms(patches: Patches) -> None:
+    answer = voting.on_vote_request
+
+    def ignore_lower(state: RaftState, sender: int, message: VoteRequest) -> None:
+        if message.term >= state.term:
+            answer(state, sender, message)
+
+    patches.put_item(engine._ON_MESSAGE, VoteRequest, ignore_lower)
 
 
+@catches(ignores_requests_of_lower_terms)
 def test_kb_61_a_pre_vote_from_a_lower_term_is_answered() -> None:
     """The better log is in the lower term: only an answer with the newer term lets it go on."""
     cluster = RaftCluster(3)
@@ -46,6 +52,18 @@ def test_kb_61_a_pre_vote_from_a_lower_term_is_answered() -> None:
     assert cluster.terms(2) == cluster.terms(1)
 
 
+def pre_vote_takes_over_the_term(patches: Patches) -> None:
+    answer = voting.on_vote_request
+
+    def take_over(state: RaftState, sender: int, message: VoteRequest) -> None:
+        answer(state, sender, message)
+        if message.term > state.term:
+            state.become_follower(message.term, 0)
+
+    patches.put_item(engine._ON_MESSAGE, VoteRequest, take_over)
+
+
+@catches(pre_vote_takes_over_the_term)
 def test_kb_62_a_pre_vote_changes_nothing() -> None:
     """Asked or asking: term, vote, timer of the asked and the disk stay as they were."""
     cluster = RaftCluster(3)
@@ -60,6 +78,18 @@ def test_kb_62_a_pre_vote_changes_nothing() -> None:
     assert (asking.role, asking.term, asking.voted_for) == (Role.PRE_CANDIDATE, 0, 0)
 
 
+def refuses_everybody_while_a_leader_is_known(patches: Patches) -> None:
+    def answer(state: RaftState, sender: int, message: VoteRequest) -> None:
+        known = state.leader and state.now_ms - state.timer.heard_leader_ms < 500
+        if message.term > state.term and known:
+            voting._answer(state, sender, message, granted=False)
+            return
+        voting.on_vote_request(state, sender, message)
+
+    patches.put_item(engine._ON_MESSAGE, VoteRequest, answer)
+
+
+@catches(refuses_everybody_while_a_leader_is_known)
 def test_kb_62_a_former_leader_that_asks_for_votes_is_not_refused_for_its_own_sake() -> None:
     """Two of three are up, and the follower still names the restarted leader: it may win again."""
     cluster = RaftCluster(3)
@@ -72,6 +102,7 @@ def test_kb_62_a_former_leader_that_asks_for_votes_is_not_refused_for_its_own_sa
     assert cluster.leader() == 1
 
 
+@catches(refuses_everybody_while_a_leader_is_known)
 def test_kb_63_a_hand_over_is_not_refused_for_the_sake_of_the_old_leader() -> None:
     """Voters who heard their leader a moment ago still vote for the one it names."""
     cluster = RaftCluster(5)
@@ -111,6 +142,7 @@ def test_kb_64_a_lock_changes_hands_only_after_its_holders_node_let_go() -> None
     assert waiter.call(get(OpCode.EXISTS, b"/lock")).stat().czxid > first
 
 
+@catches("applies-resent-batches-again")
 def test_kb_65_a_forwarded_write_takes_effect_once() -> None:
     """A batch that a follower sent to two leaders reaches the log twice and the state once."""
     bench = Bench(node_id=1)
@@ -129,6 +161,11 @@ def test_kb_65_fail_over_under_faults_loses_and_repeats_nothing() -> None:
         assert outcome.figures["acknowledged"] > 50
 
 
+def leaves_the_parts_of_a_refused_transaction(patches: Patches) -> None:
+    patches.put(tree_multi._UndoSetData, "undo", lambda self, state: None)
+
+
+@catches(leaves_the_parts_of_a_refused_transaction)
 def test_kb_66_a_transaction_is_all_or_nothing_on_every_node() -> None:
     """Readers on any node see both halves of a multi or none, and a failed one leaves no trace."""
     ensemble = started(7)
@@ -164,60 +201,3 @@ def halves(body: bytes) -> tuple[bytes, bytes]:
         found.append(body[position + 4 : position + 4 + size])
         position += 4 + size + 68  # data, then Stat
     return found[0], found[1]
-
-
-# ---- the rules, removed ------------------------------------------------------------------------
-
-
-@MUTANTS.breaks(test_kb_61_a_pre_vote_from_a_lower_term_is_answered)
-def ignores_requests_of_lower_terms(patch: pytest.MonkeyPatch) -> None:
-    answer = voting.on_vote_request
-
-    def ignore_lower(state: RaftState, sender: int, message: VoteRequest) -> None:
-        if message.term >= state.term:
-            answer(state, sender, message)
-
-    patch.setitem(engine._ON_MESSAGE, VoteRequest, ignore_lower)
-
-
-@MUTANTS.breaks(test_kb_62_a_pre_vote_changes_nothing)
-def pre_vote_takes_over_the_term(patch: pytest.MonkeyPatch) -> None:
-    answer = voting.on_vote_request
-
-    def take_over(state: RaftState, sender: int, message: VoteRequest) -> None:
-        answer(state, sender, message)
-        if message.term > state.term:
-            state.become_follower(message.term, 0)
-
-    patch.setitem(engine._ON_MESSAGE, VoteRequest, take_over)
-
-
-@MUTANTS.breaks(
-    test_kb_62_a_former_leader_that_asks_for_votes_is_not_refused_for_its_own_sake,
-    test_kb_63_a_hand_over_is_not_refused_for_the_sake_of_the_old_leader,
-)
-def refuses_everybody_while_a_leader_is_known(patch: pytest.MonkeyPatch) -> None:
-    def answer(state: RaftState, sender: int, message: VoteRequest) -> None:
-        known = state.leader and state.now_ms - state.timer.heard_leader_ms < 500
-        if message.term > state.term and known:
-            voting._answer(state, sender, message, granted=False)
-            return
-        voting.on_vote_request(state, sender, message)
-
-    patch.setitem(engine._ON_MESSAGE, VoteRequest, answer)
-
-
-@MUTANTS.breaks(test_kb_65_a_forwarded_write_takes_effect_once)
-def applies_whatever_is_in_the_log(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(AppliedBatches, "is_next", lambda *_: True)
-
-
-@MUTANTS.breaks(test_kb_66_a_transaction_is_all_or_nothing_on_every_node)
-def leaves_the_parts_of_a_refused_transaction(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(tree_multi._UndoSetData, "undo", lambda self, state: None)
-
-
-@pytest.mark.parametrize(("patch", "scenario"), MUTANTS.params)
-def test_scenario_notices_the_missing_rule(patch: Patch, scenario: Scenario) -> None:
-    """Without its rule the scenario fails: a test must be able to."""
-    must_notice(patch, scenario)

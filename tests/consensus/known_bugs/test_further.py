@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.consensus.engine import Received
 from quorate.consensus.entry import SnapshotMeta
-from quorate.consensus.raft import engine, follower, snapshots, voting
+from quorate.consensus.raft import engine, follower, voting
 from quorate.consensus.raft.messages import (
     Append,
     AppendReply,
@@ -20,25 +18,30 @@ from quorate.consensus.raft.messages import (
 )
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
+from quorate.mutants.mutant import Patches
 from support.known_bugs import (
-    Mutants,
-    Patch,
-    Scenario,
     batch,
     batches,
-    must_notice,
+    carry_over,
     persist_all,
     sent,
 )
+from support.mutants import catches
 from support.raft_cluster import RaftCluster
-from support.removed_rules import carry_over
-
-MUTANTS = Mutants()
 
 
-# ---- scenarios ---------------------------------------------------------------------------------
+def rolls_back_to_the_commit_index_when_stepping_down(patches: Patches) -> None:
+    become_follower = RaftState.become_follower
+
+    def roll_back(self: RaftState, term: int, leader: int) -> None:
+        become_follower(self, term, leader)
+        if self.log.last_index > self.commit_index:
+            self.truncate(self.commit_index + 1)
+
+    patches.put(RaftState, "become_follower", roll_back)
 
 
+@catches(rolls_back_to_the_commit_index_when_stepping_down)
 def test_kb_f1_stepping_down_removes_nothing() -> None:
     """A newer term says nothing about the log: an acknowledged suffix of old terms stays."""
     cluster = RaftCluster(3)
@@ -56,6 +59,7 @@ def test_kb_f1_stepping_down_removes_nothing() -> None:
     assert len(cluster.nodes[1].disk.entries) == 5
 
 
+@catches("acknowledges-what-no-leader-verified")
 def test_kb_f2_only_what_an_append_described_is_acknowledged() -> None:
     """A suffix behind the described entries may be somebody else's, however durable it is."""
     cluster = RaftCluster(3)
@@ -66,6 +70,19 @@ def test_kb_f2_only_what_an_append_described_is_acknowledged() -> None:
     assert sent(cluster, 2)[-1] == AppendReply(2, 2)
 
 
+def rolls_back_before_it_looks(patches: Patches) -> None:
+    on_append = follower.on_append
+
+    def eager(state: RaftState, sender: int, message: Append) -> None:
+        start = max(message.prev_index, state.log.base_index) + 1
+        if start <= state.log.last_index:
+            state.log.truncate_from(start)
+        on_append(state, sender, message)
+
+    patches.put_item(engine._ON_MESSAGE, Append, eager)
+
+
+@catches(rolls_back_before_it_looks)
 def test_kb_f3_an_append_that_only_overlaps_rolls_nothing_back() -> None:
     """A leader led too far back by a stale rejection repeats old entries; they change nothing."""
     cluster = RaftCluster(3)
@@ -77,6 +94,11 @@ def test_kb_f3_an_append_that_only_overlaps_rolls_nothing_back() -> None:
     assert cluster.nodes[2].applied == ["1.1", "1.2", "1.3", "1.4"]
 
 
+def remembers_a_transfer_beyond_the_leadership(patches: Patches) -> None:
+    carry_over(patches, "transfer")
+
+
+@catches(remembers_a_transfer_beyond_the_leadership)
 def test_kb_f4_a_transfer_that_ended_with_the_leadership_is_over() -> None:
     """Deposed in the middle of a hand-over and elected again, a leader takes proposals."""
     cluster = RaftCluster(3)
@@ -96,6 +118,7 @@ def test_kb_f4_a_transfer_that_ended_with_the_leadership_is_over() -> None:
     assert not sent(cluster, 1, TimeoutNow)
 
 
+@catches(rolls_back_before_it_looks)
 def test_kb_f5_an_append_from_the_very_beginning_adds_nothing_to_a_compacted_log() -> None:
     """Previous index 0 matches everything; the entries that are compacted must be passed over."""
     cluster = RaftCluster(3, settings=EngineSettings(log_keep_entries=0))
@@ -107,6 +130,15 @@ def test_kb_f5_an_append_from_the_very_beginning_adds_nothing_to_a_compacted_log
         assert cluster.nodes[2].state.log.describe() == before == "(4:t1) t1[5]"
 
 
+def answers_a_candidate_once(patches: Patches) -> None:
+    patches.put(
+        voting,
+        "can_vote_for",
+        lambda state, candidate, term: term == state.term and state.voted_for == 0,
+    )
+
+
+@catches(answers_a_candidate_once)
 def test_kb_f6_a_candidate_that_asks_again_gets_its_vote_again() -> None:
     """The first answer may be lost; refusing the second one would lose the election for nothing."""
     cluster = RaftCluster(3)
@@ -117,6 +149,7 @@ def test_kb_f6_a_candidate_that_asks_again_gets_its_vote_again() -> None:
         assert sent(cluster, 2) == [VoteReply(1, 1, is_pre_vote=False, is_granted=True)]
 
 
+@catches("takes-the-state-back-to-an-older-snapshot")
 def test_kb_f7_a_snapshot_older_than_what_is_applied_changes_nothing() -> None:
     """Applied state never goes back, and the entries after the snapshot are not applied again."""
     cluster = RaftCluster(3)
@@ -128,6 +161,18 @@ def test_kb_f7_a_snapshot_older_than_what_is_applied_changes_nothing() -> None:
     assert sent(cluster, 2)[-1] == InstallReply(1, 2, 0, is_done=True)
 
 
+def follows_appends_while_a_snapshot_is_stored(patches: Patches) -> None:
+    on_append = follower.on_append
+
+    def follow(state: RaftState, sender: int, message: Append) -> None:
+        installing, state.installing = state.installing, None
+        on_append(state, sender, message)
+        state.installing = installing
+
+    patches.put_item(engine._ON_MESSAGE, Append, follow)
+
+
+@catches(follows_appends_while_a_snapshot_is_stored)
 def test_kb_f8_a_heartbeat_commits_nothing_while_a_snapshot_is_stored() -> None:
     """Between the last piece and its confirmation the old log stands still."""
     cluster = RaftCluster(3, instant_disk=False)
@@ -144,6 +189,7 @@ def test_kb_f8_a_heartbeat_commits_nothing_while_a_snapshot_is_stored() -> None:
     assert cluster.nodes[2].applied == ["state"]
 
 
+@catches("takes-the-state-back-to-an-older-snapshot")
 def test_kb_f9_a_snapshot_whose_last_answer_was_lost_is_not_waited_for_for_ever() -> None:
     """The leader repeats the last piece; the receiver, already beyond it, says that it is done."""
     cluster = RaftCluster(3, settings=EngineSettings(log_keep_entries=0, snapshot_chunk_bytes=8))
@@ -169,90 +215,3 @@ def test_kb_f9_a_snapshot_whose_last_answer_was_lost_is_not_waited_for_for_ever(
     cluster.settle()
     assert cluster.leader() == 1
     assert cluster.nodes[3].applied == ["a", "b", "c", "d"]
-
-
-# ---- the rules, removed ------------------------------------------------------------------------
-
-
-@MUTANTS.breaks(test_kb_f1_stepping_down_removes_nothing)
-def rolls_back_to_the_commit_index_when_stepping_down(patch: pytest.MonkeyPatch) -> None:
-    become_follower = RaftState.become_follower
-
-    def roll_back(self: RaftState, term: int, leader: int) -> None:
-        become_follower(self, term, leader)
-        if self.log.last_index > self.commit_index:
-            self.truncate(self.commit_index + 1)
-
-    patch.setattr(RaftState, "become_follower", roll_back)
-
-
-@MUTANTS.breaks(test_kb_f2_only_what_an_append_described_is_acknowledged)
-def acknowledges_all_that_is_durable(patch: pytest.MonkeyPatch) -> None:
-    def flush(state: RaftState) -> None:
-        if state.leader:
-            state.send(state.leader, AppendReply(state.term, state.disk.durable_index))
-
-    patch.setattr(follower, "flush", flush)
-
-
-@MUTANTS.breaks(
-    test_kb_f3_an_append_that_only_overlaps_rolls_nothing_back,
-    test_kb_f5_an_append_from_the_very_beginning_adds_nothing_to_a_compacted_log,
-)
-def rolls_back_before_it_looks(patch: pytest.MonkeyPatch) -> None:
-    on_append = follower.on_append
-
-    def eager(state: RaftState, sender: int, message: Append) -> None:
-        start = max(message.prev_index, state.log.base_index) + 1
-        if start <= state.log.last_index:
-            state.log.truncate_from(start)
-        on_append(state, sender, message)
-
-    patch.setitem(engine._ON_MESSAGE, Append, eager)
-
-
-@MUTANTS.breaks(test_kb_f4_a_transfer_that_ended_with_the_leadership_is_over)
-def remembers_a_transfer_beyond_the_leadership(patch: pytest.MonkeyPatch) -> None:
-    carry_over(patch, "transfer")
-
-
-@MUTANTS.breaks(test_kb_f6_a_candidate_that_asks_again_gets_its_vote_again)
-def answers_a_candidate_once(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(
-        voting,
-        "can_vote_for",
-        lambda state, candidate, term: term == state.term and state.voted_for == 0,
-    )
-
-
-@MUTANTS.breaks(
-    test_kb_f7_a_snapshot_older_than_what_is_applied_changes_nothing,
-    test_kb_f9_a_snapshot_whose_last_answer_was_lost_is_not_waited_for_for_ever,
-)
-def stores_any_snapshot(patch: pytest.MonkeyPatch) -> None:
-    on_chunk = snapshots.on_chunk
-
-    def store(state: RaftState, sender: int, message: InstallChunk) -> None:
-        commit_index, state.commit_index = state.commit_index, 0
-        on_chunk(state, sender, message)
-        state.commit_index = commit_index
-
-    patch.setitem(engine._ON_MESSAGE, InstallChunk, store)
-
-
-@MUTANTS.breaks(test_kb_f8_a_heartbeat_commits_nothing_while_a_snapshot_is_stored)
-def follows_appends_while_a_snapshot_is_stored(patch: pytest.MonkeyPatch) -> None:
-    on_append = follower.on_append
-
-    def follow(state: RaftState, sender: int, message: Append) -> None:
-        installing, state.installing = state.installing, None
-        on_append(state, sender, message)
-        state.installing = installing
-
-    patch.setitem(engine._ON_MESSAGE, Append, follow)
-
-
-@pytest.mark.parametrize(("patch", "scenario"), MUTANTS.params)
-def test_scenario_notices_the_missing_rule(patch: Patch, scenario: Scenario) -> None:
-    """Without its rule the scenario fails: a test must be able to."""
-    must_notice(patch, scenario)

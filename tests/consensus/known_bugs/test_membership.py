@@ -6,36 +6,26 @@ others failed, they put configuration entries into logs by hand.
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.consensus.engine import ChangeOutcome, Received
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.membership import Configuration
-from quorate.consensus.quorum import Quorum
 from quorate.consensus.raft import election, engine, leader, membership, voting
 from quorate.consensus.raft.codec import encode_hard_state
 from quorate.consensus.raft.leader_state import LeaderState, Round
 from quorate.consensus.raft.messages import Append, AppendReply, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
+from quorate.mutants.mutant import Patches
 from support.known_bugs import (
-    Mutants,
-    Patch,
-    Scenario,
     batch,
     configuration_entry,
-    must_notice,
     offer,
     sent,
     settle_with_disks,
 )
+from support.mutants import catches
 from support.raft_cluster import RaftCluster, add, remove, replace
-from support.removed_rules import (
-    changes_before_its_term_is_committed,
-    leaves_the_joint_state_at_every_commit,
-)
 
-MUTANTS = Mutants()
 THREE = Configuration.of([1, 2, 3])
 FOUR = Configuration.of([1, 2, 3, 4])
 JOINT = Configuration((1, 2), (), (1, 2, 3))
@@ -64,9 +54,7 @@ def forced_candidate(cluster: RaftCluster, node: int) -> None:
     assert cluster.nodes[node].state.role is Role.CANDIDATE
 
 
-# ---- scenarios ---------------------------------------------------------------------------------
-
-
+@catches("counts-by-the-committed-configuration")
 def test_kb_32_a_configuration_counts_from_the_log_not_from_apply() -> None:
     """Two nodes that hold the same log count alike, whatever each of them has applied so far."""
     cluster = RaftCluster(3)
@@ -77,6 +65,17 @@ def test_kb_32_a_configuration_counts_from_the_log_not_from_apply() -> None:
     assert state.quorum.committed({1: 1, 2: 1}) == 0, "two of four are no majority"
 
 
+def learners_do_not_vote(patches: Patches) -> None:
+    answer = voting.on_vote_request
+
+    def only_voters(state: RaftState, sender: int, message: VoteRequest) -> None:
+        if state.configuration.is_voter(state.node_id):
+            answer(state, sender, message)
+
+    patches.put_item(engine._ON_MESSAGE, VoteRequest, only_voters)
+
+
+@catches(learners_do_not_vote)
 def test_kb_33_a_learner_votes_when_asked() -> None:
     """A promoted node may not know it yet; refusing would leave nobody to elect."""
     cluster = RaftCluster(2, learners=1)
@@ -87,6 +86,16 @@ def test_kb_33_a_learner_votes_when_asked() -> None:
         assert sent(cluster, 3) == [VoteReply(1, 1, is_pre_vote=False, is_granted=granted)]
 
 
+def loses_the_outgoing_half_on_disk(patches: Patches) -> None:
+    decode = Configuration.decode.__func__
+
+    def simple(cls: type[Configuration], data: bytes) -> Configuration:
+        return Configuration(decode(cls, data).voters)
+
+    patches.put(Configuration, "decode", classmethod(simple))
+
+
+@catches(loses_the_outgoing_half_on_disk)
 def test_kb_35_a_restart_restores_both_halves_of_a_joint_configuration() -> None:
     """What decided before the restart decides after it: a majority of each half."""
     cluster = RaftCluster(3)
@@ -99,6 +108,11 @@ def test_kb_35_a_restart_restores_both_halves_of_a_joint_configuration() -> None
     assert state.quorum.committed({1: 1, 2: 1}) == 1
 
 
+def only_incoming_voters_campaign(patches: Patches) -> None:
+    patches.put(Configuration, "is_voter", lambda self, node_id: node_id in self.voters)
+
+
+@catches(only_incoming_voters_campaign)
 def test_kb_36_a_member_of_the_outgoing_half_counts_its_own_vote() -> None:
     """A leader on its way out may be the only one who can lead: it votes for itself and wins."""
     cluster = RaftCluster(configuration=JOINT)
@@ -115,6 +129,11 @@ def test_kb_36_a_member_of_the_outgoing_half_counts_its_own_vote() -> None:
     assert "n3 leads, established t2" in cluster.notes
 
 
+def only_voters_in_force_campaign(patches: Patches) -> None:
+    patches.put(election, "may_campaign", lambda state: state.configuration.is_voter(state.node_id))
+
+
+@catches(only_voters_in_force_campaign)
 def test_kb_37_a_voter_of_the_committed_configuration_may_campaign() -> None:
     """A removal that never commits must not silence the removed; once committed, it does."""
     cluster = RaftCluster(3)
@@ -126,6 +145,17 @@ def test_kb_37_a_voter_of_the_committed_configuration_may_campaign() -> None:
     assert cluster.nodes[2].state.role is Role.FOLLOWER
 
 
+def leads_by_the_bootstrap_configuration(patches: Patches) -> None:
+    become_leader = leader.become_leader
+
+    def forget_and_lead(state: RaftState) -> None:
+        del state.configurations[1:]
+        become_leader(state)
+
+    patches.put(leader, "become_leader", forget_and_lead)
+
+
+@catches(leads_by_the_bootstrap_configuration)
 def test_kb_38_a_new_leader_counts_by_its_predecessors_uncommitted_configuration() -> None:
     """An inherited configuration is in force from the first moment of the new leadership."""
     cluster = started_with(1, batch(1, 1), configuration_entry(2, 1, FOUR))
@@ -143,6 +173,7 @@ def test_kb_38_a_new_leader_counts_by_its_predecessors_uncommitted_configuration
     assert state.commit_index == 3
 
 
+@catches("keeps-a-truncated-configuration")
 def test_kb_39_an_overwritten_change_gives_back_index_and_configuration() -> None:
     """What replaces a configuration entry sits at its index, and the old configuration is back."""
     cluster = RaftCluster(3)
@@ -153,6 +184,7 @@ def test_kb_39_an_overwritten_change_gives_back_index_and_configuration() -> Non
     assert (state.configuration, state.quorum.configuration) == (THREE, THREE)
 
 
+@catches("keeps-a-truncated-configuration")
 def test_kb_40_truncation_takes_the_configuration_with_it() -> None:
     """With its entry goes the change; a later change goes, an earlier one stays."""
     cluster = RaftCluster(3)
@@ -165,6 +197,7 @@ def test_kb_40_truncation_takes_the_configuration_with_it() -> None:
     assert cluster.nodes[2].state.configuration == FOUR
 
 
+@catches("keeps-a-truncated-configuration")
 def test_kb_41_a_rollback_reaches_a_configuration_that_is_compacted() -> None:
     """The configuration to go back to may live in the snapshot alone."""
     cluster = RaftCluster(3, settings=EngineSettings(log_keep_entries=0))
@@ -184,6 +217,7 @@ def test_kb_41_a_rollback_reaches_a_configuration_that_is_compacted() -> None:
 # ---- asked for as a user would -----------------------------------------------------------------
 
 
+@catches("changes-members-before-its-term-is-committed")
 def test_kb_31_no_change_before_an_entry_of_the_own_term_is_committed() -> None:
     """A leader that does not know yet what its predecessors committed changes nothing."""
     cluster = RaftCluster(3)
@@ -199,6 +233,21 @@ def test_kb_31_no_change_before_an_entry_of_the_own_term_is_committed() -> None:
     assert cluster.run_change(1, remove(3)) is ChangeOutcome.DONE, "a moment later it may"
 
 
+def drops_who_is_left_with_the_leaders_own_commit(patches: Patches) -> None:
+    def leave(state: RaftState, leading: LeaderState) -> None:
+        state.become_follower(state.term, 0)
+
+    follow = membership.follow_members
+
+    def follow_and_leave(state: RaftState, leading: LeaderState) -> None:
+        follow(state, leading)
+        if not state.configuration.is_voter(state.node_id):
+            leave(state, leading)
+
+    patches.put(membership, "follow_members", follow_and_leave)
+
+
+@catches(drops_who_is_left_with_the_leaders_own_commit)
 def test_kb_34_removing_the_leader_of_two_strands_nobody() -> None:
     """It stays until the other one has its removal; the other one leads alone, at once."""
     cluster = RaftCluster(2)
@@ -212,6 +261,19 @@ def test_kb_34_removing_the_leader_of_two_strands_nobody() -> None:
     assert cluster.nodes[2].applied == ["alone"]
 
 
+def leaves_the_joint_state_at_every_commit(patches: Patches) -> None:
+    on_commit = membership.on_commit
+
+    def again(state: RaftState, leading: LeaderState) -> None:
+        on_commit(state, leading)
+        leading.change.is_open = True
+        if not state.configuration.is_changing:
+            membership.append(state, leading, state.configuration)
+
+    patches.put(membership, "on_commit", again)
+
+
+@catches(leaves_the_joint_state_at_every_commit)
 def test_kb_35_the_joint_configuration_is_left_once() -> None:
     """However many commits follow, and whoever leads: one entry ends it."""
     cluster = RaftCluster(3)
@@ -226,6 +288,15 @@ def test_kb_35_the_joint_configuration_is_left_once() -> None:
     assert kinds.count(EntryKind.CONFIGURATION) == 3, "the first of all, joint, settled"
 
 
+def promotes_at_once(patches: Patches) -> None:
+    def ready(state: RaftState, leading: LeaderState, _peer: object, turn: Round) -> str:
+        turn.is_ready = state.role is Role.LEADER
+        return ""
+
+    patches.put(membership, "_check_catch_up", ready)
+
+
+@catches(promotes_at_once)
 def test_kb_42_who_counts_as_a_voter_has_stored_that_it_belongs() -> None:
     """Whatever it votes after that survives a restart, with the knowledge that it may vote."""
     cluster = RaftCluster(3, instant_disk=False)
@@ -246,6 +317,7 @@ def test_kb_42_who_counts_as_a_voter_has_stored_that_it_belongs() -> None:
     assert cluster.nodes[4].state.configuration.is_voter(4)
 
 
+@catches("decides-with-the-new-majority-alone")
 def test_kb_65_a_minority_cannot_make_itself_a_cluster() -> None:
     """A leader that was cut off removes the others: that needs a majority of them, and fails."""
     cluster = RaftCluster(3)
@@ -277,128 +349,3 @@ def test_kb_65_a_node_that_comes_back_is_brought_up_to_date_first() -> None:
     cluster.start(3)
     assert cluster.run_change(1, add(3)) is ChangeOutcome.DONE
     assert cluster.nodes[3].applied == ["a", "b"]
-
-
-# ---- the rules, removed ------------------------------------------------------------------------
-
-
-@MUTANTS.breaks(
-    test_kb_32_a_configuration_counts_from_the_log_not_from_apply,
-    test_kb_38_a_new_leader_counts_by_its_predecessors_uncommitted_configuration,
-)
-def waits_for_the_commit_of_a_configuration(patch: pytest.MonkeyPatch) -> None:
-    def committed(self: RaftState) -> Configuration:
-        return self.configuration_at(self.commit_index)
-
-    patch.setattr(RaftState, "configuration", property(committed))
-
-
-@MUTANTS.breaks(test_kb_33_a_learner_votes_when_asked)
-def learners_do_not_vote(patch: pytest.MonkeyPatch) -> None:
-    answer = voting.on_vote_request
-
-    def only_voters(state: RaftState, sender: int, message: VoteRequest) -> None:
-        if state.configuration.is_voter(state.node_id):
-            answer(state, sender, message)
-
-    patch.setitem(engine._ON_MESSAGE, VoteRequest, only_voters)
-
-
-@MUTANTS.breaks(test_kb_35_a_restart_restores_both_halves_of_a_joint_configuration)
-def loses_the_outgoing_half_on_disk(patch: pytest.MonkeyPatch) -> None:
-    decode = Configuration.decode.__func__
-
-    def simple(cls: type[Configuration], data: bytes) -> Configuration:
-        return Configuration(decode(cls, data).voters)
-
-    patch.setattr(Configuration, "decode", classmethod(simple))
-
-
-@MUTANTS.breaks(test_kb_36_a_member_of_the_outgoing_half_counts_its_own_vote)
-def only_incoming_voters_campaign(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Configuration, "is_voter", lambda self, node_id: node_id in self.voters)
-
-
-@MUTANTS.breaks(test_kb_37_a_voter_of_the_committed_configuration_may_campaign)
-def only_voters_in_force_campaign(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(
-        election, "may_campaign", lambda state: state.configuration.is_voter(state.node_id)
-    )
-
-
-@MUTANTS.breaks(
-    test_kb_39_an_overwritten_change_gives_back_index_and_configuration,
-    test_kb_40_truncation_takes_the_configuration_with_it,
-    test_kb_41_a_rollback_reaches_a_configuration_that_is_compacted,
-)
-def keeps_a_truncated_configuration(patch: pytest.MonkeyPatch) -> None:
-    truncate = RaftState.truncate
-
-    def keep(self: RaftState, index: int) -> None:
-        configurations, quorum = list(self.configurations), self.quorum
-        truncate(self, index)
-        self.configurations[:], self.quorum = configurations, quorum
-
-    patch.setattr(RaftState, "truncate", keep)
-
-
-@MUTANTS.breaks(test_kb_38_a_new_leader_counts_by_its_predecessors_uncommitted_configuration)
-def leads_by_the_bootstrap_configuration(patch: pytest.MonkeyPatch) -> None:
-    become_leader = leader.become_leader
-
-    def forget_and_lead(state: RaftState) -> None:
-        del state.configurations[1:]
-        become_leader(state)
-
-    patch.setattr(leader, "become_leader", forget_and_lead)
-
-
-MUTANTS.breaks(test_kb_31_no_change_before_an_entry_of_the_own_term_is_committed)(
-    changes_before_its_term_is_committed
-)
-
-
-@MUTANTS.breaks(test_kb_34_removing_the_leader_of_two_strands_nobody)
-def drops_who_is_left_with_the_leaders_own_commit(patch: pytest.MonkeyPatch) -> None:
-    def leave(state: RaftState, leading: LeaderState) -> None:
-        state.become_follower(state.term, 0)
-
-    follow = membership.follow_members
-
-    def follow_and_leave(state: RaftState, leading: LeaderState) -> None:
-        follow(state, leading)
-        if not state.configuration.is_voter(state.node_id):
-            leave(state, leading)
-
-    patch.setattr(membership, "follow_members", follow_and_leave)
-
-
-MUTANTS.breaks(test_kb_35_the_joint_configuration_is_left_once)(
-    leaves_the_joint_state_at_every_commit
-)
-
-
-@MUTANTS.breaks(test_kb_42_who_counts_as_a_voter_has_stored_that_it_belongs)
-def promotes_at_once(patch: pytest.MonkeyPatch) -> None:
-    def ready(state: RaftState, leading: LeaderState, _peer: object, turn: Round) -> str:
-        turn.is_ready = state.role is Role.LEADER
-        return ""
-
-    patch.setattr(membership, "_check_catch_up", ready)
-
-
-@MUTANTS.breaks(test_kb_65_a_minority_cannot_make_itself_a_cluster)
-def decides_with_the_new_majority_alone(patch: pytest.MonkeyPatch) -> None:
-    build = Quorum.__init__
-
-    def single(self: Quorum, configuration: Configuration) -> None:
-        build(self, Configuration(configuration.voters))
-        self.configuration = configuration
-
-    patch.setattr(Quorum, "__init__", single)
-
-
-@pytest.mark.parametrize(("patch", "scenario"), MUTANTS.params)
-def test_scenario_notices_the_missing_rule(patch: Patch, scenario: Scenario) -> None:
-    """Without its rule the scenario fails: a test must be able to."""
-    must_notice(patch, scenario)

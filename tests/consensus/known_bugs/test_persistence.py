@@ -9,34 +9,29 @@ from quorate.consensus.entry import Persist, Recovered, SnapshotMeta
 from quorate.consensus.membership import Configuration
 from quorate.consensus.raft import codec
 from quorate.consensus.raft.codec import decode_hard_state, encode_hard_state
-from quorate.consensus.raft.disk_state import DiskState
 from quorate.consensus.raft.messages import Append, AppendReply, Heartbeat, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.registry import create_engine
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import CorruptData, DiskFailed
+from quorate.mutants.mutant import Patches
 from quorate.replication.replica import Replica
 from quorate.replication.turn import Channel, ReplicaSettings
-from quorate.simulation.model.disk import VirtualDisk, VirtualFile
+from quorate.simulation.model.disk import VirtualDisk
 from quorate.simulation.world import World
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 from support.known_bugs import (
-    Mutants,
-    Patch,
-    Scenario,
     batch,
     batches,
-    must_notice,
     persist_all,
     sent,
     settle_with_disks,
 )
 from support.ledger import Ledger
+from support.mutants import catches
 from support.raft_cluster import Generator, RaftCluster
-from support.removed_rules import keeps_the_vote_in_memory, speaks_before_the_disk
 
-MUTANTS = Mutants()
 SMALL = StorageSettings(segment_bytes=700, preallocate_bytes=0, spare_segments_max=1)
 VOTERS = Configuration.of([1, 2, 3])
 FATES = range(8)
@@ -69,9 +64,7 @@ def vote_request(term: int) -> VoteRequest:
     return VoteRequest(term, 0, 0, is_pre_vote=False, is_forced=False)
 
 
-# ---- scenarios ---------------------------------------------------------------------------------
-
-
+@catches("loses-the-vote-on-restart")
 def test_kb_21_term_vote_and_data_survive_a_restart_of_all() -> None:
     """After all nodes stop at once terms go on, votes stay given, nothing committed is lost."""
     cluster = RaftCluster(3)
@@ -91,6 +84,7 @@ def test_kb_21_term_vote_and_data_survive_a_restart_of_all() -> None:
     assert [cluster.nodes[node].applied for node in (1, 2, 3)] == [["a", "b"]] * 3
 
 
+@catches("writes-the-log-without-fsync")
 def test_kb_22_what_was_answered_is_on_disk_and_not_in_a_cache() -> None:
     """A power failure right after the disk said yes takes neither vote nor entries."""
     for seed in FATES:
@@ -125,6 +119,20 @@ def test_kb_23_a_commit_index_ahead_of_the_own_log_is_no_obstacle_at_start() -> 
     assert node.applied == ["a", "b"]
 
 
+def stores_the_term_before_the_vote(patches: Patches) -> None:
+    persist = Store.persist
+
+    def in_two(self: Store, steps: list[Persist]) -> None:
+        for step in steps:
+            decoded = decode_hard_state(step.hard_state or b"")
+            if decoded is not None:
+                persist(self, [Persist(step.sequence, hard_state=encode_hard_state(decoded[0], 0))])
+            persist(self, [step])
+
+    patches.put(Store, "persist", in_two)
+
+
+@catches("loses-the-vote-on-restart", stores_the_term_before_the_vote)
 def test_kb_24_term_and_vote_change_on_disk_together() -> None:
     """No crash leaves the new term without its vote, which would allow a second one."""
     old, new = encode_hard_state(2, 3), encode_hard_state(3, 1)
@@ -145,6 +153,7 @@ def test_kb_24_term_and_vote_change_on_disk_together() -> None:
     assert [pending.persist.hard_state for pending in cluster.nodes[2].pending] == [new]
 
 
+@catches("answers-before-the-vote-is-durable")
 def test_kb_25_a_vote_whose_write_failed_is_not_given() -> None:
     """The answer waits for the disk; if the write fails it never leaves, and the store is shut."""
     disk = VirtualDisk()
@@ -160,6 +169,7 @@ def test_kb_25_a_vote_whose_write_failed_is_not_given() -> None:
     assert replica.take().sends == [], "nobody confirmed the write"
 
 
+@catches("answers-before-the-vote-is-durable")
 def test_kb_26_a_candidacy_is_durable_before_anybody_hears_of_it() -> None:
     """Neither the request for votes nor the own vote exists before term and vote are on disk."""
     cluster = RaftCluster(3, instant_disk=False)
@@ -176,6 +186,17 @@ def test_kb_26_a_candidacy_is_durable_before_anybody_hears_of_it() -> None:
     assert state.campaign.votes == {1: True}
 
 
+def forgets_its_vote_when_stepping_down(patches: Patches) -> None:
+    become_follower = RaftState.become_follower
+
+    def forget(self: RaftState, term: int, leader: int) -> None:
+        become_follower(self, term, leader)
+        self.voted_for = 0
+
+    patches.put(RaftState, "become_follower", forget)
+
+
+@catches(forgets_its_vote_when_stepping_down)
 def test_kb_27_a_vote_stays_given_while_its_term_lasts() -> None:
     """Stepping down within a term, to a leader or by a lost vote, gives no second vote."""
     cluster = RaftCluster(3)
@@ -191,6 +212,18 @@ def test_kb_27_a_vote_stays_given_while_its_term_lasts() -> None:
     assert sent(cluster, 2) == [VoteReply(1, 1, is_pre_vote=False, is_granted=False)]
 
 
+def starts_only_in_a_stored_term(patches: Patches) -> None:
+    recover = RaftState._recover
+
+    def without_the_snapshots_term(self: RaftState, recovered: Recovered) -> None:
+        self.__dict__["set_vote"] = lambda term, voted_for: None
+        recover(self, recovered)
+        del self.__dict__["set_vote"]
+
+    patches.put(RaftState, "_recover", without_the_snapshots_term)
+
+
+@catches(starts_only_in_a_stored_term)
 def test_kb_28_a_snapshot_ahead_of_the_own_log_and_term_is_a_good_start() -> None:
     """Applied before stored: a snapshot outlives a power failure that took log and term.
 
@@ -215,6 +248,7 @@ def test_kb_28_a_snapshot_ahead_of_the_own_log_and_term_is_a_good_start() -> Non
     assert AppendReply(2, 4) in sent(cluster, 2)
 
 
+@catches(starts_only_in_a_stored_term)
 def test_a_snapshot_ahead_of_the_log_starts_from_the_real_store_too() -> None:
     """Known bug 28 on the virtual disk: the store hands out just that, and the engine takes it."""
     for seed in FATES:
@@ -233,6 +267,20 @@ def test_a_snapshot_ahead_of_the_log_starts_from_the_real_store_too() -> None:
         engine.step(SnapshotSaved(meta, 5))
 
 
+def truncates_in_several_groups(patches: Patches) -> None:
+    persist = Store.persist
+
+    def piecewise(self: Store, steps: list[Persist]) -> None:
+        for step in steps:
+            if step.truncate_from is not None:
+                for index in range(self._wal.state.next_index - 1, step.truncate_from - 1, -20):
+                    persist(self, [Persist(step.sequence, truncate_from=index)])
+            persist(self, [step])
+
+    patches.put(Store, "persist", piecewise)
+
+
+@catches(truncates_in_several_groups)
 def test_kb_29_a_truncation_over_many_segments_leaves_no_hole() -> None:
     """A truncation is a record: whatever a crash leaves is the old log or the new one, whole."""
     origin = VirtualDisk()
@@ -279,6 +327,7 @@ def test_kb_29_a_segment_that_lost_its_end_is_not_taken_for_whole() -> None:
             open_store(damaged)
 
 
+@catches("leads-before-its-own-vote-is-durable")
 def test_kb_30_a_node_whose_disk_fails_wins_no_election() -> None:
     """Without its disk a candidate neither asks for votes nor counts its own; others lead."""
     cluster = RaftCluster(3, instant_disk=False)
@@ -289,89 +338,3 @@ def test_kb_30_a_node_whose_disk_fails_wins_no_election() -> None:
         assert cluster.nodes[1].state.role is not Role.LEADER
     assert cluster.leader() in (2, 3)
     assert cluster.nodes[1].state.leader == cluster.leader()
-
-
-# ---- the rules, removed ------------------------------------------------------------------------
-
-
-MUTANTS.breaks(
-    test_kb_21_term_vote_and_data_survive_a_restart_of_all,
-    test_kb_24_term_and_vote_change_on_disk_together,
-)(keeps_the_vote_in_memory)
-
-
-@MUTANTS.breaks(test_kb_22_what_was_answered_is_on_disk_and_not_in_a_cache)
-def writes_without_a_sync(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(VirtualFile, "sync", lambda self: None)
-
-
-@MUTANTS.breaks(test_kb_24_term_and_vote_change_on_disk_together)
-def stores_the_term_before_the_vote(patch: pytest.MonkeyPatch) -> None:
-    persist = Store.persist
-
-    def in_two(self: Store, steps: list[Persist]) -> None:
-        for step in steps:
-            decoded = decode_hard_state(step.hard_state or b"")
-            if decoded is not None:
-                persist(self, [Persist(step.sequence, hard_state=encode_hard_state(decoded[0], 0))])
-            persist(self, [step])
-
-    patch.setattr(Store, "persist", in_two)
-
-
-MUTANTS.breaks(
-    test_kb_25_a_vote_whose_write_failed_is_not_given,
-    test_kb_26_a_candidacy_is_durable_before_anybody_hears_of_it,
-)(speaks_before_the_disk)
-
-
-@MUTANTS.breaks(test_kb_27_a_vote_stays_given_while_its_term_lasts)
-def forgets_its_vote_when_stepping_down(patch: pytest.MonkeyPatch) -> None:
-    become_follower = RaftState.become_follower
-
-    def forget(self: RaftState, term: int, leader: int) -> None:
-        become_follower(self, term, leader)
-        self.voted_for = 0
-
-    patch.setattr(RaftState, "become_follower", forget)
-
-
-@MUTANTS.breaks(
-    test_kb_28_a_snapshot_ahead_of_the_own_log_and_term_is_a_good_start,
-    test_a_snapshot_ahead_of_the_log_starts_from_the_real_store_too,
-)
-def starts_only_in_a_stored_term(patch: pytest.MonkeyPatch) -> None:
-    recover = RaftState._recover
-
-    def without_the_snapshots_term(self: RaftState, recovered: Recovered) -> None:
-        self.__dict__["set_vote"] = lambda term, voted_for: None
-        recover(self, recovered)
-        del self.__dict__["set_vote"]
-
-    patch.setattr(RaftState, "_recover", without_the_snapshots_term)
-
-
-@MUTANTS.breaks(test_kb_29_a_truncation_over_many_segments_leaves_no_hole)
-def truncates_in_several_groups(patch: pytest.MonkeyPatch) -> None:
-    persist = Store.persist
-
-    def piecewise(self: Store, steps: list[Persist]) -> None:
-        for step in steps:
-            if step.truncate_from is not None:
-                for index in range(self._wal.state.next_index - 1, step.truncate_from - 1, -20):
-                    persist(self, [Persist(step.sequence, truncate_from=index)])
-            persist(self, [step])
-
-    patch.setattr(Store, "persist", piecewise)
-
-
-@MUTANTS.breaks(test_kb_30_a_node_whose_disk_fails_wins_no_election)
-def leads_without_its_disk(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(DiskState, "is_hard_durable", property(lambda self: True))
-    speaks_before_the_disk(patch)
-
-
-@pytest.mark.parametrize(("patch", "scenario"), MUTANTS.params)
-def test_scenario_notices_the_missing_rule(patch: Patch, scenario: Scenario) -> None:
-    """Without its rule the scenario fails: a test must be able to."""
-    must_notice(patch, scenario)

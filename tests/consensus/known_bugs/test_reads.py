@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -10,28 +9,23 @@ import pytest
 from quorate.consensus.engine import ReadBarrier, Received
 from quorate.consensus.raft.messages import HeartbeatReply, ReadReply, ReadRequest
 from quorate.consensus.raft.state import RaftState
-from quorate.replication.replica import Replica
+from quorate.mutants.mutant import Patches
 from support.fake_engine import Bench
-from support.known_bugs import Mutants, Patch, Scenario, goes_as_written, must_notice
-from support.raft_cluster import RaftCluster
-from support.removed_rules import (
+from support.known_bugs import (
     carry_over,
-    counts_learners,
-    reuses_the_last_round,
-    starts_a_term_without_an_entry,
+    goes_as_written,
 )
-
-MUTANTS = Mutants()
-
-
-# ---- scenarios ---------------------------------------------------------------------------------
+from support.mutants import catches
+from support.raft_cluster import RaftCluster
 
 
+@catches("skips-the-no-op")
 def test_kb_53_a_new_leader_reads_only_after_a_commit_of_its_own_term() -> None:
     """Before that its commit index may be older than what its predecessor acknowledged."""
     goes_as_written("read_before_own_term_commit")
 
 
+@catches("uses-a-round-twice")
 def test_kb_54_a_retried_read_is_not_confirmed_by_echoes_of_the_first() -> None:
     """Every try is a round of its own, however it is named: late echoes belong to older rounds."""
     goes_as_written("read_with_delayed_echo")
@@ -51,6 +45,7 @@ def test_kb_54_a_retried_read_is_not_confirmed_by_echoes_of_the_first() -> None:
     assert cluster.reads_done == {"first try": 1, "second try": 1}
 
 
+@catches("numbers-read-requests-from-zero")
 def test_kb_54_a_follower_does_not_take_an_old_answer_for_a_retry() -> None:
     """A follower's request numbers are never used twice, not even after a restart."""
     cluster = RaftCluster(3)
@@ -70,6 +65,7 @@ def test_kb_54_a_follower_does_not_take_an_old_answer_for_a_retry() -> None:
         cluster.run(200)
 
 
+@catches("skips-the-no-op")
 def test_kb_55_a_single_node_reads_after_a_restart_what_it_acknowledged() -> None:
     """Its commit index is gone with the process; the read waits until it is known again."""
     cluster = RaftCluster(1)
@@ -92,6 +88,7 @@ def test_kb_55_a_single_node_reads_after_a_restart_what_it_acknowledged() -> Non
     assert cluster.reads_done["r"] > acknowledged
 
 
+@catches("counts-learners")
 def test_kb_57_learners_confirm_no_read() -> None:
     """However many learners echo a round, only voters say who leads."""
     cluster = RaftCluster(3, learners=3)
@@ -105,6 +102,11 @@ def test_kb_57_learners_confirm_no_read() -> None:
     assert "r" in cluster.reads_done
 
 
+def keeps_reads_when_leadership_ends(patches: Patches) -> None:
+    carry_over(patches, "read_rounds")
+
+
+@catches(keeps_reads_when_leadership_ends)
 def test_kb_58_a_read_does_not_outlive_the_leadership_that_took_its_index() -> None:
     """Handed over and back, a leader does not answer at an index from its earlier term."""
     cluster = RaftCluster(3)
@@ -124,6 +126,7 @@ def test_kb_58_a_read_does_not_outlive_the_leadership_that_took_its_index() -> N
     assert cluster.reads_done == {}
 
 
+@catches("reads-before-the-read-point-is-applied")
 def test_kb_59_a_read_is_not_served_by_a_state_machine_that_stopped() -> None:
     """A read point beyond what was applied is never released, whatever the reason."""
     bench = Bench(node_id=1)
@@ -142,6 +145,16 @@ def test_kb_59_a_read_is_not_served_by_a_state_machine_that_stopped() -> None:
         assert bench.replica.take().released == []
 
 
+def delivers_what_is_only_in_the_log(patches: Patches) -> None:
+    def deliver(self: RaftState) -> None:
+        if self.log.last_index > self.delivered_index:
+            self.out.committed = self.log.since(self.delivered_index + 1)
+            self.commit_index = self.delivered_index = self.log.last_index
+
+    patches.put(RaftState, "deliver", deliver)
+
+
+@catches("skips-the-no-op", delivers_what_is_only_in_the_log)
 def test_kb_60_nothing_uncommitted_is_visible_and_a_new_leader_serves_after_its_first_commit() -> (
     None
 ):
@@ -170,71 +183,3 @@ def test_kb_60_nothing_uncommitted_is_visible_and_a_new_leader_serves_after_its_
     cluster.settle()
     assert cluster.nodes[1].leadership.established
     assert cluster.reads_done == {"r": 3}
-
-
-# ---- the rules, removed ------------------------------------------------------------------------
-
-
-MUTANTS.breaks(
-    test_kb_53_a_new_leader_reads_only_after_a_commit_of_its_own_term,
-    test_kb_55_a_single_node_reads_after_a_restart_what_it_acknowledged,
-    test_kb_60_nothing_uncommitted_is_visible_and_a_new_leader_serves_after_its_first_commit,
-)(starts_a_term_without_an_entry)
-
-
-MUTANTS.breaks(test_kb_54_a_retried_read_is_not_confirmed_by_echoes_of_the_first)(
-    reuses_the_last_round
-)
-
-
-@MUTANTS.breaks(test_kb_54_a_follower_does_not_take_an_old_answer_for_a_retry)
-def numbers_requests_from_one(patch: pytest.MonkeyPatch) -> None:
-    build = RaftState.__init__
-
-    def from_one(self: RaftState, **arguments: Any) -> None:
-        build(self, **arguments)
-        self.forwarded.number = 0
-
-    patch.setattr(RaftState, "__init__", from_one)
-
-
-MUTANTS.breaks(test_kb_57_learners_confirm_no_read)(counts_learners)
-
-
-@MUTANTS.breaks(test_kb_58_a_read_does_not_outlive_the_leadership_that_took_its_index)
-def keeps_reads_when_leadership_ends(patch: pytest.MonkeyPatch) -> None:
-    carry_over(patch, "read_rounds")
-
-
-@MUTANTS.breaks(test_kb_59_a_read_is_not_served_by_a_state_machine_that_stopped)
-def releases_at_what_is_committed(patch: pytest.MonkeyPatch) -> None:
-    take: Callable[[Replica], Any] = Replica.take
-
-    def take_released(self: Replica) -> Any:
-        turn = take(self)
-        turn.released += [token for _, _, token in self._barriers_waiting]
-        return turn
-
-    def release_unapplied(self: Replica, turn: Any) -> None:
-        turn.released += [token for _, _, token in self._barriers_waiting]
-
-    patch.setattr(Replica, "_release_barriers", release_unapplied)
-    patch.setattr(Replica, "take", take_released)
-
-
-@MUTANTS.breaks(
-    test_kb_60_nothing_uncommitted_is_visible_and_a_new_leader_serves_after_its_first_commit
-)
-def delivers_what_is_only_in_the_log(patch: pytest.MonkeyPatch) -> None:
-    def deliver(self: RaftState) -> None:
-        if self.log.last_index > self.delivered_index:
-            self.out.committed = self.log.since(self.delivered_index + 1)
-            self.commit_index = self.delivered_index = self.log.last_index
-
-    patch.setattr(RaftState, "deliver", deliver)
-
-
-@pytest.mark.parametrize(("patch", "scenario"), MUTANTS.params)
-def test_scenario_notices_the_missing_rule(patch: Patch, scenario: Scenario) -> None:
-    """Without its rule the scenario fails: a test must be able to."""
-    must_notice(patch, scenario)

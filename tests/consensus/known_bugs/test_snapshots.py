@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.consensus.engine import Propose, Received
 from quorate.consensus.entry import Entry, EntryKind, Persist, SnapshotChunk, SnapshotMeta
 from quorate.consensus.log import Log
@@ -15,26 +13,22 @@ from quorate.consensus.raft.messages import Append, AppendReply, InstallChunk, I
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import DiskFailed
+from quorate.mutants.mutant import Patches
 from quorate.simulation.model.disk import VirtualDisk
 from quorate.simulation.world import World
 from quorate.storage import store as store_module
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 from support.known_bugs import (
-    Mutants,
-    Patch,
-    Scenario,
     batch,
     batches,
-    must_notice,
     persist_all,
     sent,
     settle_with_disks,
 )
+from support.mutants import catches
 from support.raft_cluster import Letter, RaftCluster
-from support.removed_rules import keeps_a_log_that_disagrees_with_the_snapshot
 
-MUTANTS = Mutants()
 COMPACT = EngineSettings(log_keep_entries=0, snapshot_chunk_bytes=8)
 FOUR = Configuration.of([1, 2, 3, 4])
 
@@ -51,9 +45,7 @@ def with_snapshot(node: int, *, away: int) -> RaftCluster:
     return cluster
 
 
-# ---- scenarios ---------------------------------------------------------------------------------
-
-
+@catches("keeps-a-log-that-disagrees-with-the-snapshot")
 def test_kb_43_a_log_that_disagrees_with_the_snapshot_goes() -> None:
     """A longer tail of another term is dropped by the snapshot; catching up ends after one."""
     cluster = RaftCluster(3, settings=COMPACT)
@@ -72,6 +64,18 @@ def test_kb_43_a_log_that_disagrees_with_the_snapshot_goes() -> None:
     assert len([note for note in cluster.notes if note.startswith("n3 restores")]) == 1
 
 
+def keeps_its_configuration_over_a_snapshot(patches: Patches) -> None:
+    replace_log = snapshots._replace_log
+
+    def keep(state: RaftState, meta: SnapshotMeta) -> None:
+        quorum, configurations = state.quorum, state.configurations
+        replace_log(state, meta)
+        state.quorum, state.configurations = quorum, configurations
+
+    patches.put(snapshots, "_replace_log", keep)
+
+
+@catches(keeps_its_configuration_over_a_snapshot)
 def test_kb_44_a_snapshot_replaces_an_uncommitted_configuration() -> None:
     """Whoever takes over a snapshot counts by its configuration, not by a stale one of its log."""
     cluster = RaftCluster(3)
@@ -97,6 +101,11 @@ def open_store(disk: VirtualDisk) -> tuple[Store, object]:
     )
 
 
+def believes_both_after_a_crash(patches: Patches) -> None:
+    patches.put(store_module, "_contradicts", lambda image, snapshot: False)
+
+
+@catches(believes_both_after_a_crash)
 def test_kb_45_a_crash_leaves_no_conflicting_log_beside_a_snapshot() -> None:
     """At every crash point: the old log without the snapshot, or the snapshot without that log."""
     origin = VirtualDisk()
@@ -124,6 +133,22 @@ def test_kb_45_a_crash_leaves_no_conflicting_log_beside_a_snapshot() -> None:
     assert outcomes == {True, False}, "the crash points lie on both sides"
 
 
+def takes_a_compacted_entry_for_a_conflict(patches: Patches) -> None:
+    on_append = follower.on_append
+
+    def reject(state: RaftState, sender: int, message: Append) -> None:
+        if message.prev_index < state.log.base_index:
+            follower.hear_leader(state, sender)
+            if state.log.last_index > state.log.base_index:
+                state.truncate(state.log.base_index + 1)
+            follower._reject(state, sender, state.log.last_index + 1)
+            return
+        on_append(state, sender, message)
+
+    patches.put_item(engine._ON_MESSAGE, Append, reject)
+
+
+@catches(takes_a_compacted_entry_for_a_conflict)
 def test_kb_46_a_compacted_previous_entry_is_no_conflict() -> None:
     """An Append that begins before the own log's start agrees so far: it was committed here."""
     cluster = with_snapshot(2, away=3)
@@ -138,6 +163,17 @@ def test_kb_46_a_compacted_previous_entry_is_no_conflict() -> None:
     assert cluster.nodes[2].applied == ["a", "b", "c"]
 
 
+def candidates_ignore_snapshots(patches: Patches) -> None:
+    on_chunk = snapshots.on_chunk
+
+    def only_followers(state: RaftState, sender: int, message: InstallChunk) -> None:
+        if state.role is Role.FOLLOWER:
+            on_chunk(state, sender, message)
+
+    patches.put_item(engine._ON_MESSAGE, InstallChunk, only_followers)
+
+
+@catches(candidates_ignore_snapshots)
 def test_kb_48_a_candidate_takes_a_snapshot() -> None:
     """A piece of a snapshot comes from this term's leader: the candidacy is over."""
     cluster = RaftCluster(3)
@@ -153,6 +189,20 @@ def test_kb_48_a_candidate_takes_a_snapshot() -> None:
         assert state.commit_index == meta.index
 
 
+def does_not_know_the_term_of_its_snapshot(patches: Patches) -> None:
+    on_append = follower.on_append
+
+    def reject(state: RaftState, sender: int, message: Append) -> None:
+        if 0 < message.prev_index <= state.log.base_index:
+            follower.hear_leader(state, sender)
+            follower._reject(state, sender, state.log.last_index)
+            return
+        on_append(state, sender, message)
+
+    patches.put_item(engine._ON_MESSAGE, Append, reject)
+
+
+@catches(does_not_know_the_term_of_its_snapshot)
 def test_kb_49_an_old_leader_with_only_unreplicated_entries_behind_its_snapshot_syncs() -> None:
     """The entry before its own tail is in its snapshot; the new leader still finds the place."""
     cluster = RaftCluster(3, settings=EngineSettings(log_keep_entries=0))
@@ -174,6 +224,17 @@ def test_kb_49_an_old_leader_with_only_unreplicated_entries_behind_its_snapshot_
     assert cluster.nodes[1].state.log.base_index == 3, "no snapshot was needed"
 
 
+def leaves_out_the_second_entry(patches: Patches) -> None:
+    fitting = Log.slice
+
+    def gap(self: Log, first: int, bytes_max: int) -> tuple[list[Entry], int]:
+        entries, size = fitting(self, first, bytes_max)
+        return entries[:1] + entries[2:], size
+
+    patches.put(Log, "slice", gap)
+
+
+@catches(leaves_out_the_second_entry)
 def test_kb_50_an_append_carries_neighbours_only() -> None:
     """However large the log and small the message, entries follow each other and the previous."""
     settings = EngineSettings(append_bytes_max=50, inflight_messages_max=3)
@@ -200,6 +261,17 @@ def test_kb_50_an_append_carries_neighbours_only() -> None:
     assert cluster.nodes[3].disk.entries == cluster.nodes[1].disk.entries
 
 
+def sends_from_the_beginning_what_it_cannot_read(patches: Patches) -> None:
+    def begin(state: RaftState, leading: LeaderState, peer: Progress) -> None:
+        peer.become_probe(peer.next_index)
+        peer.is_paused = True
+        append = Append(state.term, 0, 0, state.commit_index, [batch(1, state.term)])
+        state.out.messages.append((peer.node_id, append))
+
+    patches.put(snapshots, "begin_sending", begin)
+
+
+@catches(sends_from_the_beginning_what_it_cannot_read)
 def test_kb_52_an_entry_that_cannot_be_read_is_never_replaced_by_nothing() -> None:
     """A member that needs forgotten entries gets a snapshot, never an Append from the beginning."""
     cluster = with_snapshot(1, away=3)
@@ -220,6 +292,21 @@ def test_kb_52_an_entry_that_cannot_be_read_is_never_replaced_by_nothing() -> No
     assert min(begun) >= 4
 
 
+def vouches_for_what_is_committed(patches: Patches) -> None:
+    on_chunk = snapshots.on_chunk
+
+    def vouch(state: RaftState, sender: int, message: InstallChunk) -> None:
+        durable, index = state.disk.durable_index, message.meta.index
+        if index <= state.commit_index:
+            state.disk.durable_index = max(durable, index)
+        on_chunk(state, sender, message)
+        if index <= state.commit_index:
+            state.disk.durable_index = durable
+
+    patches.put_item(engine._ON_MESSAGE, InstallChunk, vouch)
+
+
+@catches(vouches_for_what_is_committed)
 def test_a_snapshot_is_acknowledged_only_when_its_entries_are_on_the_own_disk() -> None:
     """Committed by the others' disks is not stored on ours: vouching for it would strand us.
 
@@ -251,6 +338,7 @@ def test_a_snapshot_is_acknowledged_only_when_its_entries_are_on_the_own_disk() 
     assert cluster.nodes[3].applied == ["a", "b", "c"]
 
 
+@catches(vouches_for_what_is_committed)
 def test_a_snapshot_that_is_already_known_is_acknowledged_by_the_disk_that_catches_up() -> None:
     """Without a restart no timer is needed: the write that ends later is the answer."""
     cluster = RaftCluster(3, instant_disk=False, settings=EngineSettings(log_keep_entries=0))
@@ -262,116 +350,3 @@ def test_a_snapshot_that_is_already_known_is_acknowledged_by_the_disk_that_catch
     assert sent(cluster, 3) == [AppendReply(1, 3)]
     cluster.step(3, Received(1, InstallChunk(1, meta, 0, b"[]", is_last=True)))
     assert sent(cluster, 3)[-1] == InstallReply(1, 3, 0, is_done=True)
-
-
-# ---- the rules, removed ------------------------------------------------------------------------
-
-
-MUTANTS.breaks(
-    test_kb_43_a_log_that_disagrees_with_the_snapshot_goes,
-    test_kb_44_a_snapshot_replaces_an_uncommitted_configuration,
-)(keeps_a_log_that_disagrees_with_the_snapshot)
-
-
-@MUTANTS.breaks(test_kb_44_a_snapshot_replaces_an_uncommitted_configuration)
-def keeps_its_configuration_over_a_snapshot(patch: pytest.MonkeyPatch) -> None:
-    replace_log = snapshots._replace_log
-
-    def keep(state: RaftState, meta: SnapshotMeta) -> None:
-        quorum, configurations = state.quorum, state.configurations
-        replace_log(state, meta)
-        state.quorum, state.configurations = quorum, configurations
-
-    patch.setattr(snapshots, "_replace_log", keep)
-
-
-@MUTANTS.breaks(test_kb_45_a_crash_leaves_no_conflicting_log_beside_a_snapshot)
-def believes_both_after_a_crash(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(store_module, "_contradicts", lambda image, snapshot: False)
-
-
-@MUTANTS.breaks(test_kb_46_a_compacted_previous_entry_is_no_conflict)
-def takes_a_compacted_entry_for_a_conflict(patch: pytest.MonkeyPatch) -> None:
-    on_append = follower.on_append
-
-    def reject(state: RaftState, sender: int, message: Append) -> None:
-        if message.prev_index < state.log.base_index:
-            follower.hear_leader(state, sender)
-            if state.log.last_index > state.log.base_index:
-                state.truncate(state.log.base_index + 1)
-            follower._reject(state, sender, state.log.last_index + 1)
-            return
-        on_append(state, sender, message)
-
-    patch.setitem(engine._ON_MESSAGE, Append, reject)
-
-
-@MUTANTS.breaks(test_kb_48_a_candidate_takes_a_snapshot)
-def candidates_ignore_snapshots(patch: pytest.MonkeyPatch) -> None:
-    on_chunk = snapshots.on_chunk
-
-    def only_followers(state: RaftState, sender: int, message: InstallChunk) -> None:
-        if state.role is Role.FOLLOWER:
-            on_chunk(state, sender, message)
-
-    patch.setitem(engine._ON_MESSAGE, InstallChunk, only_followers)
-
-
-@MUTANTS.breaks(test_kb_49_an_old_leader_with_only_unreplicated_entries_behind_its_snapshot_syncs)
-def does_not_know_the_term_of_its_snapshot(patch: pytest.MonkeyPatch) -> None:
-    on_append = follower.on_append
-
-    def reject(state: RaftState, sender: int, message: Append) -> None:
-        if 0 < message.prev_index <= state.log.base_index:
-            follower.hear_leader(state, sender)
-            follower._reject(state, sender, state.log.last_index)
-            return
-        on_append(state, sender, message)
-
-    patch.setitem(engine._ON_MESSAGE, Append, reject)
-
-
-@MUTANTS.breaks(test_kb_50_an_append_carries_neighbours_only)
-def leaves_out_the_second_entry(patch: pytest.MonkeyPatch) -> None:
-    fitting = Log.slice
-
-    def gap(self: Log, first: int, bytes_max: int) -> tuple[list[Entry], int]:
-        entries, size = fitting(self, first, bytes_max)
-        return entries[:1] + entries[2:], size
-
-    patch.setattr(Log, "slice", gap)
-
-
-@MUTANTS.breaks(test_kb_52_an_entry_that_cannot_be_read_is_never_replaced_by_nothing)
-def sends_from_the_beginning_what_it_cannot_read(patch: pytest.MonkeyPatch) -> None:
-    def begin(state: RaftState, leading: LeaderState, peer: Progress) -> None:
-        peer.become_probe(peer.next_index)
-        peer.is_paused = True
-        append = Append(state.term, 0, 0, state.commit_index, [batch(1, state.term)])
-        state.out.messages.append((peer.node_id, append))
-
-    patch.setattr(snapshots, "begin_sending", begin)
-
-
-@MUTANTS.breaks(
-    test_a_snapshot_is_acknowledged_only_when_its_entries_are_on_the_own_disk,
-    test_a_snapshot_that_is_already_known_is_acknowledged_by_the_disk_that_catches_up,
-)
-def vouches_for_what_is_committed(patch: pytest.MonkeyPatch) -> None:
-    on_chunk = snapshots.on_chunk
-
-    def vouch(state: RaftState, sender: int, message: InstallChunk) -> None:
-        durable, index = state.disk.durable_index, message.meta.index
-        if index <= state.commit_index:
-            state.disk.durable_index = max(durable, index)
-        on_chunk(state, sender, message)
-        if index <= state.commit_index:
-            state.disk.durable_index = durable
-
-    patch.setitem(engine._ON_MESSAGE, InstallChunk, vouch)
-
-
-@pytest.mark.parametrize(("patch", "scenario"), MUTANTS.params)
-def test_scenario_notices_the_missing_rule(patch: Patch, scenario: Scenario) -> None:
-    """Without its rule the scenario fails: a test must be able to."""
-    must_notice(patch, scenario)

@@ -4,16 +4,25 @@ Here a log arrives in pieces, a full disk writes the hard state ahead of the ent
 lose data. Each scenario runs once as it is, and once without the rule that it is about.
 """
 
-import pytest
+from dataclasses import replace
 
 from quorate.consensus.engine import Received
+from quorate.consensus.raft.state import RaftState
+from quorate.consensus.study.engine import StudyEngine
+from quorate.consensus.study.history import History
 from quorate.consensus.study.messages import Fetch, Fetched
+from quorate.consensus.study.paxos import engine as paxos
+from quorate.consensus.study.paxos.acceptances import Mark, still_needed
 from quorate.consensus.study.paxos.messages import Accept, Prepare, Promise
+from quorate.consensus.study.zab.engine import ZabEngine
 from quorate.consensus.study.zab.messages import AckEpoch, NewLeader
-from support import removed_rules
+from quorate.mutants.mutant import Patches
 from support.known_bugs import settle_with_disks
+from support.mutants import catches
 from support.raft_cluster import RaftCluster
 from support.study_cluster import led_by_1, propose_to, restart, take_over
+
+LOST = "Leader Completeness.* lacks "
 
 
 def every(kind):
@@ -36,6 +45,14 @@ def chosen_by_marks(*unchosen):
     return cluster
 
 
+def drops_marks_at_a_promise(patches: Patches) -> None:
+    def of_this_ballot(marks: list[Mark], state: RaftState) -> list[Mark]:
+        return [mark for mark in still_needed(marks, state) if mark.ballot == state.term]
+
+    patches.put(paxos, "still_needed", of_this_ballot)
+
+
+@catches(drops_marks_at_a_promise, match=LOST)
 def test_paxos_a_mark_outlasts_a_later_promise():
     """A chosen value survives although its acceptor has promised a ballot that came to nothing."""
     cluster = chosen_by_marks()
@@ -44,6 +61,11 @@ def test_paxos_a_mark_outlasts_a_later_promise():
     assert cluster.nodes[2].applied == ["chosen"]
 
 
+def adopts_without_a_mark(patches: Patches) -> None:
+    patches.put(paxos.PaxosEngine, "adopt", StudyEngine.adopt)
+
+
+@catches(adopts_without_a_mark, match=LOST)
 def test_paxos_a_candidate_marks_what_it_adopts():
     """A chosen value survives although a candidate replaces the entry that proved its ballot."""
     cluster = chosen_by_marks("next")
@@ -58,6 +80,18 @@ def test_paxos_a_candidate_marks_what_it_adopts():
     assert cluster.nodes[2].applied == ["chosen", "next"]
 
 
+def adopts_entries_that_were_not_reported(patches: Patches) -> None:
+    on_fetched = StudyEngine._on_fetched
+
+    def unchecked(self: StudyEngine, message: Fetched) -> None:
+        with Patches() as meanwhile:
+            meanwhile.put(History, "epoch_at", lambda *_: message.entries[-1].epoch)
+            on_fetched(self, message)
+
+    patches.put(StudyEngine, "_on_fetched", unchecked)
+
+
+@catches(adopts_entries_that_were_not_reported, match=LOST)
 def test_paxos_a_candidate_adopts_only_entries_of_the_reported_epoch():
     """A chosen value survives although its source restarts with an older log before the Fetch."""
     cluster = RaftCluster(5, engine="paxos")
@@ -101,6 +135,16 @@ def test_paxos_a_candidate_adopts_only_entries_of_the_reported_epoch():
     assert cluster.nodes[4].applied == ["chosen"]
 
 
+def adopts_entries_of_an_earlier_campaign(patches: Patches) -> None:
+    on_fetched = StudyEngine._on_fetched
+
+    def as_current(self: StudyEngine, message: Fetched) -> None:
+        on_fetched(self, replace(message, epoch=self.state.term))
+
+    patches.put(StudyEngine, "_on_fetched", as_current)
+
+
+@catches(adopts_entries_of_an_earlier_campaign, match="the late answer was adopted")
 def test_paxos_a_candidate_ignores_the_answer_to_an_earlier_campaign():
     """It accepts in its ballot only entries that it asked for after this ballot's selection."""
     cluster = led_by_1("paxos")
@@ -112,6 +156,18 @@ def test_paxos_a_candidate_ignores_the_answer_to_an_earlier_campaign():
     assert cluster.terms(3) == [1], "the late answer was adopted"
 
 
+def goes_on_before_the_adopted_log_is_durable(patches: Patches) -> None:
+    advance = StudyEngine._advance_campaign
+
+    def hasty(self: StudyEngine) -> None:
+        with Patches() as meanwhile:
+            meanwhile.put(StudyEngine, "log_sequence", lambda _self: 0)
+            advance(self)
+
+    patches.put(StudyEngine, "_advance_campaign", hasty)
+
+
+@catches(goes_on_before_the_adopted_log_is_durable, match=LOST)
 def test_zab_a_candidate_stores_the_history_before_it_accepts_the_epoch():
     """A delivered entry survives although a candidate's disk has room for f.a alone."""
     cluster = led_by_1("zab")
@@ -130,6 +186,11 @@ def test_zab_a_candidate_stores_the_history_before_it_accepts_the_epoch():
     assert cluster.nodes[2].applied == ["delivered"]
 
 
+def ends_a_repair_without_the_accepted_epoch(patches: Patches) -> None:
+    patches.put(ZabEngine, "may_end_repair", lambda _self: True)
+
+
+@catches(ends_a_repair_without_the_accepted_epoch, match=LOST)
 def test_zab_a_repair_ends_only_with_the_accepted_epoch():
     """A delivered entry survives although a node gets its log back before its f.a."""
     cluster = led_by_1("zab")
@@ -153,38 +214,3 @@ def test_zab_a_repair_ends_only_with_the_accepted_epoch():
     cluster.tell_opened(1, 3)
     cluster.run(200)
     assert [node.applied for node in cluster.nodes.values()] == [["delivered"]] * 3
-
-
-LOST = "Leader Completeness.* lacks "
-HARMS = [
-    (removed_rules.drops_marks_at_a_promise, test_paxos_a_mark_outlasts_a_later_promise, LOST),
-    (removed_rules.adopts_without_a_mark, test_paxos_a_candidate_marks_what_it_adopts, LOST),
-    (
-        removed_rules.adopts_entries_that_were_not_reported,
-        test_paxos_a_candidate_adopts_only_entries_of_the_reported_epoch,
-        LOST,
-    ),
-    (
-        removed_rules.adopts_entries_of_an_earlier_campaign,
-        test_paxos_a_candidate_ignores_the_answer_to_an_earlier_campaign,
-        "the late answer was adopted",
-    ),
-    (
-        removed_rules.goes_on_before_the_adopted_log_is_durable,
-        test_zab_a_candidate_stores_the_history_before_it_accepts_the_epoch,
-        LOST,
-    ),
-    (
-        removed_rules.ends_a_repair_without_the_accepted_epoch,
-        test_zab_a_repair_ends_only_with_the_accepted_epoch,
-        LOST,
-    ),
-]
-
-
-@pytest.mark.parametrize(("patch", "scenario", "harm"), HARMS, ids=[h[0].__name__ for h in HARMS])
-def test_without_its_rule_a_scenario_ends_in_harm(monkeypatch, patch, scenario, harm):
-    """The scenario fails for the expected reason, mostly a leader without a committed entry."""
-    patch(monkeypatch)
-    with pytest.raises(AssertionError, match=harm):
-        scenario()

@@ -13,11 +13,10 @@ from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import UsageError
-from support.known_bugs import Mutants, Patch, Scenario, must_notice, settle_with_disks
+from quorate.mutants.mutant import Patches
+from support.known_bugs import settle_with_disks
+from support.mutants import catches
 from support.raft_cluster import RaftCluster, add, remove
-
-MUTANTS = Mutants()
-
 
 # ---- preferred leaders -------------------------------------------------------------------------
 
@@ -41,6 +40,11 @@ def test_a_preferred_member_that_keeps_up_is_given_leadership() -> None:
     assert cluster.nodes[3].state.term == 2, "one hand-over, and no election besides"
 
 
+def prefers_whoever_is_named(patches: Patches) -> None:
+    patches.put(transfer, "_keeps_up", lambda state, leading, peer: True)
+
+
+@catches(prefers_whoever_is_named)
 def test_a_preferred_member_that_cannot_be_reached_is_not_waited_for() -> None:
     """Proposals are taken all the time: nobody hands over to who does not answer."""
     cluster = preferring(3)
@@ -50,6 +54,11 @@ def test_a_preferred_member_that_cannot_be_reached_is_not_waited_for() -> None:
         assert cluster.nodes[1].leadership.established
 
 
+def tries_again_at_once(patches: Patches) -> None:
+    patches.put(transfer, "RETRY_TIMEOUTS", 0)
+
+
+@catches(tries_again_at_once)
 def test_a_hand_over_that_fails_is_not_tried_again_at_once() -> None:
     """Each attempt holds proposals up; the next one waits for ten timeouts."""
     cluster = preferring(3)
@@ -79,6 +88,11 @@ def with_stalled_disk(*, writes: bool) -> RaftCluster:
     return cluster
 
 
+def leads_with_the_others_disks(patches: Patches) -> None:
+    patches.put(transfer, "is_disk_stalled", lambda state, leading: False)
+
+
+@catches(leads_with_the_others_disks)
 def test_a_leader_whose_disk_stands_still_hands_over() -> None:
     """hashicorp/raft 614: it could go on with the others' disks for ever, one fault from the end.
 
@@ -87,6 +101,17 @@ def test_a_leader_whose_disk_stands_still_hands_over() -> None:
     assert with_stalled_disk(writes=True).leader() in (2, 3)
 
 
+def blames_a_disk_that_is_idle(patches: Patches) -> None:
+    def stalled(state: RaftState, leading: LeaderState) -> bool:
+        mark, since_ms = leading.transfer.durable_mark
+        if state.disk.durable_index != mark:
+            leading.transfer.durable_mark = (state.disk.durable_index, state.now_ms)
+        return state.now_ms - since_ms >= state.settings.election_timeout_ms
+
+    patches.put(transfer, "is_disk_stalled", stalled)
+
+
+@catches(blames_a_disk_that_is_idle)
 def test_a_leader_that_has_nothing_to_write_stays() -> None:
     """A disk that is not asked for anything is not stalled."""
     assert with_stalled_disk(writes=False).leader() == 1
@@ -103,6 +128,11 @@ def with_witness(**settings: int) -> RaftCluster:
     return cluster
 
 
+def gives_a_witness_everything(patches: Patches) -> None:
+    patches.put(sending, "withheld", lambda entries, last_index: entries)
+
+
+@catches(gives_a_witness_everything)
 def test_a_witness_makes_a_majority_and_never_holds_a_payload() -> None:
     """It is told where entries are and of which term, nothing else."""
     cluster = with_witness()
@@ -115,6 +145,11 @@ def test_a_witness_makes_a_majority_and_never_holds_a_payload() -> None:
     assert not any(b"secret" in entry.payload for entry in disk.entries)
 
 
+def tells_a_witness_what_is_on_no_disk(patches: Patches) -> None:
+    patches.put(sending, "witness_bound", lambda state: state.log.last_index)
+
+
+@catches(tells_a_witness_what_is_on_no_disk)
 def test_a_witness_is_never_the_only_one_to_have_an_entry() -> None:
     """It could give it to nobody, and would refuse its vote to everybody for ever."""
     configuration = Configuration.of([1, 2], witnesses=[2])
@@ -135,6 +170,11 @@ def test_a_witness_is_never_the_only_one_to_have_an_entry() -> None:
     assert cluster.nodes[1].applied == ["kept"]
 
 
+def lets_a_witness_lead(patches: Patches) -> None:
+    patches.put(Configuration, "may_lead", Configuration.is_voter)
+
+
+@catches(lets_a_witness_lead)
 def test_a_witness_never_campaigns() -> None:
     """Whatever it hears or does not hear, it has nothing to lead with."""
     cluster = with_witness()
@@ -151,6 +191,18 @@ def test_a_witness_never_campaigns() -> None:
     assert cluster.leader() == 2
 
 
+def sends_a_witness_the_whole_snapshot(patches: Patches) -> None:
+    read_next = snapshots.read_next
+
+    def read_all(state: RaftState, leading: LeaderState, peer) -> None:  # type: ignore[no-untyped-def]
+        is_witness, peer.is_witness = peer.is_witness, False
+        read_next(state, leading, peer)
+        peer.is_witness = is_witness
+
+    patches.put(snapshots, "read_next", read_all)
+
+
+@catches(sends_a_witness_the_whole_snapshot)
 def test_a_witness_that_is_far_behind_needs_no_snapshot() -> None:
     """It gets the position and the configuration; there is no body."""
     cluster = with_witness(log_keep_entries=0)
@@ -177,65 +229,3 @@ def test_witnesses_are_always_fewer_than_a_majority() -> None:
     assert cluster.run_change(1, remove(1)) is ChangeOutcome.REFUSED
     swap = Change(add=(NewMember(4, MemberRole.WITNESS),), remove=(1,))
     assert cluster.run_change(1, swap) is ChangeOutcome.REFUSED
-
-
-# ---- the rules, removed ------------------------------------------------------------------------
-
-
-@MUTANTS.breaks(test_a_preferred_member_that_cannot_be_reached_is_not_waited_for)
-def prefers_whoever_is_named(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(transfer, "_keeps_up", lambda state, leading, peer: True)
-
-
-@MUTANTS.breaks(test_a_hand_over_that_fails_is_not_tried_again_at_once)
-def tries_again_at_once(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(transfer, "RETRY_TIMEOUTS", 0)
-
-
-@MUTANTS.breaks(test_a_leader_whose_disk_stands_still_hands_over)
-def leads_with_the_others_disks(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(transfer, "is_disk_stalled", lambda state, leading: False)
-
-
-@MUTANTS.breaks(test_a_leader_that_has_nothing_to_write_stays)
-def blames_a_disk_that_is_idle(patch: pytest.MonkeyPatch) -> None:
-    def stalled(state: RaftState, leading: LeaderState) -> bool:
-        mark, since_ms = leading.transfer.durable_mark
-        if state.disk.durable_index != mark:
-            leading.transfer.durable_mark = (state.disk.durable_index, state.now_ms)
-        return state.now_ms - since_ms >= state.settings.election_timeout_ms
-
-    patch.setattr(transfer, "is_disk_stalled", stalled)
-
-
-@MUTANTS.breaks(test_a_witness_makes_a_majority_and_never_holds_a_payload)
-def gives_a_witness_everything(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(sending, "withheld", lambda entries, last_index: entries)
-
-
-@MUTANTS.breaks(test_a_witness_is_never_the_only_one_to_have_an_entry)
-def tells_a_witness_what_is_on_no_disk(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(sending, "witness_bound", lambda state: state.log.last_index)
-
-
-@MUTANTS.breaks(test_a_witness_never_campaigns)
-def lets_a_witness_lead(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Configuration, "may_lead", Configuration.is_voter)
-
-
-@MUTANTS.breaks(test_a_witness_that_is_far_behind_needs_no_snapshot)
-def sends_a_witness_the_whole_snapshot(patch: pytest.MonkeyPatch) -> None:
-    read_next = snapshots.read_next
-
-    def read_all(state: RaftState, leading: LeaderState, peer) -> None:  # type: ignore[no-untyped-def]
-        is_witness, peer.is_witness = peer.is_witness, False
-        read_next(state, leading, peer)
-        peer.is_witness = is_witness
-
-    patch.setattr(snapshots, "read_next", read_all)
-
-
-@pytest.mark.parametrize(("patch", "scenario"), MUTANTS.params)
-def test_scenario_notices_the_missing_rule(patch: Patch, scenario: Scenario) -> None:
-    """Without its rule the scenario fails: a test must be able to."""
-    must_notice(patch, scenario)

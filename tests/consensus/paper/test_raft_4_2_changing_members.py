@@ -2,27 +2,19 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.consensus.change import Change, MemberRole
 from quorate.consensus.engine import ChangeOutcome, Received
 from quorate.consensus.entry import EntryKind
 from quorate.consensus.membership import Configuration
-from quorate.consensus.quorum import Quorum
 from quorate.consensus.raft import election, membership, transfer, voting
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import Append, RemovalNotice, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
-from support.known_bugs import Mutants, Patch, Scenario, must_notice, sent
+from quorate.mutants.mutant import Patches
+from support.known_bugs import sent
+from support.mutants import catches
 from support.raft_cluster import Letter, RaftCluster, add, remove, replace
-from support.removed_rules import (
-    changes_before_its_term_is_committed,
-    counts_learners,
-    forgets_a_change_that_it_finds,
-)
-
-MUTANTS = Mutants()
 
 
 def elected(voters: int = 3, **settings: int) -> RaftCluster:
@@ -39,6 +31,12 @@ def members(cluster: RaftCluster, node: int) -> Configuration:
 # ---- §4.1 --------------------------------------------------------------------------------------
 
 
+def takes_a_change_during_another(patches: Patches) -> None:
+    patches.put(Configuration, "is_changing", property(lambda self: False))
+    patches.put(membership, "is_committed", lambda state: True)
+
+
+@catches(takes_a_change_during_another)
 def test_4_1_only_one_change_at_a_time() -> None:
     """A change that comes while another is under way is refused, and says so."""
     cluster = elected()
@@ -51,6 +49,7 @@ def test_4_1_only_one_change_at_a_time() -> None:
     assert members(cluster, 1).voters == (1, 2)
 
 
+@catches("changes-members-before-its-term-is-committed")
 def test_4_1_no_change_before_an_entry_of_the_own_term_is_committed() -> None:
     """The correction of 2015: until then the leader cannot know what its predecessors changed."""
     cluster = RaftCluster(3)
@@ -73,6 +72,11 @@ def test_4_1_requests_are_answered_whoever_asks() -> None:
     assert cluster.nodes[2].state.leader == 9
 
 
+def votes_without_belonging(patches: Patches) -> None:
+    patches.put(membership, "may_vote", lambda state: True)
+
+
+@catches(votes_without_belonging)
 def test_4_4_a_new_node_starts_empty_and_silent() -> None:
     """It neither campaigns nor votes before it belongs to a configuration that it knows of."""
     cluster = elected()
@@ -98,6 +102,7 @@ def test_4_a_removed_node_is_not_asked_and_not_counted() -> None:
 # ---- §4.2.1 ------------------------------------------------------------------------------------
 
 
+@catches("counts-learners")
 def test_ra_5_a_blank_node_catches_up_without_a_vote_and_is_promoted() -> None:
     """While it catches up nothing depends on it: commits go on with the old majority."""
     cluster = elected()
@@ -122,6 +127,17 @@ def test_ra_5_a_blank_node_catches_up_without_a_vote_and_is_promoted() -> None:
     assert cluster.nodes[4].applied == cluster.nodes[1].applied
 
 
+def promotes_after_any_round(patches: Patches) -> None:
+    judge = membership._check_catch_up
+
+    def generous(state: RaftState, leading: LeaderState, peer, turn) -> str:  # type: ignore[no-untyped-def]
+        turn.started_ms = state.now_ms
+        return judge(state, leading, peer, turn)
+
+    patches.put(membership, "_check_catch_up", generous)
+
+
+@catches(promotes_after_any_round)
 def test_4_2_1_a_member_that_never_catches_up_is_given_up_after_ten_rounds() -> None:
     """Each round brings what was written in the one before; too slow is too slow."""
     cluster = elected()
@@ -145,6 +161,11 @@ def test_4_2_1_a_member_that_never_catches_up_is_given_up_after_ten_rounds() -> 
     assert membership.statistics(cluster.nodes[1].state).last_failure
 
 
+def waits_for_ever(patches: Patches) -> None:
+    patches.put(membership, "give_up", lambda state, leading, reason: None)
+
+
+@catches(waits_for_ever)
 def test_4_2_1_a_member_that_cannot_be_reached_is_given_up() -> None:
     """The plan ends with words that say who, and everything is as before."""
     cluster = elected(catch_up_patience_ms=2000)
@@ -178,6 +199,7 @@ def test_4_2_1_an_addition_is_taken_back_only_when_its_plan_is_committed() -> No
     assert members(cluster, 1).is_planned
 
 
+@catches("forgets-its-predecessors-change")
 def test_4_2_1_promotion_survives_a_change_of_leader() -> None:
     """The plan is in the log: the next leader brings it to its end."""
     cluster = elected()
@@ -194,6 +216,7 @@ def test_4_2_1_promotion_survives_a_change_of_leader() -> None:
 # ---- §4.2.2 ------------------------------------------------------------------------------------
 
 
+@catches("counts-a-removed-leader")
 def test_4_2_2_a_removed_leader_does_not_count_itself() -> None:
     """It leads the configuration that it is not in: a majority of the others decides."""
     cluster = RaftCluster(3, instant_disk=True)
@@ -208,6 +231,18 @@ def test_4_2_2_a_removed_leader_does_not_count_itself() -> None:
     assert state.commit_index < state.log.last_index, "1 and 2 are no majority of 2 and 3"
 
 
+def steps_down_when_its_removal_is_in_the_log(patches: Patches) -> None:
+    follow = membership.follow_members
+
+    def leave(state: RaftState, leading: LeaderState) -> None:
+        follow(state, leading)
+        if not state.configuration.is_voter(state.node_id):
+            transfer.begin_resigning(state, leading)
+
+    patches.put(membership, "follow_members", leave)
+
+
+@catches(steps_down_when_its_removal_is_in_the_log, "leads-on-after-its-removal")
 def test_ra_5_a_removed_leader_steps_down_after_the_commit_and_not_before() -> None:
     """Until then it is needed; then another one leads, without an election timeout."""
     cluster = elected()
@@ -239,6 +274,12 @@ def cut_off_and_removed() -> RaftCluster:
     return cluster
 
 
+def refuses_nobody_for_a_live_leader(patches: Patches) -> None:
+    patches.put(voting, "has_live_leader", lambda state, candidate: False)
+    patches.put(election, "start_pre_vote", lambda state: election.campaign(state, forced=False))
+
+
+@catches(refuses_nobody_for_a_live_leader)
 def test_ra_9_a_removed_server_does_not_disrupt() -> None:
     """It campaigns for a while, and nobody's term or leader changes because of it."""
     cluster = cut_off_and_removed()
@@ -248,6 +289,11 @@ def test_ra_9_a_removed_server_does_not_disrupt() -> None:
     assert [cluster.nodes[node].state.term for node in (1, 2)] == [term, term]
 
 
+def tells_nobody_of_a_removal(patches: Patches) -> None:
+    patches.put(membership, "tell_removed", lambda state, sender: None)
+
+
+@catches(tells_nobody_of_a_removal)
 def test_4_2_3_a_removed_server_learns_of_it_and_falls_silent() -> None:
     """Whoever it asks says that it is no member; it says so itself and does not ask again."""
     cluster = cut_off_and_removed()
@@ -258,6 +304,22 @@ def test_4_2_3_a_removed_server_learns_of_it_and_falls_silent() -> None:
     assert not [event for event in cluster.events if event.startswith("n3>")]
 
 
+def drops_who_was_removed_at_once(patches: Patches) -> None:
+    def forget(state: RaftState, leading: LeaderState) -> None:
+        for node in list(leading.change.leaving):
+            leading.peers.remove(leading.progress.pop(node))
+            del leading.change.leaving[node]
+
+    follow = membership.follow_members
+
+    def follow_and_forget(state: RaftState, leading: LeaderState) -> None:
+        follow(state, leading)
+        forget(state, leading)
+
+    patches.put(membership, "follow_members", follow_and_forget)
+
+
+@catches(drops_who_was_removed_at_once)
 def test_4_2_3_who_was_removed_is_told_before_it_is_left_alone() -> None:
     """A node that can be reached learns of its removal from the leader, and then hears no more."""
     cluster = elected()
@@ -335,109 +397,6 @@ def test_4_addresses_and_priorities_travel_with_the_configuration() -> None:
         assert members(cluster, node).priority(1) == 3
     assert cluster.run_change(1, Change(addresses=((2, ""),))) is ChangeOutcome.DONE
     assert members(cluster, 1).addresses == ((1, "a:1"),)
-
-
-# ---- the rules, removed ------------------------------------------------------------------------
-
-
-@MUTANTS.breaks(test_4_1_only_one_change_at_a_time)
-def takes_two_changes_at_once(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Configuration, "is_changing", property(lambda self: False))
-    patch.setattr(membership, "is_committed", lambda state: True)
-
-
-MUTANTS.breaks(test_4_1_no_change_before_an_entry_of_the_own_term_is_committed)(
-    changes_before_its_term_is_committed
-)
-
-
-@MUTANTS.breaks(test_4_4_a_new_node_starts_empty_and_silent)
-def votes_without_belonging(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(membership, "may_vote", lambda state: True)
-
-
-MUTANTS.breaks(test_ra_5_a_blank_node_catches_up_without_a_vote_and_is_promoted)(counts_learners)
-
-
-@MUTANTS.breaks(test_4_2_1_a_member_that_never_catches_up_is_given_up_after_ten_rounds)
-def promotes_after_any_round(patch: pytest.MonkeyPatch) -> None:
-    judge = membership._check_catch_up
-
-    def generous(state: RaftState, leading: LeaderState, peer, turn) -> str:  # type: ignore[no-untyped-def]
-        turn.started_ms = state.now_ms
-        return judge(state, leading, peer, turn)
-
-    patch.setattr(membership, "_check_catch_up", generous)
-
-
-@MUTANTS.breaks(test_4_2_1_a_member_that_cannot_be_reached_is_given_up)
-def waits_for_ever(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(membership, "give_up", lambda state, leading, reason: None)
-
-
-@MUTANTS.breaks(test_4_2_2_a_removed_leader_does_not_count_itself)
-def removed_leader_counts_itself(patch: pytest.MonkeyPatch) -> None:
-    committed = Quorum.committed
-
-    def with_leader(self: Quorum, acks: dict[int, int]) -> int:
-        if 1 in acks and 1 not in self.configuration.members:
-            return sorted(acks.values())[(len(acks) - 1) >> 1]
-        return committed(self, acks)
-
-    patch.setattr(Quorum, "committed", with_leader)
-
-
-@MUTANTS.breaks(test_ra_5_a_removed_leader_steps_down_after_the_commit_and_not_before)
-def steps_down_when_its_removal_is_in_the_log(patch: pytest.MonkeyPatch) -> None:
-    follow = membership.follow_members
-
-    def leave(state: RaftState, leading: LeaderState) -> None:
-        follow(state, leading)
-        if not state.configuration.is_voter(state.node_id):
-            transfer.begin_resigning(state, leading)
-
-    patch.setattr(membership, "follow_members", leave)
-
-
-@MUTANTS.breaks(test_ra_5_a_removed_leader_steps_down_after_the_commit_and_not_before)
-def leads_on_after_its_removal(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(transfer, "begin_resigning", lambda state, leading: None)
-
-
-@MUTANTS.breaks(test_4_2_3_a_removed_server_learns_of_it_and_falls_silent)
-def tells_nobody_of_a_removal(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(membership, "tell_removed", lambda state, sender: None)
-
-
-@MUTANTS.breaks(test_4_2_3_who_was_removed_is_told_before_it_is_left_alone)
-def drops_who_was_removed_at_once(patch: pytest.MonkeyPatch) -> None:
-    def forget(state: RaftState, leading: LeaderState) -> None:
-        for node in list(leading.change.leaving):
-            leading.peers.remove(leading.progress.pop(node))
-            del leading.change.leaving[node]
-
-    follow = membership.follow_members
-
-    def follow_and_forget(state: RaftState, leading: LeaderState) -> None:
-        follow(state, leading)
-        forget(state, leading)
-
-    patch.setattr(membership, "follow_members", follow_and_forget)
-
-
-@MUTANTS.breaks(test_ra_9_a_removed_server_does_not_disrupt)
-def refuses_nobody_for_a_live_leader(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(voting, "has_live_leader", lambda state, candidate: False)
-    patch.setattr(election, "start_pre_vote", lambda state: election.campaign(state, forced=False))
-
-
-MUTANTS.breaks(test_4_2_1_promotion_survives_a_change_of_leader)(forgets_a_change_that_it_finds)
-
-
-@pytest.mark.parametrize(("patch", "scenario"), MUTANTS.params)
-def test_scenario_notices_the_missing_rule(patch: Patch, scenario: Scenario) -> None:
-    """Without its rule the scenario fails: a test must be able to."""
-    must_notice(patch, scenario)
 
 
 def test_every_step_is_a_configuration_entry() -> None:

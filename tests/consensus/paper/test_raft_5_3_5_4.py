@@ -16,6 +16,7 @@ from quorate.consensus.raft.messages import (
 )
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import InvariantBroken
+from support.mutants import catches
 from support.raft_cluster import RaftCluster
 
 
@@ -202,3 +203,15 @@ def test_6_2_check_quorum_counts_voters_not_learners() -> None:
     cluster.crash(3)
     cluster.run(1500)
     assert not cluster.nodes[1].leadership.established
+
+
+@catches("acknowledges-before-the-disk")
+def test_fig_2_entries_are_on_disk_before_they_are_acknowledged() -> None:
+    """Even if the term is durable already, the reply waits for the write."""
+    cluster = RaftCluster(3, instant_disk=False)
+    cluster.prepare(2, [], term=1)
+    cluster.step(2, Received(1, Append(1, 0, 0, 0, [batch(1, 1)])))
+    assert not cluster.network
+    cluster.persist(2)
+    assert [letter.message for letter in cluster.network] == [AppendReply(1, 1)]
+    assert cluster.nodes[2].disk.entries

@@ -11,6 +11,9 @@ from quorate.consensus.engine import (
     TransferLeadership,
 )
 from quorate.consensus.entry import SnapshotMeta
+from quorate.consensus.progress import Progress
+from quorate.consensus.raft import snapshots
+from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import (
     Append,
     Heartbeat,
@@ -20,7 +23,10 @@ from quorate.consensus.raft.messages import (
     ReadReply,
     ReadRequest,
 )
+from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
+from quorate.mutants.mutant import Patches
+from support.mutants import catches
 from support.raft_cluster import RaftCluster
 
 SMALL = EngineSettings(snapshot_chunk_bytes=8, log_keep_entries=0)
@@ -108,6 +114,11 @@ def test_7_a_piece_that_does_not_follow_is_answered_with_the_place_to_go_on() ->
         assert [letter.message for letter in cluster.network] == [reply]
 
 
+def puts_pieces_of_two_snapshots_together(patches: Patches) -> None:
+    patches.put(snapshots, "_same_snapshot", lambda state, _message: state.incoming)
+
+
+@catches(puts_pieces_of_two_snapshots_together)
 def test_ra_6_7_pieces_of_another_snapshot_of_the_same_index_start_over() -> None:
     """RA-6, §7: the same index is not the same bytes; without identity, only one leader's are."""
     cluster = RaftCluster(3)
@@ -159,6 +170,16 @@ def test_ra_6_7_an_answer_that_fits_no_piece_does_not_stop_the_transfer() -> Non
     assert cluster.nodes[3].applied == ["a", "b", "c"]
 
 
+def sends_snapshots_as_fast_as_it_can(patches: Patches) -> None:
+    def read_next(state: RaftState, leading: LeaderState, peer: Progress) -> None:
+        state.snapshot_budget_millibytes = 1
+        original(state, leading, peer)
+
+    original = snapshots.read_next
+    patches.put(snapshots, "read_next", read_next)
+
+
+@catches(sends_snapshots_as_fast_as_it_can)
 def test_ra_6_7_a_leader_sends_snapshots_no_faster_than_it_may() -> None:
     """RA-6: the pieces of a second are bounded; who leads then starts with a tenth of that."""
     settings = EngineSettings(

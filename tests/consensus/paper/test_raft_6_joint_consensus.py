@@ -9,20 +9,15 @@ from quorate.consensus.change import Change, NewMember
 from quorate.consensus.engine import ChangeOutcome, Received
 from quorate.consensus.entry import EntryKind
 from quorate.consensus.membership import Configuration
-from quorate.consensus.quorum import Quorum
 from quorate.consensus.raft import sending
 from quorate.consensus.raft.leader_state import LeaderState
 from quorate.consensus.raft.messages import AppendReply, VoteReply
 from quorate.consensus.raft.state import RaftState, Role
 from quorate.consensus.settings import EngineSettings
-from support.known_bugs import Mutants, Patch, Scenario, must_notice
+from quorate.mutants.mutant import Patches
+from support.mutants import catches, must_fail
 from support.raft_cluster import RaftCluster, add, remove
-from support.removed_rules import (
-    forgets_a_change_that_it_finds,
-    leaves_the_joint_state_at_every_commit,
-)
 
-MUTANTS = Mutants()
 SWAP = Change(add=(NewMember(4), NewMember(5)), remove=(2, 3))
 """From 1,2,3 to 1,4,5: neither half alone may decide."""
 
@@ -62,6 +57,7 @@ def test_6_no_half_commits_alone(one_half: tuple[int, ...]) -> None:
     assert cluster.nodes[1].state.commit_index >= index
 
 
+@catches("skips-the-joint-configuration")
 def test_rf_4_a_change_goes_from_stable_through_transitional_to_stable_under_load() -> None:
     """RF-4: the log holds a joint configuration between two stable ones, and every write."""
     cluster = RaftCluster(3)
@@ -107,6 +103,19 @@ def test_6_no_half_elects_alone(voters: tuple[int, ...]) -> None:
     assert cluster.nodes[2].state.role is not Role.LEADER
 
 
+def stays_with_the_old_majority(patches: Patches) -> None:
+    check_quorum = sending.check_quorum
+
+    def only_old(state: RaftState, leading: LeaderState) -> None:
+        for voter in state.configuration.voters:
+            if voter not in state.configuration.outgoing:
+                leading.actives[voter] = state.now_ms
+        check_quorum(state, leading)
+
+    patches.put(sending, "check_quorum", only_old)
+
+
+@catches(stays_with_the_old_majority)
 def test_6_a_leader_needs_both_majorities_to_stay() -> None:
     """Check-quorum asks both halves: cut off from one of them it steps down."""
     cluster = joint()
@@ -115,6 +124,7 @@ def test_6_a_leader_needs_both_majorities_to_stay() -> None:
     assert cluster.nodes[1].state.role is not Role.LEADER
 
 
+@catches("decides-with-the-old-majority-alone")
 def test_6_a_read_needs_both_majorities() -> None:
     """ReadIndex counts like everything else."""
     cluster = joint()
@@ -127,6 +137,7 @@ def test_6_a_read_needs_both_majorities() -> None:
     assert "r" in cluster.reads_done
 
 
+@catches("forgets-its-predecessors-change")
 def test_6_everybody_restarts_in_the_joint_state_and_it_is_completed() -> None:
     """§4.3: what the disks hold is enough to go on."""
     cluster = joint(commit=True)
@@ -177,6 +188,7 @@ def test_6_a_snapshot_carries_the_joint_configuration() -> None:
     assert state.configuration == Configuration.of([1, 2, 4])
 
 
+@catches("skips-the-joint-configuration")
 def test_6_the_voters_never_change_without_a_joint_step() -> None:
     """Whatever is asked for, the steps are: (planned,) joint, settled."""
     one, two = Configuration.of([1, 2, 3]), Configuration.of([3, 4, 5], [1])
@@ -188,75 +200,8 @@ def test_6_the_voters_never_change_without_a_joint_step() -> None:
     assert steps.settled(both) == two
 
 
-# ---- the rules, removed ------------------------------------------------------------------------
-
-
-def _only(patch: pytest.MonkeyPatch, half: str) -> None:
-    build = Quorum.__init__
-
-    def single(self: Quorum, configuration: Configuration) -> None:
-        voters = getattr(configuration, half) or configuration.voters
-        build(self, Configuration(voters))
-        self.configuration = configuration
-
-    patch.setattr(Quorum, "__init__", single)
-
-
-def decides_with_the_new_majority_alone(patch: pytest.MonkeyPatch) -> None:
-    _only(patch, "voters")
-
-
-def decides_with_the_old_majority_alone(patch: pytest.MonkeyPatch) -> None:
-    _only(patch, "outgoing")
-
-
-@MUTANTS.breaks(test_6_a_read_needs_both_majorities)
-def asks_the_old_majority_alone(patch: pytest.MonkeyPatch) -> None:
-    decides_with_the_old_majority_alone(patch)
-
-
-@MUTANTS.breaks(test_6_a_leader_needs_both_majorities_to_stay)
-def stays_with_the_old_majority(patch: pytest.MonkeyPatch) -> None:
-    check_quorum = sending.check_quorum
-
-    def only_old(state: RaftState, leading: LeaderState) -> None:
-        for voter in state.configuration.voters:
-            if voter not in state.configuration.outgoing:
-                leading.actives[voter] = state.now_ms
-        check_quorum(state, leading)
-
-    patch.setattr(sending, "check_quorum", only_old)
-
-
-MUTANTS.breaks(test_6_the_end_of_a_joint_configuration_is_proposed_once)(
-    leaves_the_joint_state_at_every_commit
-)
-
-
-@MUTANTS.breaks(
-    test_rf_4_a_change_goes_from_stable_through_transitional_to_stable_under_load,
-    test_6_the_voters_never_change_without_a_joint_step,
-)
-def skips_the_joint_state(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(steps, "joint", lambda current, target: target)
-
-
-MUTANTS.breaks(test_6_everybody_restarts_in_the_joint_state_and_it_is_completed)(
-    forgets_a_change_that_it_finds
-)
-
-
-@pytest.mark.parametrize(("patch", "scenario"), MUTANTS.params)
-def test_scenario_notices_the_missing_rule(patch: Patch, scenario: Scenario) -> None:
-    """Without its rule the scenario fails: a test must be able to."""
-    must_notice(patch, scenario)
-
-
 @pytest.mark.parametrize("test", [test_6_no_half_commits_alone, test_6_no_half_elects_alone])
-@pytest.mark.parametrize(
-    ("patch", "half"),
-    [(decides_with_the_new_majority_alone, (4, 5)), (decides_with_the_old_majority_alone, (2, 3))],
-)
-def test_one_majority_is_noticed(test: Scenario, patch: Patch, half: tuple[int, ...]) -> None:
+@pytest.mark.parametrize(("which", "half"), [("new", (4, 5)), ("old", (2, 3))])
+def test_one_majority_is_noticed(test, which: str, half: tuple[int, ...]) -> None:
     """With one of the two majorities the same scenarios fail."""
-    must_notice(patch, lambda: test(half))  # type: ignore[call-arg]
+    must_fail(f"decides-with-the-{which}-majority-alone", lambda: test(half))

@@ -13,13 +13,11 @@ from collections.abc import Iterable
 
 import pytest
 
-from quorate.consensus.entry import Entry
-from quorate.consensus.raft import follower
 from quorate.consensus.raft.codec import decode_hard_state
 from quorate.consensus.raft.messages import AppendReply, VoteReply, VoteRequest
-from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import InvariantBroken
+from support.mutants import must_fail
 from support.raft_cluster import Letter, RaftCluster
 
 QUICK = EngineSettings(election_timeout_ms=100, heartbeat_ms=30)
@@ -163,37 +161,14 @@ def test_ra_4_crash_at_every_persistence_point_breaks_no_promise(keep: int) -> N
         check(crash_at, keep)
 
 
-REAL_STORE = follower.store
-
-
-def store_and_acknowledge(state: RaftState, entries: list[Entry]) -> None:
-    """Mutant: a follower acknowledges what is in its memory."""
-    REAL_STORE(state, entries)
-    state.out.messages.append((state.leader, AppendReply(state.term, entries[-1].index)))
-
-
-def send_at_once(self: RaftState, to: int, message: object) -> None:
-    """Mutant: votes leave before they are durable."""
-    self.out.messages.append((to, message))
-
-
-def vote_in_memory(self: RaftState, term: int, voted_for: int) -> None:
-    """Mutant: term and vote are not written at all."""
-    self.term, self.voted_for = term, voted_for
-
-
 @pytest.mark.parametrize(
-    ("place", "name", "mutant"),
+    "mutant",
     [
-        (follower, "store", store_and_acknowledge),
-        (RaftState, "send", send_at_once),
-        (RaftState, "set_vote", vote_in_memory),
+        "acknowledges-before-the-disk",
+        "answers-before-the-vote-is-durable",
+        "loses-the-vote-on-restart",
     ],
 )
-def test_ra_4_promise_before_the_disk_is_caught(
-    place: object, name: str, mutant: object, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_ra_4_promise_before_the_disk_is_caught(mutant: str) -> None:
     """RA-4 can fail: an engine that answers before it wrote is caught by the same story."""
-    monkeypatch.setattr(place, name, mutant)
-    with pytest.raises(InvariantBroken, match="disk"):
-        check(-1, 0)
+    must_fail(mutant, lambda: check(-1, 0), match="disk")

@@ -7,7 +7,6 @@ under drifting clocks, checked by the linearizability checker.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
 import pytest
 
@@ -16,9 +15,7 @@ from quorate.checking.linearizability import check
 from quorate.checking.models.catalogue import model_named
 from quorate.checking.verdict import Answer, Budget
 from quorate.consensus.engine import PeerClosed, Received
-from quorate.consensus.raft import election, follower, leases, reads
-from quorate.consensus.raft import state as raft_state
-from quorate.consensus.raft.leader_state import LeaderState
+from quorate.consensus.raft import leases
 from quorate.consensus.raft.leases import Lease, Promise
 from quorate.consensus.raft.messages import (
     AppendReply,
@@ -30,6 +27,7 @@ from quorate.consensus.raft.messages import (
 from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
 from quorate.errors import InvariantBroken
+from quorate.mutants.mutant import Patches
 from quorate.protocol.zookeeper import OpCode
 from quorate.protocol.zookeeper_client import create, get, set_data
 from quorate.replication.turn import ReplicaSettings
@@ -39,6 +37,7 @@ from quorate.simulation.checks.consensus import EngineChecker
 from quorate.simulation.model.links import LinkQuality
 from support.ensemble import SimulatedEnsemble
 from support.ensemble_stories import cut_off, others, settle
+from support.mutants import must_fail
 from support.raft_cluster import Letter, RaftCluster, remove
 from support.virtual_client import Client
 
@@ -348,87 +347,11 @@ def test_ra_8_no_read_by_lease_is_stale(story: Callable[[], None]) -> None:
     story()
 
 
-def by_the_last_tick(patch: pytest.MonkeyPatch) -> None:
-    original = reads.answer_by_lease
-    patch.setattr(
-        reads,
-        "answer_by_lease",
-        lambda state, leading, _: (
-            original(state, leading, state.now_ms) if leading.reads_waiting else None
-        ),
-    )
+def only_dropped_at_a_transfer(patches: Patches) -> None:
+    patches.put(Lease, "bar", Lease.drop)
 
 
-def from_the_echo(patch: pytest.MonkeyPatch) -> None:
-    def renew(state: RaftState, leading: LeaderState) -> None:
-        confirmed = state.quorum.committed(leading.promised)
-        if leading.lease._rounds and leading.lease._rounds[0][0] <= confirmed:
-            leading.lease.confirmed(confirmed)
-            leading.lease._from_ms = state.now_ms
-
-    patch.setattr(reads, "renew_lease", renew)
-
-
-def kept_across_a_transfer(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Lease, "bar", lambda self: None)
-
-
-def only_dropped_at_a_transfer(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(Lease, "bar", Lease.drop)
-
-
-def hints_end_promises(patch: pytest.MonkeyPatch) -> None:
-    original = election.on_leader_closed
-
-    def on_leader_closed(state: RaftState) -> None:
-        state.promise = Promise(state.promise.length_ms, state.now_ms)
-        original(state)
-
-    patch.setattr(election, "on_leader_closed", on_leader_closed)
-
-
-def starts_without_a_promise(patch: pytest.MonkeyPatch) -> None:
-    build: Any = RaftState.__init__
-
-    def init(self: RaftState, **arguments: Any) -> None:
-        build(self, **arguments)
-        self.promise = Promise(self.promise.length_ms, self.now_ms)
-
-    patch.setattr(RaftState, "__init__", init)
-
-
-def the_only_voter_starts_without_a_promise(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(raft_state, "may_have_promised", lambda *_: False)
-
-
-def candidates_are_not_bound(patch: pytest.MonkeyPatch) -> None:
-    def on_timeout(state: RaftState) -> None:
-        promise, state.promise = state.promise, Promise(0, state.now_ms)
-        original(state)
-        state.promise = promise
-
-    original = election.on_election_timeout
-    patch.setattr(election, "on_election_timeout", on_timeout)
-    tally = election._tally
-
-    def free_tally(state: RaftState) -> None:
-        promise, state.promise = state.promise, Promise(0, state.now_ms)
-        tally(state)
-        state.promise = promise
-
-    patch.setattr(election, "_tally", free_tally)
-
-
-def promises_from_the_last_tick(patch: pytest.MonkeyPatch) -> None:
-    def echo(state: RaftState, sender: int, round_: int) -> None:
-        original(state, sender, round_)
-        state.promise.tick(state.now_ms)
-
-    original = follower._echo
-    patch.setattr(follower, "_echo", echo)
-
-
-def new_terms_end_promises(patch: pytest.MonkeyPatch) -> None:
+def new_terms_end_promises(patches: Patches) -> None:
     original = RaftState.set_vote
 
     def forget(self: RaftState, term: int, voted_for: int) -> None:
@@ -436,34 +359,27 @@ def new_terms_end_promises(patch: pytest.MonkeyPatch) -> None:
             self.promise = Promise(self.promise.length_ms, self.now_ms)
         original(self, term, voted_for)
 
-    patch.setattr(RaftState, "set_vote", forget)
+    patches.put(RaftState, "set_vote", forget)
 
 
 @pytest.mark.parametrize(
     ("mutant", "story"),
     [
-        (by_the_last_tick, a_pause_of_the_leader),
-        (from_the_echo, echoes_that_come_late),
-        (kept_across_a_transfer, a_transfer),
+        ("judges-leases-by-the-last-tick", a_pause_of_the_leader),
+        ("leases-from-the-echo", echoes_that_come_late),
+        ("keeps-leases-across-a-hand-over", a_transfer),
         (only_dropped_at_a_transfer, an_order_to_campaign_that_was_held_up),
-        (hints_end_promises, a_hint_that_is_wrong),
-        (starts_without_a_promise, a_voter_that_restarts),
-        (the_only_voter_starts_without_a_promise, the_only_voter_restarts),
-        (candidates_are_not_bound, a_voter_that_wants_to_lead),
-        (promises_from_the_last_tick, a_voter_that_stood_still),
+        ("hints-end-promises", a_hint_that_is_wrong),
+        ("voters-start-without-a-promise", a_voter_that_restarts),
+        ("the-only-voter-starts-without-a-promise", the_only_voter_restarts),
+        ("candidates-are-not-bound", a_voter_that_wants_to_lead),
+        ("promises-from-the-last-tick", a_voter_that_stood_still),
         (new_terms_end_promises, a_voter_that_learns_a_newer_term),
     ],
-    ids=lambda each: each.__name__,
 )
-def test_ra_8_each_rule_of_leases_is_needed(
-    mutant: Callable[[pytest.MonkeyPatch], None],
-    story: Callable[[], None],
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_ra_8_each_rule_of_leases_is_needed(mutant, story: Callable[[], None]) -> None:
     """RA-8 can fail: without the rule its story ends in a read of the past, or a wrong vote."""
-    mutant(monkeypatch)
-    with pytest.raises(AssertionError, match=r"stale read|voted_for|still runs"):
-        story()
+    must_fail(mutant, story, match=r"stale read|voted_for|still runs")
 
 
 def test_a_dead_leader_costs_an_election_timeout_where_leases_are_on() -> None:

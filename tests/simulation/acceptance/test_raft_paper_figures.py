@@ -7,10 +7,8 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.consensus.entry import Entry
-from quorate.consensus.raft import follower
-from quorate.consensus.raft.state import RaftState
 from quorate.consensus.settings import EngineSettings
+from support.mutants import must_fail
 from support.raft_cluster import Generator, RaftCluster
 
 LEADER_LOG = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6]
@@ -85,18 +83,7 @@ def test_ra_2_lost_doubled_and_reordered_messages_only_delay_the_repair(seed: in
     assert all(log == logs[0] for log in logs), cluster.describe()
 
 
-def keep_what_conflicts(state: RaftState, entries: list[Entry]) -> None:
-    """Mutant: a follower keeps its own entries where they differ, and adds what is missing."""
-    for entry in entries:
-        if entry.index == state.log.last_index + 1:
-            state.append_entry(entry)
-
-
 @pytest.mark.parametrize("name", "ef")
-def test_ra_2_follower_that_keeps_conflicts_is_caught(
-    name: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_ra_2_follower_that_keeps_conflicts_is_caught(name: str) -> None:
     """RA-2 can fail: without removing conflicting entries (e) and (f) are not repaired."""
-    monkeypatch.setattr(follower, "store", keep_what_conflicts)
-    with pytest.raises(AssertionError):
-        repair(DIVERGENT[name], EngineSettings())
+    must_fail("keeps-conflicting-entries", lambda: repair(DIVERGENT[name], EngineSettings()))

@@ -24,10 +24,8 @@ from quorate.protocol.extensions import OWN_SESSION_PREFIX, Granted, encode_gran
 from quorate.protocol.jute import Reader, encode_buffer, encode_strings
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode
 from quorate.service.hangups import HangupTimers
-from support.known_bugs import Mutants, must_notice
+from support.mutants import catches
 from support.scripted_service import PASSWORD, Story, stat
-
-MUTANTS = Mutants()
 
 QUORATE, ZOOKEEPER = OWN_SESSION_PREFIX.ljust(16, b"x"), PASSWORD
 TIMEOUT_MS, HANGUP_MS = 9_000, 500
@@ -96,15 +94,23 @@ def holding(service=QUORATE):
     return contest
 
 
-def wrap(patch, owner, name, replacement):
+def wrap(patches, owner, name, replacement):
     """Replace a method by a function that gets the original as its first argument."""
     original = getattr(owner, name)
-    patch.setattr(owner, name, lambda *args, **named: replacement(original, *args, **named))
+    patches.put(owner, name, lambda *args, **named: replacement(original, *args, **named))
 
 
 # ---- the queue ---------------------------------------------------------------------------------
 
 
+def holds_without_finding_itself(patches):
+    def with_itself(original, self, watch=()):
+        return [*(yield from original(self, watch)), self._name]
+
+    wrap(patches, Participant, "_list", with_itself)
+
+
+@catches(holds_without_finding_itself)
 def test_a_contender_that_the_listing_lacks_does_not_hold():
     """Its znode was deleted before it was watched, so others no longer wait for it."""
     contest = Contest().created()
@@ -112,14 +118,11 @@ def test_a_contender_that_the_listing_lacks_does_not_hold():
     assert not contest.contender.was_granted
 
 
-@MUTANTS.breaks(test_a_contender_that_the_listing_lacks_does_not_hold)
-def holds_without_finding_itself(patch):
-    def with_itself(original, self, watch=()):
-        return [*(yield from original(self, watch)), self._name]
-
-    wrap(patch, Participant, "_list", with_itself)
+def trusts_a_spent_counter(patches):
+    patches.put(layout, "has_spent_number", lambda _names: False)
 
 
+@catches(trusts_a_spent_counter)
 def test_the_older_znode_holds_where_the_counter_is_spent():
     """ZooKeeper repeats its last number, and mixes negative ones in."""
     numbers = (b"2147483647", b"-2147483648", b"-2147483647")
@@ -129,11 +132,6 @@ def test_the_older_znode_holds_where_the_counter_is_spent():
             is_own = contest.name in contest.asked[0].body
             contest.answer(ephemeral(czxid=5 if is_own else czxid))
         assert contest.contender.was_granted is (czxid > 5)
-
-
-@MUTANTS.breaks(test_the_older_znode_holds_where_the_counter_is_spent)
-def trusts_a_spent_counter(patch):
-    patch.setattr(layout, "has_spent_number", lambda _names: False)
 
 
 def test_a_contender_waits_where_numbers_have_eleven_digits():
@@ -146,6 +144,11 @@ CURATOR = b"_c_01234567-89ab-cdef-0123-456789abcdef-"
 GO = b"_c_0123456789abcdef0123456789abcdef-lock-"
 
 
+def sees_only_its_own_kind(patches):
+    patches.put(layout, "_MEANINGS", {})
+
+
+@catches(sees_only_its_own_kind)
 def test_contenders_of_curator_and_go_are_waited_for():
     """Only readers pass a reader."""
     labels = (b"lock-", b"latch-", b"__WRIT__", b"__READ__")
@@ -154,11 +157,11 @@ def test_contenders_of_curator_and_go_are_waited_for():
         assert contest.contender.was_granted is (shared and b"READ" in prefix)
 
 
-@MUTANTS.breaks(test_contenders_of_curator_and_go_are_waited_for)
-def sees_only_its_own_kind(patch):
-    patch.setattr(layout, "_MEANINGS", {})
+def waits_in_front_of_curator(patches):
+    patches.put(layout, "label_among", lambda *_, **__: "")
 
 
+@catches(waits_in_front_of_curator)
 def test_a_contender_behind_curators_queues_again_under_its_label():
     """Curator would wait for the first name, which waits for Curator."""
     for label, own in [(b"lock-", b"-lock-"), (b"latch-", b"-latch-"), (b"__READ__", b"-__WRIT__")]:
@@ -171,11 +174,6 @@ def test_a_contender_behind_curators_queues_again_under_its_label():
         assert Reader(contest.asked[0].body).string().endswith(own)
 
 
-@MUTANTS.breaks(test_a_contender_behind_curators_queues_again_under_its_label)
-def waits_in_front_of_curator(patch):
-    patch.setattr(layout, "label_among", lambda *_, **__: "")
-
-
 @pytest.mark.parametrize(
     "other", [GO + b"0000000004", CURATOR + b"lock-0000000006", b"a" * 32 + b"-lock-0000000003"]
 )
@@ -185,6 +183,15 @@ def test_a_contender_keeps_the_name_that_kazoo_sees_if_it_can(other):
     assert contest.opcodes() == [OpCode.ADD_WATCH, OpCode.EXISTS]
 
 
+def ignores_other_numbers_of_permits(patches):
+    def all_alike(_self, places, *_):
+        yield from ()
+        return places
+
+    patches.put(Participant, "_alike", all_alike)
+
+
+@catches(ignores_other_numbers_of_permits)
 def test_a_semaphore_does_not_hold_beside_an_exclusive_lock():
     """A living contender with another number of permits is an error."""
     contest = Contest(permits=2).created().listed(OTHER)
@@ -193,15 +200,12 @@ def test_a_semaphore_does_not_hold_beside_an_exclusive_lock():
     assert isinstance(contest.contender.error, quorate.UsageError)
 
 
-@MUTANTS.breaks(test_a_semaphore_does_not_hold_beside_an_exclusive_lock)
-def ignores_other_numbers_of_permits(patch):
-    def all_alike(_self, places, *_):
-        yield from ()
-        return places
-
-    patch.setattr(Participant, "_alike", all_alike)
+def holds_in_another_session(patches):
+    is_present = property(lambda self: self.stage is not Stage.LEAVING and self._owner is not None)
+    patches.put(Participant, "_is_present", is_present)
 
 
+@catches(holds_in_another_session)
 def test_a_waiter_does_not_hold_with_the_znode_of_an_expired_session():
     """The node of its new session lags, and still lists that znode."""
     contest = Contest().created()
@@ -212,12 +216,16 @@ def test_a_waiter_does_not_hold_with_the_znode_of_an_expired_session():
     assert not contest.contender.was_granted
 
 
-@MUTANTS.breaks(test_a_waiter_does_not_hold_with_the_znode_of_an_expired_session)
-def holds_in_another_session(patch):
-    is_present = property(lambda self: self.stage is not Stage.LEAVING and self._owner is not None)
-    patch.setattr(Participant, "_is_present", is_present)
+def searches_without_a_sync(patches):
+    def search(self):
+        for name in (yield from self._list()):
+            if name.startswith(self._prefix):
+                yield from self._delete(name)
+
+    patches.put(Participant, "_search", search)
 
 
+@catches(searches_without_a_sync)
 def test_the_search_for_an_unanswered_create_sees_beyond_a_lagging_node():
     """The node lists the znode only after a sync; left behind, it would block the lock."""
     contest = Contest()
@@ -234,16 +242,14 @@ def test_the_search_for_an_unanswered_create_sees_beyond_a_lagging_node():
     assert contest.opcodes() == [OpCode.DELETE]
 
 
-@MUTANTS.breaks(test_the_search_for_an_unanswered_create_sees_beyond_a_lagging_node)
-def searches_without_a_sync(patch):
-    def search(self):
-        for name in (yield from self._list()):
-            if name.startswith(self._prefix):
-                yield from self._delete(name)
+def orders_a_stamp_by_its_date(patches):
+    def end_of_delay(original, self, marker, found):
+        return original(self, marker, SimpleNamespace(version=1, mtime=found.mtime, mzxid=0))
 
-    patch.setattr(Participant, "_search", search)
+    wrap(patches, ContenderCore, "_end_of_delay", end_of_delay)
 
 
+@catches(orders_a_stamp_by_its_date)
 def test_a_date_that_went_back_does_not_shorten_a_delay():
     """A contender that came before the marker's stamp deducts nothing, whatever the dates say."""
     contest = Contest().created(czxid=5, ctime=60_000).listed(OTHER + b".delay2000")
@@ -256,17 +262,17 @@ def test_a_date_that_went_back_does_not_shorten_a_delay():
     assert contest.opcodes() == [OpCode.DELETE]
 
 
-@MUTANTS.breaks(test_a_date_that_went_back_does_not_shorten_a_delay)
-def orders_a_stamp_by_its_date(patch):
-    def end_of_delay(original, self, marker, found):
-        return original(self, marker, SimpleNamespace(version=1, mtime=found.mtime, mzxid=0))
-
-    wrap(patch, ContenderCore, "_end_of_delay", end_of_delay)
-
-
 # ---- the lease ---------------------------------------------------------------------------------
 
 
+def holds_with_the_rest_of_a_lease(patches):
+    def is_fresh(self, now_ms):
+        return self._lapsed_ms is None and self.until_ms > now_ms
+
+    patches.put(Lease, "is_fresh", is_fresh)
+
+
+@catches(holds_with_the_rest_of_a_lease)
 def test_a_hold_does_not_begin_with_the_rest_of_a_lease():
     """A long wait leaves 100 ms of it, and a healthy node takes 200 ms for the next write."""
     contest = Contest().created()
@@ -277,14 +283,14 @@ def test_a_hold_does_not_begin_with_the_rest_of_a_lease():
     assert (contest.contender.lost, contest.contender.stage) == ("", Stage.HOLDING)
 
 
-@MUTANTS.breaks(test_a_hold_does_not_begin_with_the_rest_of_a_lease)
-def holds_with_the_rest_of_a_lease(patch):
-    def is_fresh(self, now_ms):
-        return self._lapsed_ms is None and self.until_ms > now_ms
+def trusts_the_first_write_after_a_lapse(patches):
+    def prove(self, sent_ms, _now_ms):
+        self.proved_ms = max(self.proved_ms, sent_ms)
 
-    patch.setattr(Lease, "is_fresh", is_fresh)
+    patches.put(Lease, "prove", prove)
 
 
+@catches(trusts_the_first_write_after_a_lapse)
 def test_one_write_after_a_lapse_does_not_grant_a_hold():
     """The leader may have ordered it just before an expiry that it had already decided."""
     contest = Contest().created()
@@ -296,14 +302,15 @@ def test_one_write_after_a_lapse_does_not_grant_a_hold():
     assert contest.sure_for_ms
 
 
-@MUTANTS.breaks(test_one_write_after_a_lapse_does_not_grant_a_hold)
-def trusts_the_first_write_after_a_lapse(patch):
-    def prove(self, sent_ms, _now_ms):
-        self.proved_ms = max(self.proved_ms, sent_ms)
-
-    patch.setattr(Lease, "prove", prove)
+def renews_its_lease_with_reads(patches):
+    renew_with(patches, requests.Kind.READ)
 
 
+def renews_its_lease_with_refusals(patches):
+    renew_with(patches, requests.Kind.WRITE)
+
+
+@catches(renews_its_lease_with_reads, renews_its_lease_with_refusals)
 def test_reads_and_refused_writes_do_not_renew_the_lease():
     """A node that is cut off gives these answers while the leader expires the session."""
     contest = holding()
@@ -316,38 +323,33 @@ def test_reads_and_refused_writes_do_not_renew_the_lease():
     assert contest.sure_for_ms == left_ms
 
 
-def renew_with(patch, kind):
+def renew_with(patches, kind):
     def receive(original, self, frame, now_ms):
         if self._sent and self._sent[0].kind is kind:
             self.lease.prove(now_ms, now_ms)
         original(self, frame, now_ms)
 
-    wrap(patch, Traffic, "receive", receive)
+    wrap(patches, Traffic, "receive", receive)
 
 
-@MUTANTS.breaks(test_reads_and_refused_writes_do_not_renew_the_lease)
-def renews_its_lease_with_reads(patch):
-    renew_with(patch, requests.Kind.READ)
+def takes_zookeeper_for_quorate(patches):
+    def attached(original, *args, **named):
+        original(*args, **named | {"is_quorate": True})
+
+    wrap(patches, Lease, "attached", attached)
 
 
-@MUTANTS.breaks(test_reads_and_refused_writes_do_not_renew_the_lease)
-def renews_its_lease_with_refusals(patch):
-    renew_with(patch, requests.Kind.WRITE)
-
-
+@catches(takes_zookeeper_for_quorate)
 def test_on_zookeeper_a_hold_lasts_half_a_timeout():
     """Its leader may hear of the client's last write only half a timeout later."""
     assert holding(ZOOKEEPER).sure_for_ms == TIMEOUT_MS // 2
 
 
-@MUTANTS.breaks(test_on_zookeeper_a_hold_lasts_half_a_timeout)
-def takes_zookeeper_for_quorate(patch):
-    def attached(original, *args, **named):
-        original(*args, **named | {"is_quorate": True})
-
-    wrap(patch, Lease, "attached", attached)
+def revives_a_lapsed_hold(patches):
+    patches.put(Participants, "check_lease", lambda _self: None)
 
 
+@catches(revives_a_lapsed_hold)
 def test_a_hold_that_outlasted_its_lease_does_not_come_back():
     """After a pause, the answer to an earlier probe is read before any timer runs."""
     contest = holding()
@@ -357,11 +359,20 @@ def test_a_hold_that_outlasted_its_lease_does_not_come_back():
     assert not contest.sure_for_ms
 
 
-@MUTANTS.breaks(test_a_hold_that_outlasted_its_lease_does_not_come_back)
-def revives_a_lapsed_hold(patch):
-    patch.setattr(Participants, "check_lease", lambda _self: None)
+def keeps_a_hold_at_an_expiry(patches):
+    patches.put(Participants, "end_session", lambda _self: None)
+    patches.put(Lease, "end", lambda _self: None)
 
 
+def sends_a_holders_write_in_the_next_session(patches):
+    def submit(original, self, request, now_ms):
+        original(self, request, now_ms)
+        request.is_bound = False
+
+    wrap(patches, SessionCore, "submit", submit)
+
+
+@catches(keeps_a_hold_at_an_expiry, sends_a_holders_write_in_the_next_session)
 def test_a_hold_and_its_writes_end_with_the_session():
     """A session that ends early, as after a restore, hands neither on to the next one."""
     contest = holding()
@@ -372,21 +383,11 @@ def test_a_hold_and_its_writes_end_with_the_session():
     assert isinstance(contest.outcome(write), quorate.ExpiredBefore)
 
 
-@MUTANTS.breaks(test_a_hold_and_its_writes_end_with_the_session)
-def keeps_a_hold_at_an_expiry(patch):
-    patch.setattr(Participants, "end_session", lambda _self: None)
-    patch.setattr(Lease, "end", lambda _self: None)
+def deletes_a_lost_znode_at_once(patches):
+    patches.put(contender_module, "MARGIN_PARTS", 1 << 30)
 
 
-@MUTANTS.breaks(test_a_hold_and_its_writes_end_with_the_session)
-def sends_a_holders_write_in_the_next_session(patch):
-    def submit(original, self, request, now_ms):
-        original(self, request, now_ms)
-        request.is_bound = False
-
-    wrap(patch, SessionCore, "submit", submit)
-
-
+@catches(deletes_a_lost_znode_at_once)
 def test_a_lost_holder_has_time_to_stop_before_its_znode_goes():
     """The session lives on, so the deletion would let the next contender in at once."""
     contest = holding()
@@ -401,14 +402,18 @@ def test_a_lost_holder_has_time_to_stop_before_its_znode_goes():
         contest.pass_time(TIMEOUT_MS // 10)
 
 
-@MUTANTS.breaks(test_a_lost_holder_has_time_to_stop_before_its_znode_goes)
-def deletes_a_lost_znode_at_once(patch):
-    patch.setattr(contender_module, "MARGIN_PARTS", 1 << 30)
-
-
 # ---- hang-up timeouts --------------------------------------------------------------------------
 
 
+def waits_for_the_grant_of_a_hangup_timeout(patches):
+    def negotiate(original, self):
+        original(self)
+        self.lease.hangup_timeout_ms = 0
+
+    wrap(patches, SessionCore, "_negotiate", negotiate)
+
+
+@catches(waits_for_the_grant_of_a_hangup_timeout)
 def test_a_hangup_timeout_counts_before_it_is_confirmed():
     """The node may have granted it, and started its timer at the reset that lost the answer."""
     contest = holding()
@@ -418,15 +423,14 @@ def test_a_hangup_timeout_counts_before_it_is_confirmed():
     assert contest.sure_for_ms < HANGUP_MS
 
 
-@MUTANTS.breaks(test_a_hangup_timeout_counts_before_it_is_confirmed)
-def waits_for_the_grant_of_a_hangup_timeout(patch):
-    def negotiate(original, self):
-        original(self)
-        self.lease.hangup_timeout_ms = 0
+def overlooks_the_reset_of_an_abandoned_connection(patches):
+    def on_closed(original, self, link, reason, *, by_node=True):
+        original(self, link, reason, by_node=by_node or link is self._lingering)
 
-    wrap(patch, SessionCore, "_negotiate", negotiate)
+    wrap(patches, Engine, "on_closed", on_closed)
 
 
+@catches(overlooks_the_reset_of_an_abandoned_connection)
 def test_the_reset_of_an_abandoned_connection_shortens_the_lease():
     """It owns the session until another does, so its node may have started the timer."""
     contest, abandoned = holding(), object()
@@ -441,31 +445,17 @@ def test_the_reset_of_an_abandoned_connection_shortens_the_lease():
     assert contest.sure_for_ms < HANGUP_MS
 
 
-@MUTANTS.breaks(test_the_reset_of_an_abandoned_connection_shortens_the_lease)
-def overlooks_the_reset_of_an_abandoned_connection(patch):
-    def on_closed(original, self, link, reason, *, by_node=True):
-        original(self, link, reason, by_node=by_node or link is self._lingering)
+def counts_a_hangup_from_the_last_tick(patches):
+    def start(original, self, *args):
+        original(self, *args)
+        self.advance(0)
 
-    wrap(patch, Engine, "on_closed", on_closed)
+    wrap(patches, HangupTimers, "start", start)
 
 
+@catches(counts_a_hangup_from_the_last_tick)
 def test_a_hangup_timer_starts_at_the_next_tick():
     """Time from before the hang-up would end the session while its holder is still sure."""
     timers = HangupTimers(1)
     timers.start(7, 1, HANGUP_MS)
     assert [timers.advance(passed_ms) for passed_ms in (400, HANGUP_MS, 1)] == [[], [], [(7, 1)]]
-
-
-@MUTANTS.breaks(test_a_hangup_timer_starts_at_the_next_tick)
-def counts_a_hangup_from_the_last_tick(patch):
-    def start(original, self, *args):
-        original(self, *args)
-        self.advance(0)
-
-    wrap(patch, HangupTimers, "start", start)
-
-
-@pytest.mark.parametrize(("patch", "scenario"), MUTANTS.params)
-def test_scenario_notices_the_missing_rule(patch, scenario):
-    """Without its rule the scenario fails."""
-    must_notice(patch, scenario)

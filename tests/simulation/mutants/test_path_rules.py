@@ -17,10 +17,9 @@ from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
 from quorate.tree.state import State
 from support.ensemble_stories import agree, crash_and_restart, started
-from support.known_bugs import Mutants
+from support.mutants import catches, must_fail
 from support.virtual_session import VirtualSession
 
-MUTANTS = Mutants()
 LEVELS = pytest.mark.parametrize("level", [1, 2])
 ACL = (quorate.AclEntry(29, "world", "anyone"),)
 
@@ -74,6 +73,25 @@ class Scene:
         return set(self.bob.wait(self.bob.submit(requests.children(b"/", "/")))) - {"zookeeper"}
 
 
+def reaps_a_written_path(patches):
+    patches.put(State, "keep", lambda _self, _path: None)
+
+
+def makes_a_container(patches):
+    def container(wire_path, acl):
+        return requests.create_part(wire_path, b"", acl, container=True)
+
+    patches.put(requests, "recipe_path_part", container)
+
+
+def sweeps_without_looking(patches):
+    def is_untouched(_self, children):
+        yield []
+        return True
+
+    patches.put(Sweeper, "_is_untouched", is_untouched)
+
+
 @LEVELS
 @pytest.mark.parametrize("seed", range(5))
 def test_acknowledged_writes_stay_and_unused_paths_go(level, seed):
@@ -99,26 +117,13 @@ def test_acknowledged_writes_stay_and_unused_paths_go(level, seed):
     agree(scene.ensemble)
 
 
-@MUTANTS.breaks(lambda: test_acknowledged_writes_stay_and_unused_paths_go(2, 0))
-def reaps_a_written_path(patch):
-    patch.setattr(State, "keep", lambda _self, _path: None)
-
-
-@MUTANTS.breaks(lambda: test_acknowledged_writes_stay_and_unused_paths_go(1, 0))
-def makes_a_container(patch):
-    def container(wire_path, acl):
-        return requests.create_part(wire_path, b"", acl, container=True)
-
-    patch.setattr(requests, "recipe_path_part", container)
-
-
-@MUTANTS.breaks(lambda: test_acknowledged_writes_stay_and_unused_paths_go(1, 0))
-def sweeps_without_looking(patch):
-    def is_untouched(_self, children):
-        yield []
-        return True
-
-    patch.setattr(Sweeper, "_is_untouched", is_untouched)
+@pytest.mark.parametrize(
+    ("mutant", "level"),
+    [(reaps_a_written_path, 2), (makes_a_container, 1), (sweeps_without_looking, 1)],
+)
+def test_without_its_rule_an_acknowledged_write_goes(mutant, level):
+    """The first seed shows it."""
+    must_fail(mutant, lambda: test_acknowledged_writes_stay_and_unused_paths_go(level, 0))
 
 
 def race(*writes):
@@ -140,17 +145,28 @@ def race(*writes):
     assert scene.bob.wait(scene.bob.get("/p")).data == b"paid"
 
 
+def sweeps_any_version(patches):
+    delete = requests.delete
+    patches.put(requests, "delete", lambda wire_path, path, _: delete(wire_path, path, None))
+
+
+@catches(sweeps_any_version)
 def test_data_that_overtakes_the_sweeper_stays():
     """The delete names the version."""
     race(lambda _child: requests.set_data(b"/p", "/p", b"paid", None))
 
 
-@MUTANTS.breaks(test_data_that_overtakes_the_sweeper_stays)
-def sweeps_any_version(patch):
-    delete = requests.delete
-    patch.setattr(requests, "delete", lambda wire_path, path, _: delete(wire_path, path, None))
+def sweeps_by_the_version_alone(patches):
+    def take_part(self):
+        yield from self._create()
+        yield from self._is_untouched(children=1)
+        yield from self._delete(self._name)
+        yield from ask(requests.delete(*self._at(), 0))
+
+    patches.put(Sweeper, "_take_part", take_part)
 
 
+@catches(sweeps_by_the_version_alone)
 def test_another_znode_at_the_same_path_stays():
     """Although its version is 0 too."""
     part = requests.create_part(b"/p", b"paid", quorate.OPEN_ACL)
@@ -161,17 +177,11 @@ def test_another_znode_at_the_same_path_stays():
     )
 
 
-@MUTANTS.breaks(test_another_znode_at_the_same_path_stays)
-def sweeps_by_the_version_alone(patch):
-    def take_part(self):
-        yield from self._create()
-        yield from self._is_untouched(children=1)
-        yield from self._delete(self._name)
-        yield from ask(requests.delete(*self._at(), 0))
-
-    patch.setattr(Sweeper, "_take_part", take_part)
+def never_sweeps(patches):
+    patches.put(MadePaths, "add", lambda *_: None)
 
 
+@catches(never_sweeps)
 def test_a_closing_client_removes_its_own_paths_only():
     """Also that of a hold whose work ends meanwhile."""
     scene = Scene(1)
@@ -184,11 +194,6 @@ def test_a_closing_client_removes_its_own_paths_only():
     scene.release(contender)
     scene.close()
     assert scene.paths() == {"bobs"}
-
-
-@MUTANTS.breaks(test_a_closing_client_removes_its_own_paths_only)
-def never_sweeps(patch):
-    patch.setattr(MadePaths, "add", lambda *_: None)
 
 
 def test_a_path_stays_while_it_is_used():
@@ -215,12 +220,3 @@ def test_a_client_remembers_few_paths(monkeypatch):
         scene.use(f"/{name}")
     scene.idle(500)
     assert scene.paths() == {"c", "d"}
-
-
-@pytest.mark.parametrize(("patch", "scenario"), MUTANTS.params)
-def test_the_mutant_is_noticed(patch, scenario):
-    """Without the rule, its scenario fails."""
-    with pytest.MonkeyPatch.context() as context:
-        patch(context)
-        with pytest.raises((AssertionError, quorate.NoNode)):
-            scenario()

@@ -15,10 +15,9 @@ from quorate.client.core.lease import Lease
 from quorate.protocol.jute import Reader, encode_buffer, encode_strings
 from quorate.protocol.zookeeper import STAT, OpCode, encode_reply
 from quorate.simulation.world import World
-from support.known_bugs import Mutants, must_notice
+from support.mutants import catches, must_fail
 from support.scripted_service import Story
 
-MUTANTS = Mutants()
 TIMEOUT_MS = 9_000
 WRITES = (OpCode.CREATE2, OpCode.DELETE, OpCode.MULTI, OpCode.SET_DATA)
 OWN_STAT = STAT.pack(1, 1, 0, 0, 0, 0, 0, 7, 0, 0, 1)
@@ -128,33 +127,41 @@ def test_a_lease_never_outlasts_the_leaders_timer(seed):
         story.release(contender)
 
 
+def counts_from_a_write(patches):
+    patches.put(lease._Reports, "ends_ms", 1 << 60)
+
+
+def does_not_wait_for_a_ping(patches):
+    change_reports(patches, _ping_interval_ms=0)
+
+
+def holds_at_the_end_of_a_silence(patches):
+    class Reports(lease._Reports):
+        silence_ended_ms = property(lambda _: 0, lambda *_: None)
+
+    patches.put(lease, "_Reports", Reports)
+
+
 def sweep():
     for seed in range(40):
         test_a_lease_never_outlasts_the_leaders_timer(seed)
 
 
-def change_reports(patch, **values):
+@pytest.mark.parametrize(
+    "mutant", [counts_from_a_write, does_not_wait_for_a_ping, holds_at_the_end_of_a_silence]
+)
+def test_without_its_rule_a_lease_outlasts_the_timer(mutant):
+    """Some seed of the sweep shows it."""
+    must_fail(mutant, sweep)
+
+
+def change_reports(patches, **values):
     def init(self, *arguments):
         original(self, *arguments)
         vars(self).update(values)
 
     original = lease._Reports.__init__
-    patch.setattr(lease._Reports, "__init__", init)
-
-
-@MUTANTS.breaks(sweep)
-def counts_from_a_write(patch):
-    patch.setattr(lease._Reports, "ends_ms", 1 << 60)
-
-
-@MUTANTS.breaks(sweep)
-def does_not_wait_for_a_ping(patch):
-    change_reports(patch, _ping_interval_ms=0)
-
-
-@MUTANTS.breaks(sweep)
-def holds_at_the_end_of_a_silence(patch):
-    patch.setattr(lease._Reports, "silence_ended_ms", property(lambda _: 0, lambda *_: None), False)
+    patches.put(lease._Reports, "__init__", init)
 
 
 @pytest.mark.parametrize("reads", [False, True])
@@ -189,6 +196,17 @@ def noted():
     return each
 
 
+def counts_a_report_that_is_on_its_way(patches):
+    original = lease._Reports.prove
+
+    def prove(self, sent_ms, now_ms):
+        original(self, sent_ms, now_ms)
+        original(self, now_ms + 1, now_ms)
+
+    patches.put(lease._Reports, "prove", prove)
+
+
+@catches(counts_a_report_that_is_on_its_way)
 def test_a_report_counts_after_a_write_that_followed_it():
     """The follower may be cut off with its report on the way; a pipelined write says nothing."""
     each = noted()
@@ -199,17 +217,12 @@ def test_a_report_counts_after_a_write_that_followed_it():
     assert each.until_ms == 2_900
 
 
-@MUTANTS.breaks(test_a_report_counts_after_a_write_that_followed_it)
-def counts_a_report_that_is_on_its_way(patch):
-    original = lease._Reports.prove
-
-    def prove(self, sent_ms, now_ms):
-        original(self, sent_ms, now_ms)
-        original(self, now_ms + 1, now_ms)
-
-    patch.setattr(lease._Reports, "prove", prove)
+def trusts_a_handshake(patches):
+    original = Lease.attached
+    patches.put(Lease, "attached", lambda *args, **kw: original(*args, **kw | {"is_new": True}))
 
 
+@catches(trusts_a_handshake)
 def test_a_resumed_session_counts_after_a_write():
     """A deposed leader answers handshakes, but commits nothing."""
     each = noted()
@@ -217,15 +230,3 @@ def test_a_resumed_session_counts_after_a_write():
     assert (each.until_ms, each.is_fresh(3_001)) == (500, False)
     each.prove(3_001, 3_010)
     assert (each.until_ms, each.is_fresh(3_010)) == (3_501, True)
-
-
-@MUTANTS.breaks(test_a_resumed_session_counts_after_a_write)
-def trusts_a_handshake(patch):
-    original = Lease.attached
-    patch.setattr(Lease, "attached", lambda *args, **kw: original(*args, **kw | {"is_new": True}))
-
-
-@pytest.mark.parametrize(("patch", "scenario"), MUTANTS.params)
-def test_the_mutant_is_noticed(patch, scenario):
-    """Without the rule, its scenario fails."""
-    must_notice(patch, scenario)

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import pytest
-
-from quorate.consensus.engine import DiskSpace, HardStatePersisted, Persisted, Received
+from quorate.consensus.engine import DiskSpace, HardStatePersisted, Received
 from quorate.consensus.entry import Entry, EntryKind
 from quorate.consensus.raft import engine
 from quorate.consensus.raft.messages import Append, AppendReply, VoteReply, VoteRequest
 from quorate.consensus.raft.state import RaftState, Role
+from quorate.mutants.mutant import Patches
 from quorate.storage import space
-from support.known_bugs import Mutants, Patch, Scenario, must_notice
+from support.mutants import catches
 from support.raft_cluster import RaftCluster
 
 
@@ -133,6 +132,7 @@ def said(cluster: RaftCluster) -> list[object]:
     return [letter.message for letter in letters if letter.sender == 2]
 
 
+@catches("takes-entries-for-durable-with-the-vote")
 def test_a_vote_is_told_when_it_is_durable_though_entries_before_it_are_not() -> None:
     """And nothing is said of these before they are."""
     cluster = stuck()
@@ -149,6 +149,7 @@ def test_a_vote_is_told_when_it_is_durable_though_entries_before_it_are_not() ->
     assert AppendReply(2, 1) in said(cluster)
 
 
+@catches("takes-entries-for-durable-with-the-vote")
 def test_a_candidate_wins_though_its_own_entries_wait_for_space() -> None:
     """It asks again, and leads; its own copy counts for nothing until it is durable."""
     cluster = stuck()
@@ -162,6 +163,16 @@ def test_a_candidate_wins_though_its_own_entries_wait_for_space() -> None:
     assert (state.role, state.disk.durable_index, state.leading.matches[2]) == (Role.LEADER, 0, 0)
 
 
+def takes_an_older_vote_for_the_newest(patches: Patches) -> None:
+    on_event = engine._ON_EVENT[HardStatePersisted]
+
+    def on_persisted(state: RaftState, _event: HardStatePersisted) -> None:
+        on_event(state, HardStatePersisted(state.disk.hard_sequence))
+
+    patches.put_item(engine._ON_EVENT, HardStatePersisted, on_persisted)
+
+
+@catches(takes_an_older_vote_for_the_newest)
 def test_an_older_vote_that_became_durable_allows_nothing() -> None:
     """Only the newest term and vote may be told."""
     cluster = stuck()
@@ -179,6 +190,11 @@ def test_an_older_vote_that_became_durable_allows_nothing() -> None:
     assert said(cluster) == [VoteReply(3, 3, is_pre_vote=False, is_granted=True)]
 
 
+def writes_older_votes_behind_newer_ones(patches: Patches) -> None:
+    patches.put(space, "replace", lambda step, **_changes: step)
+
+
+@catches(writes_older_votes_behind_newer_ones)
 def test_the_disk_keeps_the_newest_vote_whatever_is_written_later() -> None:
     """An older one that waited with its entries does not come back behind it."""
     cluster = RaftCluster(3, instant_disk=False)
@@ -195,37 +211,3 @@ def test_the_disk_keeps_the_newest_vote_whatever_is_written_later() -> None:
 
 
 # ---- these rules, taken away ---------------------------------------------------------------------
-
-MUTANTS = Mutants()
-
-
-@MUTANTS.breaks(test_the_disk_keeps_the_newest_vote_whatever_is_written_later)
-def writes_older_votes_behind_newer_ones(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(space, "replace", lambda step, **_changes: step)
-
-
-@MUTANTS.breaks(
-    test_a_vote_is_told_when_it_is_durable_though_entries_before_it_are_not,
-    test_a_candidate_wins_though_its_own_entries_wait_for_space,
-)
-def takes_entries_for_durable_with_the_vote(patch: pytest.MonkeyPatch) -> None:
-    def on_persisted(state: RaftState, event: HardStatePersisted) -> None:
-        engine._ON_EVENT[Persisted](state, Persisted(event.sequence))
-
-    patch.setitem(engine._ON_EVENT, HardStatePersisted, on_persisted)
-
-
-@MUTANTS.breaks(test_an_older_vote_that_became_durable_allows_nothing)
-def takes_an_older_vote_for_the_newest(patch: pytest.MonkeyPatch) -> None:
-    on_event = engine._ON_EVENT[HardStatePersisted]
-
-    def on_persisted(state: RaftState, _event: HardStatePersisted) -> None:
-        on_event(state, HardStatePersisted(state.disk.hard_sequence))
-
-    patch.setitem(engine._ON_EVENT, HardStatePersisted, on_persisted)
-
-
-@pytest.mark.parametrize(("patch", "scenario"), MUTANTS.params)
-def test_scenario_notices_the_missing_rule(patch: Patch, scenario: Scenario) -> None:
-    """Without its rule the scenario fails: a test must be able to."""
-    must_notice(patch, scenario)

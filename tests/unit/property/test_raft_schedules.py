@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import pytest
 
+from support.mutants import must_fail
 from support.raft_schedule import Schedule
 
 SEEDS = 100
@@ -43,3 +44,20 @@ def test_ra_1_random_schedules_with_votes_written_ahead_of_entries(no_space_perc
     """RA-1: disks that often have space for terms and votes only."""
     for seed in range(2000, 2040):
         Schedule(seed, no_space_percent=no_space_percent).run()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "mutant",
+    [
+        "truncates-without-a-conflict",
+        "acknowledges-before-the-disk",
+        "loses-the-vote-on-restart",
+        "skips-the-no-op",
+        "trusts-confirmations-of-truncated-entries",
+        "leader-counts-itself-before-its-disk",
+    ],
+)
+def test_random_schedules_notice_a_missing_rule(mutant: str) -> None:
+    """The schedules reach the situations in which these rules matter."""
+    must_fail(mutant, lambda: [Schedule(seed).run() for seed in range(SEEDS)])

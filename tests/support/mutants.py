@@ -1,0 +1,50 @@
+"""``@catches``: a scripted test also shows that it fails without the rule that it checks.
+
+A mutant of ``quorate.mutants`` is given by its name. A rule that no seed reaches has no place in
+that catalogue, whose mutants ``quorate simulate mutants`` must all catch. Its patch stands beside
+its test, and has the same form: a function that takes ``Patches``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import wraps
+
+import pytest
+
+from quorate.client.errors import NoNode
+from quorate.errors import StorageError
+from quorate.mutants.catalogue import mutant_named
+from quorate.mutants.mutant import Patch, Patches
+
+FAILURES = (AssertionError, NoNode, StorageError, pytest.fail.Exception)
+"""Any other exception means that a patch no longer fits the code."""
+
+
+def must_fail(mutant: str | Patch, scenario: Callable[[], object], match: str | None = None):
+    """Run the scenario with the mutant; it must fail, with a message that fits ``match``."""
+    patch = mutant_named(mutant).patch if isinstance(mutant, str) else mutant
+    with Patches() as patches:
+        patch(patches)
+        with pytest.raises(FAILURES, match=match):
+            scenario()
+            raise _Survived(patch.__name__)
+
+
+def catches(*mutants: str | Patch, match: str | None = None):
+    """Run the test as the code is, and then with each mutant."""
+
+    def decorate(scenario):
+        @wraps(scenario)
+        def test(*arguments, **named):
+            scenario(*arguments, **named)
+            for mutant in mutants:
+                must_fail(mutant, lambda: scenario(*arguments, **named), match)
+
+        return test
+
+    return decorate
+
+
+class _Survived(Exception):
+    """The scenario passed with this mutant."""
