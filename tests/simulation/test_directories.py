@@ -112,7 +112,7 @@ def test_an_id_that_is_given_to_a_second_directory_is_seen():
     run = run_of(*RETURNS, spares=1, seconds=16, seed=2)
     with mutant_named("gives-a-used-id-away").applied(), pytest.raises(Violation) as caught:
         run.run()
-    assert caught.value.property.name == "a member has one directory"
+    assert caught.value.property.name == "removed ids never return"
 
 
 def test_a_founder_that_was_alone_founds_nothing_once_it_had_company():

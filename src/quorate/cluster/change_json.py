@@ -1,4 +1,4 @@
-"""Parses the JSON of a membership change into a ``Change``.
+"""A membership ``Change`` as JSON.
 
     {"add": [{"node_id": 4, "address": "10.0.0.4:2281", "role": "voter", "priority": 0}],
      "remove": [1], "promote": [4], "demote": [2],
@@ -43,6 +43,15 @@ def parse_change(found: Any) -> Change:
         priorities=_pairs(found, "priorities", _count),
         addresses=_pairs(found, "addresses", _address),
     )
+
+
+def change_as_json(change: Change) -> dict[str, Any]:
+    """The inverse of ``parse_change``."""
+    found: dict[str, Any] = {key: list(getattr(change, key)) for key in _LISTS}
+    found["add"] = [{**new._asdict(), "role": new.role.value} for new in change.add]
+    for key in _TABLES:
+        found[key] = {str(node): value for node, value in getattr(change, key)}
+    return found
 
 
 def _each(found: dict[str, Any], key: str, parse: Callable[[Any], _T]) -> tuple[_T, ...]:

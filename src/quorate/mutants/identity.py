@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from quorate.cluster import join_admission
 from quorate.cluster.addresses import AddressBook, Source
 from quorate.cluster.founding_paxos import Founding
 from quorate.cluster.node_ids import Claim
 from quorate.cluster.peer_checks import PeerChecks, Refusal
 from quorate.mutants.mutant import Group, Patches
 from quorate.protocol.peer import Hello
-from quorate.simulation.model import membership_api
 from quorate.storage.identity import Identity
 
 GROUP = Group("identity", faults=("identity",))
@@ -42,7 +42,7 @@ def stops_whoever_comes_back_early(patches: Patches) -> None:
 @GROUP.mutant("dissertation §3.8")
 def gives_a_used_id_away(patches: Patches) -> None:
     """A member that lost its directory does not come back under its id."""
-    patches.put(membership_api, "check_claim", lambda *_, **__: Claim.GRANTED)
+    patches.put(join_admission, "check_claim", lambda *_, **__: Claim.GRANTED)
     patches.put(Identity, "with_peer", lambda self, _node, _directory: self)
 
 

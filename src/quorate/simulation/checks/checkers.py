@@ -11,6 +11,7 @@ from quorate.simulation.checks.apply_order import ApplicationChecker
 from quorate.simulation.checks.consensus import EngineChecker
 from quorate.simulation.checks.durability import DurabilityChecker
 from quorate.simulation.checks.identity import IdentityChecker
+from quorate.simulation.checks.member_requests import RequestChecker
 from quorate.simulation.checks.membership import MembershipChecker
 from quorate.simulation.properties import liveness, safety
 
@@ -70,6 +71,7 @@ class Checkers:
         self.application = ApplicationChecker()
         self.conduct = ConductChecker()
         self.identity = IdentityChecker()
+        self.requests = RequestChecker()
 
 
 class _UncheckedEngines(EngineChecker):

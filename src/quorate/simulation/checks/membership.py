@@ -10,6 +10,7 @@ disk.
 
 from __future__ import annotations
 
+from quorate.cluster.node_ids import settled_members
 from quorate.consensus import change as steps
 from quorate.consensus.engine import ChangeOutcome, Effects, Leadership
 from quorate.consensus.entry import Entry, EntryKind, Persist, Recovered, SnapshotMeta
@@ -27,11 +28,15 @@ class MembershipChecker:
     Attributes:
         steps: configurations that were proposed, each counted once.
         changes: completed changes, each counted once.
+        are_ids_unique: changes come through the nodes' requests, which refuse used ids.
     """
 
     def __init__(self, durability: DurabilityChecker) -> None:
         self.steps = 0
         self.changes = 0
+        self.are_ids_unique = False
+        self._committed = Configuration(())
+        self._removed: set[int] = set()  # by committed configurations
         self._durability = durability
         self._logs: dict[int, list[Place]] = {}  # node -> configurations of its log, base first
         self._known: set[tuple[int, int]] = set()  # (index, epoch) of configuration entries
@@ -97,8 +102,15 @@ class MembershipChecker:
             if entry.index > self._delivered:
                 self._delivered = entry.index
                 self.deliveries_have_a_quorum(node_id, entry, acted_on)
-                is_last = entry.kind == EntryKind.CONFIGURATION
-                self.changes += is_last and not Configuration.decode(entry.payload).is_changing
+                if entry.kind == EntryKind.CONFIGURATION:
+                    self._on_committed(Configuration.decode(entry.payload))
+
+    def _on_committed(self, configuration: Configuration) -> None:
+        self.changes += not configuration.is_changing
+        self._removed |= settled_members(self._committed) - set(configuration.members)
+        self._committed = configuration
+        if self.are_ids_unique:
+            self.removed_ids_never_return(configuration)
 
     def _on_proposed(self, node_id: int, delivered: int, epoch: int) -> None:
         places = self._logs[node_id]
@@ -180,6 +192,20 @@ class MembershipChecker:
                     f"of {half} only {holders} have stored it"
                 )
         return None
+
+    @safety("docs/membership.md")
+    def removed_ids_never_return(self, configuration: Configuration) -> str | None:
+        """No committed configuration has the id of a member that an earlier one removed."""
+        if back := sorted(self._removed.intersection(configuration.members)):
+            return f"node {back[0]} was removed, and is a member of {configuration.describe()}"
+        return None
+
+    @safety("docs/membership.md")
+    def nodes_leave_only_once_removed(self, node_id: int) -> str | None:
+        """A node retires its directory only if the latest committed configuration lacks it."""
+        if node_id not in self._committed.members:
+            return None
+        return f"node {node_id} leaves, but {self._committed.describe()} is committed"
 
     @safety("dissertation §4.2.2")
     def leaders_are_voters_with_data(self, node_id: int, news: Leadership) -> str | None:

@@ -14,10 +14,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from quorate.consensus.change import Change, MemberRole
-from quorate.consensus.engine import TransferLeadership
 from quorate.consensus.membership import Configuration
 from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.checks.retransmission import TrafficChecker
@@ -26,6 +25,7 @@ from quorate.simulation.faults.ambush import ELECTED, Ambush, Ambushes
 from quorate.simulation.model.dialled_links import DialledLinks
 from quorate.simulation.model.direct_links import DirectLinks
 from quorate.simulation.model.host import SMALL_STORAGE, Build, Host, HostSettings, WrapEngine
+from quorate.simulation.model.member_tasks import Supervision
 from quorate.simulation.model.network import LinkQuality, VirtualNetwork
 from quorate.simulation.model.operator import Operator
 from quorate.simulation.model.outsiders import Outsiders, is_led
@@ -114,13 +114,13 @@ class VirtualCluster:
             self.links = DialledLinks(
                 world, self.network, self.ports, machines, checkers.identity, hints=hints
             )
-            self._write_settings(self.links)
+            self._write_settings()
             self.outsiders = Outsiders(world, self.hosts, self.links, settings, checkers)
         self.network.on_broken = self.links.broken
         self.operator = Operator(self, checkers, spares, is_present=spares > 0 or is_founded)
         if isinstance(self.links, DialledLinks):
-            self.links.may_change = self.operator.may_change
-            self.operator.grants = self.links.grants
+            self.links.supervision = Supervision(checkers, self.operator, self._supervise)
+            self.operator.has_addresses = checkers.membership.are_ids_unique = True
         self._starts = 0
         self._traffic: TrafficChecker | None = None
         if costs.link_bytes_per_ms:
@@ -133,12 +133,11 @@ class VirtualCluster:
             host.listed = host.listed or {node: each.address for node, each in self.hosts.items()}
             host.on_moment = self._reached
 
-    def _write_settings(self, links: DialledLinks) -> None:
+    def _write_settings(self) -> None:
         """Give each machine an address, and each node the list of founders."""
         for host in self.hosts.values():
             host.address = _first_address(host.number)
             host.joins = host.number > self._nodes
-            host.on_members = links.set_members
         founders = [host for host in self.hosts.values() if not host.joins]
         for host in self.hosts.values():
             host.listed = {each.node_id: each.address for each in founders}
@@ -202,8 +201,16 @@ class VirtualCluster:
         host = self._at(node)
         if host.alive or host.is_starting or (host.retired is not None and not host.is_removed):
             return
+        if host.is_old_copy and host.life:  # each start makes it look newer, until nobody can tell
+            return
         if host.start(power_lost_after=power_lost_after):
             self._host_up(host)
+
+    def _supervise(self, host: Host) -> None:
+        """Start a process that has exited, if its directory is still in place."""
+        is_down = not (host.alive or host.is_starting or host.retired)
+        if is_down and self.ports.machines.get(host.number) is host and host.start():
+            host.on_up(host)
 
     def pause(self, node: int) -> None:
         """The process is suspended, as by SIGSTOP."""
@@ -215,7 +222,7 @@ class VirtualCluster:
 
     def transfer(self, node: int) -> None:
         """The node transfers leadership, if it is the leader."""
-        self.hosts[node].call(_transfer)
+        self.operator.transfer(node)
 
     def strike_leader(self, fault: str, duration_us: int) -> None:
         """The most recently elected leader suffers this fault for the duration."""
@@ -672,7 +679,3 @@ def _first_address(machine: int) -> str:
 
 def _may_have_lost_vote(host: Host) -> bool:
     return host.damage is not None and not host.damage.is_hard_state_known
-
-
-def _transfer(core: Any) -> None:
-    core.control(TransferLeadership())

@@ -25,18 +25,18 @@ from quorate.cluster.addresses import (
     fingerprint,
     parse_address,
 )
-from quorate.cluster.founding import answer_founded
+from quorate.cluster.incarnations import era_of
 from quorate.cluster.link_table import UNACKNOWLEDGED_MS_MAX, LinkTable
+from quorate.cluster.node_ids import MemberRows
 from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal
-from quorate.cluster.steps import Message, at_once
-from quorate.consensus.change import Change
+from quorate.cluster.steps import Message
 from quorate.consensus.membership import Configuration
 from quorate.protocol.peer import Hello
 from quorate.replication.eras import newest_in_log
 from quorate.simulation.checks.identity import IdentityChecker
 from quorate.simulation.model.direct_links import closed, opened
 from quorate.simulation.model.host import Host
-from quorate.simulation.model.membership_api import VirtualMembershipApi
+from quorate.simulation.model.member_tasks import MemberTasks, Supervision
 from quorate.simulation.model.network import VirtualNetwork
 from quorate.simulation.model.peer_ports import CONNECT_US, PeerPorts
 from quorate.simulation.world import World
@@ -70,7 +70,7 @@ class DialledLinks:
     Attributes:
         rng: this module's random stream.
         noticed_us: time by which every dead connection has been detected.
-        may_change: whether the operator agrees to a change that a leader is about to make.
+        supervision: what is outside the processes, for their membership tasks.
     """
 
     def __init__(
@@ -89,7 +89,7 @@ class DialledLinks:
         self.ports = ports
         self.listeners: dict[int, Any] = ports.listeners
         self.noticed_us = 0
-        self.may_change: Callable[[Host, Change], bool] = lambda _leader, _change: True
+        self.supervision: Supervision
         self._network = network
         self.machines = machines
         self._hints = hints
@@ -126,6 +126,7 @@ class DialledLinks:
         process = Process(self, host)
         self._processes[host.number] = self.listeners[host.number] = process
         process.table.start()
+        process.tasks.start()
 
     def stopped(self, host: Host) -> None:
         """A node is down."""
@@ -163,20 +164,9 @@ class DialledLinks:
         for process in list(self._processes.values()):
             self.world.after(self.rng.draw(BACKOFF_MS_MIN * 1_000), process.table.start)
 
-    def set_members(self, host: Host, configuration: Configuration) -> None:
-        """Update the members that a node dials."""
-        process = self._processes.get(host.number)
-        if process is not None:
-            process.set_members(configuration)
-
     def process_of(self, number: int) -> Process | None:
         """The process that runs on a machine."""
         return self._processes.get(number)
-
-    def grants(self, leader: Host, joiner: Host) -> bool:
-        """Whether a leader lets a node be a member under its id."""
-        process = self._processes.get(leader.number)
-        return process is not None and joiner.alive and process.membership_api.grants(joiner)
 
     # ---- for processes -------------------------------------------------------------------------
 
@@ -203,31 +193,7 @@ class DialledLinks:
             return None
         return self.listeners.get(host.number)
 
-    def leader_for(self, caller: Host) -> Process | None:
-        """The leader of this machine's cluster, if it can be asked."""
-        cluster_id = self._cluster_of(caller)
-        for process in self._processes.values():
-            host = process.host
-            if host is caller or host.paused or not self.is_reachable(caller, host):
-                continue
-            if process.hello.cluster_id != cluster_id:
-                continue
-            if host.replica.leadership.established:
-                return process
-        return None
-
     # ---- details -------------------------------------------------------------------------------
-
-    def _cluster_of(self, host: Host) -> str:
-        """Which cluster a node belongs to, or is to join: that of a member on its list."""
-        process = self._processes.get(host.number)
-        if process is not None:
-            return process.hello.cluster_id
-        for address in host.listed.values():
-            listener = self.listener_at(host, address)
-            if isinstance(listener, Process) and listener.host.outsider in ("", host.outsider):
-                return listener.hello.cluster_id
-        return ""
 
     def _notice(self, process: Process, gone: Process) -> None:
         """Close both connections to a dead process."""
@@ -256,15 +222,14 @@ class Process:
             known: int = host.core.incarnation_of(node)
             return max(known, logged.get(node, 0))
 
-        self.membership_api = VirtualMembershipApi(self, configuration)
-        self.checks = PeerChecks(
-            self.hello, self._check_directory, incarnation_of, self.membership_api.rows.started
-        )
+        rows = MemberRows(era_of(self.hello.incarnation), host.node_id, configuration)
+        self.checks = PeerChecks(self.hello, self._check_directory, incarnation_of, rows.started)
         listed = {node: parse_address(address) for node, address in host.listed.items()}
         self.table = LinkTable(partial(Link, self), self.checks, listed, self.incoming)
         self.links = self.table.links
         host.recovered = None
-        self.set_members(configuration)
+        world, supervision = exchange.world, exchange.supervision
+        self.tasks = MemberTasks(host, world, self.hello, self.table, rows, supervision)
 
     def _hello(self, configuration: Configuration) -> Hello:
         host = self.host
@@ -277,20 +242,10 @@ class Process:
             incarnation=identity.incarnation,
             boot_nonce=self.exchange.rng.draw(1 << 60),
             address=host.address,
+            engine=host.replica.engine.statistics().engine,
             more_addresses=(listed,) if listed != host.address else (),
             began_with=fingerprint(configuration.address(host.node_id) or ""),
         )
-
-    def set_members(self, configuration: Configuration) -> None:
-        """Open and close links to match the configuration."""
-        own = self.host.node_id
-        self.membership_api.rows.configured(configuration)
-        known = {**self._listed, **dict(configuration.addresses)}
-        addresses = {
-            node: parse_address(known[node]) for node in configuration.members if node in known
-        }
-        addresses.pop(own, None)
-        self.table.set_members(addresses)
 
     # ---- handshake -------------------------------------------------------------------------------
 
@@ -310,13 +265,7 @@ class Process:
         if request.get("ask") == "entries":
             self.host.serve_entries(request, then)
         else:
-            self.host.runner.start(at_once(self.answer(request)), then)
-
-    def answer(self, request: Message) -> Message:
-        """Tell a founder that the cluster has started."""
-        if request.get("ask") == "found":
-            return answer_founded(self.host.identity, request)
-        return self.membership_api.permission(request)
+            self.host.runner.start(self.tasks.members.answer_peer(request), then)
 
     def _check_directory(self, node: int, directory_id: bytes) -> None:
         if not self.host.check_peer(node, directory_id):

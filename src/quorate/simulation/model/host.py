@@ -22,6 +22,7 @@ from functools import partial
 from typing import Any, Protocol, TypeAlias
 
 from quorate.cluster.backfill_protocol import LogGapServer
+from quorate.cluster.members import Members
 from quorate.cluster.steps import Handler, Message, Task
 from quorate.consensus.change import MemberRole
 from quorate.consensus.engine import (
@@ -148,7 +149,7 @@ class Host:
         send: sends a message; set by the cluster.
         on_turn: called after every turn.
         on_open: called just after the data directory is opened.
-        on_members: called with a new configuration, before that turn's messages are sent.
+        members: the membership tasks of its process; None in a preconfigured cluster.
         on_moment: called as ``on_moment(moment, node)``; see ``ambush.py``.
         on_down: called when the process crashes, is killed or stops itself.
         on_class_missing: called with the error when it has stopped for lack of other code.
@@ -208,7 +209,7 @@ class Host:
         self.send: Callable[[int, int, int, bytes], None] = lambda *_: None
         self.on_turn: Callable[[Host, Any], None] = lambda *_: None
         self.on_moment: Callable[[str, int], None] = lambda _moment, _node: None
-        self.on_members: Callable[[Host, Configuration], None] = lambda _host, _members: None
+        self.members: Members | None = None
         self.on_open: Callable[[Host], None] = lambda _: None
         self.on_down: Callable[[Host], None] = lambda _: None
         self.on_class_missing: Callable[[Host, Exception], None] | None = None
@@ -472,7 +473,7 @@ class Host:
             self.on_down(self)
 
     def _end_process(self) -> None:
-        self.core = self._store = None
+        self.core = self._store = self.members = None
         self.waits_for = ""
         self.runner.stop()
 
@@ -516,6 +517,11 @@ class Host:
     def replica(self) -> Any:
         """The replica inside the core, or the core itself."""
         return getattr(self.core, "replica", self.core)
+
+    def note_members(self, configuration: bytes) -> None:
+        """Save the configuration beside the log; a disk error is raised."""
+        assert self._store is not None
+        self._store.note_members(configuration)
 
     def check_peer(self, node_id: int, directory_id: bytes) -> bool:
         """Accept a peer's data directory; False: this host's own disk failed.
@@ -676,8 +682,8 @@ class Host:
         assert store is not None
         if turn.fatal is not None:
             self._checkers.conduct.replicas_agree_with_themselves(self.node_id, turn.fatal)
-        if turn.configuration is not None:  # says where ``sends`` go
-            self.on_members(self, turn.configuration.configuration)
+        if self.members is not None and not self._guarded(partial(_report, self.members, turn)):
+            return False
         for peer, channel, payload in turn.sends:
             self.send(self.number, peer, channel, payload)
             if channel == Channel.FORWARD:
@@ -816,3 +822,13 @@ class Host:
 
         if self._guarded(read):
             self.drive()
+
+
+def _report(members: Members, turn: Turn) -> None:
+    """Pass on a turn's membership effects; its configuration says where its messages go."""
+    if turn.configuration is not None:
+        members.configured(turn.configuration)
+    for answer in turn.membership:
+        members.answered(answer)
+    for request in getattr(turn, "reconfig_requests", ()):  # only a server has clients
+        members.begin_reconfig(request)

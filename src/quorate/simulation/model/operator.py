@@ -5,26 +5,34 @@ are permanently damaged. The cluster may refuse a request, abandon it or complet
 leader. The operator repeats its last request at the instant of the next election, as a script
 might.
 
+In a founded cluster it asks any running node, as ``quorate cluster`` does, so the request takes the
+way of ``cluster/membership_requests.py``. A preconfigured cluster has no addresses: there the
+leader's engine gets the change, including those that a node would not pass on.
+
 Invariant: in every configuration that is in force anywhere or was requested, fewer than half of the
 voters have injected disk damage. No protocol survives the loss of a majority.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from functools import partial
 from typing import Any, Protocol
 
+from quorate.cluster.change_json import change_as_json
+from quorate.cluster.steps import Message
 from quorate.consensus.change import Change, MemberRole, NewMember
-from quorate.consensus.engine import ChangeMembership
+from quorate.consensus.engine import ChangeMembership, TransferLeadership
 from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.model.host import Host
+from quorate.simulation.world import World
 
 
 class Machines(Protocol):
     """What the operator needs of a cluster."""
 
     hosts: dict[int, Host]
+    world: World
 
     def living(self) -> list[Host]:
         """Hosts whose process runs."""
@@ -43,7 +51,7 @@ class Operator:
         is_present: whether membership may change; if not, ``may_harm`` allows everything.
 
     Attributes:
-        grants: whether a leader lets a machine's node be a member under its id.
+        has_addresses: the cluster is founded, and its nodes take requests.
     """
 
     def __init__(
@@ -56,7 +64,9 @@ class Operator:
         # node -> whether it is a witness; a node that has kept data never becomes one
         founders = list(machines.hosts)[: len(machines.hosts) - spares]
         self._witnesses: dict[int, bool] = dict.fromkeys(founders, False)
-        self.grants: Callable[[Host, Host], bool] = lambda _leader, _joiner: True
+        self.has_addresses = False
+        self._requests = checkers.requests
+        self._rng = machines.world.rng("operator")
         self.asked = 0
         self._last: Change | None = None  # requested since the last election
         self._replacement: tuple[tuple[int, ...], tuple[int, ...]] | None = None  # not ready yet
@@ -99,6 +109,14 @@ class Operator:
         """Ask for a change that needs no new machine."""
         self._ask(change)
 
+    def transfer(self, node: int) -> None:
+        """Ask a node for a transfer of leadership."""
+        host = self._machines.hosts[node]
+        if self.has_addresses:
+            self._request([host], {"ask": "transfer"})
+        else:
+            host.call(lambda core: core.control(TransferLeadership()))
+
     @property
     def is_waiting(self) -> bool:
         """Whether a request will be repeated at the next election."""
@@ -128,16 +146,29 @@ class Operator:
         self._last = change
         for node in change.remove:
             self._machines.hosts[node].is_leaving = True
+        if self.has_addresses:
+            running = [host for host in self._machines.living() if not host.paused]
+            request = {"ask": "change", "change": change_as_json(change)}
+            self._request(self._rng.some(running, len(running)), request)
+            return
         leader = self._leader()
-        if leader is None or leader.paused:
-            return
-        if not self.may_change(leader, change):
-            return
-        hosts = self._machines.hosts
-        if not all(self.grants(leader, hosts[new.node_id]) for new in change.add):
+        if leader is not None and not leader.paused and self.allows(leader, change):
+            self.asked += 1
+            leader.call(partial(_change, token=self.asked, change=change))
+
+    def _request(self, hosts: list[Host], request: Message) -> None:
+        """Ask these nodes in turn, until one reaches a leader."""
+        if not hosts or hosts[0].members is None:
             return
         self.asked += 1
-        leader.call(partial(_change, token=self.asked, change=change))
+        name = f"request {self.asked}"
+
+        def answered(answer: Message | None) -> None:
+            self._requests.on_answer(name, answer)
+            if answer is not None and answer["code"] == 503:
+                self._request(hosts[1:], request)
+
+        hosts[0].runner.start(hosts[0].members.requests.answer({**request, "by": name}), answered)
 
     def _leader(self) -> Host | None:
         leaders = self._leaders
@@ -145,13 +176,17 @@ class Operator:
         host = self._machines.hosts.get(node)
         return host if host is not None and host.alive else None
 
-    def may_change(self, leader: Host, change: Change) -> bool:
+    def allows(self, leader: Host, change: Change) -> bool:
         """Whether enough voters would be left whose disks are sound."""
         current = self._checker.in_force(leader.node_id)
         voters = set(current.voters) - set(change.remove) - set(change.demote)
         voters |= {new.node_id for new in change.add if new.role is not MemberRole.LEARNER}
         voters |= set(change.promote)
         return self._is_sound(voters)
+
+    def accept_replacement(self, node: int) -> None:
+        """A node that joins takes the place of this silent member, which may stop."""
+        self._machines.hosts[node].is_leaving = True
 
     # ---- damage budget ---------------------------------------------------------------------------
 

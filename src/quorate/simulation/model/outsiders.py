@@ -260,7 +260,7 @@ class Outsiders:
         )
         host.number, host.outsider = number, party.name
         host.rng = self._world.rng(f"{party.name} node {node}")
-        host.send, host.on_members = self._links.send, self._links.set_members
+        host.send = self._links.send
         host.on_up, host.on_down = self._links.started, self._links.stopped
         return host
 
