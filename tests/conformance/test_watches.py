@@ -8,8 +8,9 @@ which shows that they expect the right events.
 from __future__ import annotations
 
 import contextlib
+import socket
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -17,8 +18,8 @@ from kazoo.client import KazooClient
 
 import quorate
 from conformance.applications import PROGRAMS, build, link_logs, running
-from conformance.relay import Relay
 from quorate.client import OPEN_ACL, AclEntry, sync
+from quorate.testing.relay import Link, Relay
 from support.harness import started, wait_until
 from support.ports import HOST
 from support.services import SECONDS_MAX, STABLE_LEADER_VARIABLES, SYSTEMS, Ensemble
@@ -37,13 +38,22 @@ MISSED = {
 LATER = {"same": CHANGED, "absent": CREATED, "childless": CHILDREN}
 
 
+class MovingRelay(Relay):
+    """One address that leads to whichever port ``port`` names when a client connects."""
+
+    port: int
+
+    def _accept(self, listener: socket.socket, _port: int, make_link: Callable[[], Link]) -> None:
+        super()._accept(listener, self.port, make_link)
+
+
 class Story:
     """The znodes of one test, and the client that changes them. Only ``user`` may read them."""
 
-    def __init__(self, servers: Ensemble, writer: sync.Client, relay: Relay, user: str) -> None:
-        self.writer, self.address, self.user = writer, relay.address, user
-        self.first_connection = relay.to(servers.ports[max(servers.ports)][0])
-        self.second_connection = relay.to(servers.ports[1][0])
+    def __init__(self, servers: Ensemble, writer: sync.Client, relay: MovingRelay, user: str):
+        self.writer, self.user, self._servers, self._relay = writer, user, servers, relay
+        relay.port = servers.ports[max(servers.ports)][0]
+        self.address = f"{HOST}:{relay.forward(relay.port, Link)}"
         self.root = str(writer.create("/watches-", sequential=True))
         self.create("changed", "deleted", "same", "grown", "shrunk", "shrunk/a", "childless")
 
@@ -53,11 +63,17 @@ class Story:
             self.writer.create(f"{self.root}/{name}", b"old", acl=acl)
 
     def cause_missed(self) -> None:
+        """Disconnect the client, make the changes, and let it resume on the writer's node."""
+        every_link = lambda _link: True
+        self._relay.partition(every_link)
+        self._relay.port = self._servers.ports[1][0]
+        self._relay.disconnect(every_link)
         self.writer.set(f"{self.root}/changed", b"between")
         self.writer.set(f"{self.root}/changed", b"new")
         self.writer.delete(f"{self.root}/deleted")
         self.writer.delete(f"{self.root}/shrunk/a")
         self.create("created", "grown/a")
+        self._relay.heal(every_link)
 
     def cause_later(self) -> None:
         self.writer.set(f"{self.root}/same", b"new")
@@ -87,7 +103,7 @@ def story(request: pytest.FixtureRequest, servers: Ensemble, tmp_path: Path) -> 
     # The writer uses the node of the second connection, which has thus applied all missed changes.
     with (
         quorate.connect_sync(f"{HOST}:{servers.ports[1][0]}", auth=USER) as writer,
-        contextlib.closing(Relay()) as relay,
+        contextlib.closing(MovingRelay()) as relay,
     ):
         yield Story(servers, writer, relay, request.param)
 
@@ -115,16 +131,14 @@ def test_every_missed_event_arrives_once(
         return printed.read_text().splitlines()
 
     with printed.open("wb") as file, running(command, tmp_path / "log", stdout=file):
-        with story.first_connection:
-            assert lines(1) == ["ready"]
+        assert lines(1) == ["ready"]
         story.cause_missed()
-        with story.second_connection:
-            count = 1 + len(MISSED)
-            assert sorted(lines(count)[1:]) == sorted(story.lines(MISSED))
-            story.writer.set(f"{story.root}/changed", b"unwatched")
-            story.create("deleted", "grown/b")
-            story.cause_later()
-            assert lines(count + len(LATER))[count:] == story.lines(LATER)
+        count = 1 + len(MISSED)
+        assert sorted(lines(count)[1:]) == sorted(story.lines(MISSED))
+        story.writer.set(f"{story.root}/changed", b"unwatched")
+        story.create("deleted", "grown/b")
+        story.cause_later()
+        assert lines(count + len(LATER))[count:] == story.lines(LATER)
 
 
 def test_kazoo_reads_every_new_state(story: Story) -> None:
@@ -137,24 +151,18 @@ def test_kazoo_reads_every_new_state(story: Story) -> None:
             states[name].append(children)
 
     with contextlib.ExitStack() as stack:
-        with story.first_connection:
-            session = stack.enter_context(started(kazoo)).client_id
-            for name, kind in (MISSED | LATER).items():
-                path = f"{story.root}/{name}"
-                if kind == CHILDREN:
-                    kazoo.ChildrenWatch(path, lambda found, name=name: note_children(name, found))
-                else:
-                    kazoo.DataWatch(path, lambda data, *_, name=name: states[name].append(data))
+        session = stack.enter_context(started(kazoo)).client_id
+        for name, kind in (MISSED | LATER).items():
+            path = f"{story.root}/{name}"
+            if kind == CHILDREN:
+                kazoo.ChildrenWatch(path, lambda found, name=name: note_children(name, found))
+            else:
+                kazoo.DataWatch(path, lambda data, *_, name=name: states[name].append(data))
         story.cause_missed()
-        with story.second_connection, stack:
-            wait_until(
-                lambda: all(states[name][1:] for name in MISSED), SECONDS_MAX, "missed changes"
-            )
-            story.cause_later()
-            wait_until(
-                lambda: all(states[name][1:] for name in LATER), SECONDS_MAX, "later changes"
-            )
-            assert kazoo.client_id == session
+        wait_until(lambda: all(states[name][1:] for name in MISSED), SECONDS_MAX, "missed changes")
+        story.cause_later()
+        wait_until(lambda: all(states[name][1:] for name in LATER), SECONDS_MAX, "later changes")
+        assert kazoo.client_id == session
     assert states == {
         "changed": [b"old", b"new"],
         "same": [b"old", b"new"],
@@ -171,21 +179,19 @@ def test_our_client_reports_every_gap_once(story: Story) -> None:
     """A znode that changed or is absent gets one MISSED, and every watch stays set."""
     client = quorate.connect_sync(story.address, auth=USER if story.user else None)
     with contextlib.ExitStack() as stack:
-        with story.first_connection:
-            stack.enter_context(client)
-            watches = {
-                name: stack.enter_context(client.watch(f"{story.root}/{name}"))
-                for name in MISSED | LATER
-            }
+        stack.enter_context(client)
+        watches = {
+            name: stack.enter_context(client.watch(f"{story.root}/{name}"))
+            for name in MISSED | LATER
+        }
         story.cause_missed()
-        with story.second_connection, stack:
 
-            def kinds(*names: str) -> list[str]:
-                return [next(watches[name]).kind.name for name in names]
+        def kinds(*names: str) -> list[str]:
+            return [next(watches[name]).kind.name for name in names]
 
-            assert set(kinds(*MISSED, "absent")) == {"MISSED"}
-            client.sync("/")  # answered after the client has probed the other znodes
-            story.cause_later()
-            assert kinds(*LATER) == ["CHANGED", "CREATED", "CHILDREN"]
-            story.create("deleted", "changed/b", "created/b", "grown/b", "shrunk/b")
-            assert kinds(*MISSED) == ["CHILDREN", "CREATED", *["CHILDREN"] * 3]
+        assert set(kinds(*MISSED, "absent")) == {"MISSED"}
+        client.sync("/")  # answered after the client has probed the other znodes
+        story.cause_later()
+        assert kinds(*LATER) == ["CHANGED", "CREATED", "CHILDREN"]
+        story.create("deleted", "changed/b", "created/b", "grown/b", "shrunk/b")
+        assert kinds(*MISSED) == ["CHILDREN", "CREATED", *["CHILDREN"] * 3]

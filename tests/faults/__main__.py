@@ -15,10 +15,10 @@ sys.path[:1] = [str(ROOT / "bench"), str(ROOT / "tests")]
 from command_line import dispatch  # noqa: E402
 
 COMMANDS = {
-    "mixed-faults": "60 min    clients of ten kinds, nodes killed and stopped, judged",
-    "lock-faults": "30 min    20 contenders for a lock and an election under faults, judged",
-    "object-faults": "5 min     replicated objects while each member in turn is killed, judged",
-    "hand-over": "1 min     time to the next holder after a kill, pause, cut-off or release",
+    "mixed-faults": "60 min    clients of ten kinds, nodes killed and stopped, checked",
+    "lock-faults": "30 min    20 contenders for a lock and an election under faults, checked",
+    "object-faults": "5 min     replicated objects while each member in turn is killed, checked",
+    "takeover": "1 min     time to the next holder after a kill, pause, cut-off or release",
     "soak": "30 min    saturating load, every answer checked, memory watched",
     "overload": "2 min     up to ten times more writes than can be served",
     "failure-graph": "1 min     throughput while nodes are killed, as a picture",
@@ -27,4 +27,6 @@ COMMANDS = {
 }
 
 if __name__ == "__main__":
+    if sys.argv[1:2] == ["hand-over"]:  # another name of the same command
+        sys.argv[1] = "takeover"
     sys.exit(dispatch("tests/faults", COMMANDS, "What is only measured: python bench", "faults."))

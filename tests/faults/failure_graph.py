@@ -2,7 +2,7 @@
 
     python tests/faults failure-graph [--seconds-each 4] [--svg FILE]
 
-The story of figure 8 in the ZooKeeper paper: a follower dies and comes back, another one, the
+The kills of figure 8 in the ZooKeeper paper: a follower dies and comes back, another one, the
 leader, two followers at once, the leader again. Clients keep requests outstanding, three of ten are
 writes; one whose node dies goes elsewhere. Printed for each event: the longest time after it in
 which no write was answered. Exit code 1 when that was more than two seconds.
@@ -11,7 +11,6 @@ which no write was answered. Exit code 1 when that was more than two seconds.
 from __future__ import annotations
 
 import math
-import random
 import selectors
 import socket
 import struct
@@ -28,6 +27,7 @@ import plots
 from clients import Client
 from command_line import parser
 
+from faults.nemesis import Nemesis
 from quorate.protocol import zookeeper_client as wire
 from quorate.protocol.zookeeper import REPLY_HEADER, OpCode
 from support.harness import PATIENCE, Cluster, wait_until
@@ -93,7 +93,7 @@ class Caller:
         try:
             self.socket.sendall(b"".join(wanted))
         except OSError:
-            return  # the next recv says it, too
+            return  # the next recv fails too
 
     def leave(self) -> None:
         """Hang up."""
@@ -112,14 +112,14 @@ class Load:
     selector: selectors.BaseSelector = field(default_factory=selectors.DefaultSelector)
     answers: Counter[int] = field(default_factory=Counter)  # by tenth of a second
     writes: Counter[int] = field(default_factory=Counter)
-    begun: float = field(default_factory=time.monotonic)
+    started: float = field(default_factory=time.monotonic)
     last_write: float = field(default_factory=time.monotonic)
     rests: list[tuple[float, float]] = field(default_factory=list)  # when writes went on; seconds
 
     def count(self, is_write: bool) -> None:
         """One answer came."""
         now = time.monotonic()
-        bucket = int((now - self.begun) / BUCKET_SECONDS)
+        bucket = int((now - self.started) / BUCKET_SECONDS)
         self.answers[bucket] += 1
         if is_write:
             self.writes[bucket] += 1
@@ -132,7 +132,7 @@ class Load:
 
     def _end_rest(self, now: float) -> None:
         if now - self.last_write > BUCKET_SECONDS:
-            self.rests.append((now - self.begun, now - self.last_write))
+            self.rests.append((now - self.started, now - self.last_write))
         self.last_write = now
 
     def longest_rest_ms(self, since: float = 0.0, until: float = math.inf) -> int:
@@ -149,16 +149,15 @@ class Mark(NamedTuple):
 
 
 class BrokenOff(Exception):
-    """The rest of the story is not wanted."""
+    """The run is ending early."""
 
 
-class Story:
+class Kills:
     """Kills nodes and starts them again, and notes when."""
 
     def __init__(self, cluster: Cluster, load: Load, seconds_each: float) -> None:
-        self._cluster, self._load, self._seconds = cluster, load, seconds_each
-        self._rng = random.Random(0)
-        self._begun = time.monotonic()
+        self._nemesis, self._load, self._seconds = Nemesis(cluster), load, seconds_each
+        self._started = time.monotonic()
         self._is_over = threading.Event()
         self.marks: list[Mark] = []
 
@@ -175,40 +174,29 @@ class Story:
         if self._is_over.is_set():
             raise BrokenOff
 
-    def tell(self) -> None:
-        """From the beginning to the end.
+    def run(self) -> None:
+        """Inject all faults.
 
         Raises:
             TimeoutError: a node that was started again does not serve, or writes do not go on.
         """
         self._pause()
-        for words, count in (("a follower", 1), ("a follower", 1), ("the leader", 0)):
-            self._act(words, count)
-        self._act("two followers", 2)
-        self._act("the leader", 0)
+        for target in ("a follower", "a follower", "the leader", "two followers", "the leader"):
+            self._nemesis.cluster.wait_serving()  # a majority must remain
+            self._mark(f"{target} killed")
+            with self._nemesis.fault(f"kill {target}"):
+                self._pause()
+                self._mark("back")
+            self._pause()
 
-    def _act(self, words: str, followers: int) -> None:
-        self._cluster.wait_serving()  # who was killed before, too: a majority must remain
-        leader = self._cluster.leader()
-        others = [node for node in self._cluster.nodes.values() if node is not leader]
-        victims = self._rng.sample(others, followers) or [leader]
-        self._mark(f"{words} killed")
-        for victim in victims:
-            victim.kill()
-        self._pause()
-        self._mark("back")
-        for victim in victims:
-            victim.start()
-        self._pause()
-
-    def _mark(self, words: str) -> None:
-        self.marks.append(Mark(time.monotonic() - self._begun, words))
+    def _mark(self, label: str) -> None:
+        self.marks.append(Mark(time.monotonic() - self._started, label))
 
 
 def measure(
     directory: Path, *, nodes: int, callers: int, window: int, seconds_each: float
 ) -> tuple[Load, list[Mark]]:
-    """Tell the story under load."""
+    """Kill nodes under load."""
     with Cluster(directory, nodes) as cluster:
         cluster.start()
         client = Client(cluster.leader().client_port)
@@ -216,21 +204,21 @@ def measure(
         client.close()
         load = Load(cluster.servers.split(","), callers, window)
         crowd = [Caller(load, number) for number in range(callers)]
-        story = Story(cluster, load, seconds_each)
+        kills = Kills(cluster, load, seconds_each)
         with ThreadPoolExecutor(1) as pool:
-            telling = pool.submit(story.tell)
+            killing = pool.submit(kills.run)
             try:
-                while not telling.done():
+                while not killing.done():
                     for key, _ in load.selector.select(0.1):
                         key.data.receive()
             finally:
-                story.break_off()
+                kills.break_off()
         load.end()
         for caller in crowd:
             caller.leave()
         load.selector.close()
-        telling.result()
-    return load, story.marks
+        killing.result()
+    return load, kills.marks
 
 
 def draw(load: Load, marks: list[Mark], title: str, path: Path) -> None:

@@ -2,7 +2,7 @@
 
     python tests/faults lock-faults --minutes 30 [--seed 1]
 
-Each step is a fault of the current holders, of nodes, or of both at once. Judged: no two holders
+Each step is a fault of the current holders, of nodes, or of both at once. Checked: no two holders
 are sure at the same time, fences rise, both stores refuse every late write, no lock is vacant for
 more than 3 s beyond the stated times, and at the end every process is in each queue exactly once.
 
@@ -19,22 +19,27 @@ import tempfile
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, nullcontext, suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from command_line import parser
 
 import quorate
-from faults.hand_over import limit_ms
-from faults.locking import judges
-from faults.locking.testbed import BUGS, Route, Testbed, pause
+from faults.nemesis import Nemesis, pause
+from faults.takeover import limit_ms
+from faults.workloads.contenders import BUGS, Route, Testbed
+from faults.workloads.hold_checks import VACANT_SECONDS_MAX, Event, Span, check, holds, vacancies
 from support.harness import PATIENCE, wait_until
 
 PATHS = ("/lock", "/election")
 HOLDER_FAULTS = ("kill", "pause", "cut-off", "sigterm")
 NODE_FAULTS = (
-    *(f"{fault} {node}" for fault in HOLDER_FAULTS for node in ("leader", "follower")),
+    *(
+        f"{action} {target}"
+        for action in ("kill", "stop", "cut off", "terminate")
+        for target in ("the leader", "a follower")
+    ),
     "kill all",
 )
 ELECTION_SECONDS = 1.0
@@ -59,14 +64,15 @@ def draw_steps(seed: int, minutes: float, timeout_seconds: float) -> Iterator[St
 
 
 class Run:
-    """Plays steps and judges them."""
+    """Plays steps and checks them."""
 
-    def __init__(self, bed: Testbed, vacant_seconds_max: float = judges.VACANT_SECONDS_MAX) -> None:
+    def __init__(self, bed: Testbed, vacant_seconds_max: float = VACANT_SECONDS_MAX) -> None:
         self.bed, self._vacant_seconds_max = bed, vacant_seconds_max
         self.routes: dict[int, Route] = {}
-        self.allowed: list[judges.Span] = []
+        self.allowed: list[Span] = []
         self.problems: list[str] = []
-        self.faults: Counter[str] = Counter()
+        self.nemesis = Nemesis(bed.cluster, cut_off=bed.cut)
+        self.faults = self.nemesis.injected
         self._started = 0
 
     def play(self, contenders: int, steps: Iterable[Step]) -> None:
@@ -89,14 +95,12 @@ class Run:
             self.problems.append(str(error))
         self.span = begin, time.monotonic()
         for path in PATHS:
-            found = judges.judge(
-                self.events(path), self.span, self.allowed, self._vacant_seconds_max
-            )
+            found = check(self.events(path), self.span, self.allowed, self._vacant_seconds_max)
             self.problems += [f"{path}: {problem}" for problem in found]
         if "Traceback" in (log := bed.log.read_text()):
             self.problems.append(f"a contender raised: {log[log.index('Traceback') :][:3000]}")
 
-    def events(self, path: str) -> list[judges.Event]:
+    def events(self, path: str) -> list[Event]:
         return [event for event in self.bed.events if event.path in (path, "")]
 
     def _contend(self, route: Route) -> None:
@@ -113,18 +117,16 @@ class Run:
 
     def _strike(self, step: Step) -> None:
         bed, begin = self.bed, time.monotonic()
-        print(f"{begin:.3f}  holders: {step.holders or '-':8} nodes: {step.nodes or '-':17} "
+        print(f"{begin:.3f}  holders: {step.holders or '-':8} nodes: {step.nodes or '-':20} "
               f"{step.seconds:.1f} s", flush=True)  # fmt: skip
         with ExitStack() as faults:
             if step.holders:
                 self._strike_holders(step.holders, faults)
+            with self.nemesis.fault(step.nodes) if step.nodes else nullcontext():
+                time.sleep(step.seconds)
             if step.nodes:
-                self._strike_nodes(step.nodes, faults)
-            time.sleep(step.seconds)
-            served = begin
-            if step.nodes == "kill all":
-                bed.cluster.start()
-                served = time.monotonic()
+                bed.cluster.wait_serving()
+            served = time.monotonic() if step.nodes == "kill all" else begin
         self.allowed.append((begin, served + stated_seconds(step, bed.session_timeout_ms)))
 
     def _strike_holders(self, fault: str, faults: ExitStack) -> None:
@@ -141,24 +143,6 @@ class Run:
             else:
                 bed.processes[pid].terminate()
                 faults.callback(self._replace, pid)
-
-    def _strike_nodes(self, name: str, faults: ExitStack) -> None:
-        self.faults[name] += 1
-        cluster, (fault, target) = self.bed.cluster, name.split()
-        followers = cluster.followers()
-        node = cluster.leader() if target == "leader" else followers[self.faults[name] % 2]
-        faults.callback(cluster.start)
-        if target == "all":
-            cluster.kill_all()
-        elif fault == "kill":
-            node.kill()
-        elif fault == "sigterm":
-            node.terminate()
-        elif fault == "pause":
-            faults.enter_context(pause(node.process))
-        else:
-            faults.enter_context(self.bed.cut(node.node_id))
-            faults.callback(wait_until, lambda: not node.is_serving(), 20, "the cut takes effect")
 
     def _wait_for_holders(self) -> None:
         latest, now = self.bed.latest, time.monotonic()
@@ -190,10 +174,10 @@ class Run:
             events = self.events(path)
             kinds = Counter(event.kind for event in events)
             longest, beyond = (
-                max(judges.vacancies(events, self.span, spans))[0] for spans in ([], self.allowed)
+                max(vacancies(events, self.span, spans))[0] for spans in ([], self.allowed)
             )
             rows.append(
-                f"{path:10} {len(judges.holds(events)):7,} {kinds['accepted']:16,} "
+                f"{path:10} {len(holds(events)):7,} {kinds['accepted']:16,} "
                 f"{kinds['refused']:14,} {longest:14.2f} s {beyond:12.2f} s"
             )
         rows.append("faults: " + ", ".join(f"{f} {n}" for f, n in sorted(self.faults.items())))
@@ -204,7 +188,7 @@ def stated_seconds(step: Step, session_timeout_ms: int) -> float:
     """How long a step may leave a lock vacant, counted from when a majority of nodes runs."""
     if not step.nodes:
         return limit_ms(step.holders, session_timeout_ms) / 1000
-    if step.holders or step.nodes.startswith(("pause", "cut-off")):
+    if step.holders or step.nodes.startswith(("stop", "cut off")):
         # A silent node cuts its clients off, a dead one reports no hang-up, and a new leader
         # restarts every session's timeout.
         return ELECTION_SECONDS + limit_ms("cut-off", session_timeout_ms) / 1000

@@ -3,7 +3,7 @@
     python tests/faults object-faults [--rounds 20] [--only hosted,embedded]
 
 A round kills all three members, one after the other. Calls are parked at every kill; they are woken
-just before it, or while the member is down. Judged: no acknowledged command is lost, none is
+just before it, or while the member is down. Checked: no acknowledged command is lost, none is
 applied twice, every parked call of a surviving program is served once, no call of such a program
 fails, and the members end with equal objects. Exit code 1 on any violation.
 """
@@ -20,22 +20,23 @@ import time
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 
 from command_line import Progress, names, parser
 
 import quorate
-from faults import tally
-from faults.tally import PATH, WAITERS, WRITERS, Tally
-from support.harness import Cluster, Node, environment, wait_until
+from faults.nemesis import Nemesis
+from faults.workloads import tally
+from faults.workloads.tally import PATH, WAITERS, WRITERS, Tally
+from support.harness import PATIENCE, Cluster, Node, environment, wait_until
 from support.ports import HOST
 
 KINDS = ("hosted", "embedded")
-PATIENCE_SECONDS = 60
 SNAPSHOT_EVERY = "32KiB"
 
 
-def judge(outcomes: dict[str, list[str]], counts: dict[str, int]) -> list[str]:
+def check(outcomes: dict[str, list[str]], counts: dict[str, int]) -> list[str]:
     """Compare what each caller was told with the object's final counts."""
     problems = []
     for caller in sorted({*outcomes, *counts}):
@@ -62,13 +63,16 @@ class Run:
         self.cluster, self._kind, self._rate, self._stack = cluster, kind, rate, stack
         self._report = cluster.directory / "report"
         self._report.touch()
+        self._nemesis = Nemesis(cluster)
         self._read_bytes = self._gate = 0
         self._programs: dict[int, subprocess.Popen[bytes]] = {}
         self._outcomes: dict[str, list[str]] = defaultdict(list)
         self.kills = self.leader_kills = self.served = 0
         for node in cluster.nodes.values():
-            self._start(node)
-        cluster.wait_serving(PATIENCE_SECONDS)
+            if kind == "embedded":
+                node.start = partial(self._start_member, node)
+            node.start()
+        cluster.wait_serving()
         if kind == "hosted":
             for node in cluster.nodes.values():
                 self._spawn(node, cluster.servers)
@@ -77,10 +81,7 @@ class Run:
         self.tally = client.object(PATH, Tally)
         self.wait_for_progress()
 
-    def _start(self, node: Node) -> None:
-        if self._kind == "hosted":
-            node.start()
-            return
+    def _start_member(self, node: Node) -> None:
         settings = {
             "node_id": node.node_id,
             "data": str(node.data),
@@ -130,8 +131,8 @@ class Run:
             now = self.answers("writer")
             return sum(now[each] > before.get(each, 0) + 3 for each in now) == 3 * WRITERS
 
-        wait_until(has_progressed, PATIENCE_SECONDS, "all writers are answered")
-        wait_until(lambda: self._parked() == 3 * WAITERS, PATIENCE_SECONDS, "all calls are parked")
+        wait_until(has_progressed, PATIENCE, "all writers are answered")
+        wait_until(lambda: self._parked() == 3 * WAITERS, PATIENCE, "all calls are parked")
 
     def _parked(self) -> int:
         time.sleep(0.02)
@@ -140,12 +141,12 @@ class Run:
 
     @contextmanager
     def busy(self, node: Node, number: signal.Signals) -> Iterator[None]:
-        """Keep an embedded member's program busy during the block; ``tally.py`` says how."""
+        """Keep an embedded member's program busy during the block; see ``tally.py``."""
         with self._report.open("rb") as report:
             fcntl.flock(report, fcntl.LOCK_EX)
             before = node.log.count(tally.BUSY)
             node.send(number)
-            wait_until(lambda: node.log.count(tally.BUSY) > before, PATIENCE_SECONDS, tally.BUSY)
+            wait_until(lambda: node.log.count(tally.BUSY) > before, PATIENCE, tally.BUSY)
             yield
 
     def open_gate(self) -> None:
@@ -159,33 +160,31 @@ class Run:
         def is_served() -> bool:
             return all(now == before[each] + 1 for each, now in self.answers("waiter").items())
 
-        wait_until(is_served, PATIENCE_SECONDS, "each parked call is served once")
+        wait_until(is_served, PATIENCE, "each parked call is served once")
         self.served += len(self.answers("waiter"))
 
     def kill(self, node: Node) -> None:
         """Kill a member while calls are parked, serve them without it, and restart it."""
         before = self.answers("waiter")
         self.kills += 1
-        self.leader_kills += node is self.cluster.leader(PATIENCE_SECONDS)
+        self.leader_kills += node is self.cluster.leader()
         if self.kills % 2:
             self.open_gate()  # outcomes are being fetched when the member dies
-            node.kill()
+        with self._nemesis.fault("kill", node):
+            if self.kills % 2:
+                self.wait_served(before)
+                before = self.answers("waiter")
+            self.open_gate()
             self.wait_served(before)
-            before = self.answers("waiter")
-        else:
-            node.kill()
-        self.open_gate()
-        self.wait_served(before)
-        self._start(node)
-        self.cluster.wait_serving(PATIENCE_SECONDS)
+        self.cluster.wait_serving()
         self.wait_for_progress()
 
     def finish(self) -> list[str]:
-        """End the callers and judge the run."""
+        """End the callers and check the run."""
         self.tally.close()
         wait_until(
             lambda: all(told[-1] == "end" for told in self.outcomes().values()),
-            PATIENCE_SECONDS,
+            PATIENCE,
             "all callers have ended",
         )
         self.outcomes()
@@ -193,7 +192,7 @@ class Run:
         for node in self.cluster.nodes.values():
             with quorate.connect_sync(node.server) as client:
                 counts = client.object(PATH, Tally).all()
-            problems += [f"node {node.node_id}, {each}" for each in judge(self._outcomes, counts)]
+            problems += [f"node {node.node_id}, {each}" for each in check(self._outcomes, counts)]
             if counts != self.tally.all():
                 problems.append(f"node {node.node_id} has another object")
         return problems

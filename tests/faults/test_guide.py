@@ -17,7 +17,7 @@ from contextlib import contextmanager
 import pytest
 
 from faults.guide import machines
-from faults.guide.judge import judge, reported
+from faults.guide.checks import check, reported
 from faults.guide.stage import Machine, Program, Stage, send
 from support.harness import PATIENCE, wait_until
 from support.ports import free_ports
@@ -40,7 +40,7 @@ def stage(tmp_path):
 
 
 def endure(stage, name, work="invoices"):
-    """Inflict the faults, then see each machine do the work. Judge all runs."""
+    """Inflict the faults, then see each machine do the work. Check all runs."""
     stage.play(SEED, work)
     if work == "invoices":
         now = time.monotonic()
@@ -52,7 +52,7 @@ def endure(stage, name, work="invoices"):
 
 
 def verdict(stage, name, work):
-    problems, figures = judge(stage.journal.runs(work), stage.pauses, reported(stage.log))
+    problems, figures = check(stage.journal.runs(work), stage.pauses, reported(stage.log))
     print(f"\n{name}, seed {SEED}: {len(stage.faults)} faults; {work}: {figures}")
     return problems
 
@@ -128,11 +128,11 @@ def test_the_commands_without_quorate_are_found_out(stage):
     def has_all_problems():
         if int(time.time()) % 3 == 0:
             send([pid for machine in stage.machines for pid in machine.pids()], signal.SIGKILL)
-        problems, _ = judge(stage.journal.runs("invoices"), [], [])
+        problems, _ = check(stage.journal.runs("invoices"), [], [])
         kinds = {problem.partition(":")[0] for problem in problems}
         return kinds == {"overlap", "twice", "skipped in silence"}
 
-    stage.wait(has_all_problems, "the judge finds all three kinds of problem")
+    stage.wait(has_all_problems, "the check finds all three kinds of problem")
     verdict(stage, "without quorate", "invoices")
 
 

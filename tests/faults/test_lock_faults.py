@@ -1,11 +1,11 @@
-"""Short runs of hand_over.py and lock_faults.py, which enforce the stated times themselves."""
+"""Short runs of takeover.py and lock_faults.py, which enforce the stated times themselves."""
 
 import pytest
 
-from faults.hand_over import measure
 from faults.lock_faults import Run, Step
-from faults.locking.judges import judge
-from faults.locking.testbed import BUGS, Testbed
+from faults.takeover import measure
+from faults.workloads.contenders import BUGS, Testbed
+from faults.workloads.hold_checks import check
 from support.harness import PATIENCE
 
 pytestmark = pytest.mark.process
@@ -36,9 +36,9 @@ def test_a_lock_and_an_election_under_faults(tmp_path):
     """Each kind of fault strikes holders and nodes, and every rule holds."""
     steps = [
         Step("kill", "", 0.2),
-        Step("pause", "kill follower", 3),
-        Step("sigterm", "cut-off leader", 1),
-        Step("cut-off", "pause follower", 3),
+        Step("pause", "kill a follower", 3),
+        Step("sigterm", "cut off the leader", 1),
+        Step("cut-off", "stop a follower", 3),
         Step("kill", "kill all", 0.1),
     ]
     with Testbed(tmp_path, 2000) as bed:
@@ -53,12 +53,12 @@ def test_planted_bugs_are_found(tmp_path):
     expected = ("two sure holders", "a transaction accepted", "the fenced store accepted")
 
     def is_all_found(problems):
-        return all(any(words in problem for problem in problems) for words in expected)
+        return all(any(text in problem for problem in problems) for text in expected)
 
     def steps():
         for _ in range(30):  # a pause may just miss the hold
             yield Step("pause", "", 3)
-            if is_all_found(judge(run.events("/lock"), (0, 0), [])):
+            if is_all_found(check(run.events("/lock"), (0, 0), [])):
                 return
 
     with Testbed(tmp_path, 2000, BUGS) as bed:

@@ -4,8 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from faults.mixed.faults import WEIGHTS
-from faults.mixed.rounds import KINDS, Plan, play_round
+from faults.mixed_faults import KINDS, WEIGHTS, Plan, play_round
 from support.harness import Cluster
 
 pytestmark = pytest.mark.process

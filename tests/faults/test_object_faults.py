@@ -1,11 +1,11 @@
-"""A short run of object_faults.py, its judge, and members in programs that compute."""
+"""A short run of object_faults.py, its check, and members in programs that compute."""
 
 import signal
 
 import pytest
 
-from faults.object_faults import KINDS, judge, running
-from faults.tally import WRITERS
+from faults.object_faults import KINDS, check, running
+from faults.workloads.tally import WRITERS
 from support.harness import PATIENCE, wait_until
 
 
@@ -45,7 +45,7 @@ def test_the_cluster_goes_on_while_its_leaders_program_computes(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("told", "count", "words"),
+    ("told", "count", "expected"),
     [
         ("1 2 end", 2, ""),
         ("1 2", 3, ""),
@@ -56,7 +56,7 @@ def test_the_cluster_goes_on_while_its_leaders_program_computes(tmp_path):
         ("1 2", 4, "more were applied"),
     ],
 )
-def test_the_judge_allows_only_a_killed_callers_last_call(told, count, words):
+def test_the_check_allows_only_a_killed_callers_last_call(told, count, expected):
     """Lost and repeated commands show in the answers or in the final count."""
-    problems = judge({"caller": told.split()}, {"caller": count})
-    assert [words in problem for problem in problems] == ([True] if words else [])
+    problems = check({"caller": told.split()}, {"caller": count})
+    assert [expected in problem for problem in problems] == ([True] if expected else [])

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from support.harness import PATIENCE, Cluster, Node, SteadyCluster, wait_until
+from support.kazoo_client import client
 from support.ports import HOST
-from support.workloads import client
 
 pytestmark = pytest.mark.process
 

@@ -12,6 +12,7 @@ from struct import unpack
 
 import pytest
 
+from faults.workloads.steady import steady_writes
 from support.bad_input import (
     AFTER_THE_HANDSHAKE,
     BEFORE_THE_HANDSHAKE,
@@ -22,8 +23,8 @@ from support.bad_input import (
     handshake,
 )
 from support.harness import PATIENCE, Cluster, Node, SteadyCluster, wait_until
+from support.kazoo_client import client
 from support.ports import HOST
-from support.workloads import FailoverWriter, client
 
 pytestmark = pytest.mark.process
 
@@ -34,14 +35,12 @@ def test_whatever_one_client_says_the_others_are_served(tmp_path: Path) -> None:
     with Cluster(tmp_path, size=1) as cluster:
         cluster.start()
         node = cluster.nodes[1]
-        with FailoverWriter(node.server) as writer:
-            wait_until(lambda: writer.writes > 20, PATIENCE, "writes")
+        with steady_writes(node.server) as writer:
             for case in BEFORE_THE_HANDSHAKE:
                 assert outcome(node, case, shake_hands=False) == case.outcome, case.name
             for case in AFTER_THE_HANDSHAKE:
                 assert outcome(node, case, shake_hands=True) == case.outcome, case.name
-            seen = writer.writes
-            wait_until(lambda: writer.writes > seen + 50, PATIENCE, "writes after all that")
+            writer.wait_answers(50)
         assert writer.errors == []
         node.wait_logged("it speaks HTTP, which is for the admin address")
         assert "Traceback" not in node.log
@@ -89,14 +88,12 @@ def test_floods_of_connections_leave_those_who_work_alone(tmp_path: Path) -> Non
     with Cluster(tmp_path, size=1, options=limits) as cluster:
         cluster.start()
         node = cluster.nodes[1]
-        with FailoverWriter(node.server) as writer:
-            wait_until(lambda: writer.writes > 20, PATIENCE, "writes")
+        with steady_writes(node.server) as writer:
             idle = [socket.create_connection((HOST, node.client_port)) for _ in range(400)]
             node.wait_logged("200 connections are open")
             for _ in range(1_000):
                 socket.create_connection((HOST, node.client_port)).close()
-            seen = writer.writes
-            wait_until(lambda: writer.writes > seen + 50, PATIENCE, "writes beside the flood")
+            writer.wait_answers(50)
             wait_until(lambda: connections(node) < 10, PATIENCE, "idle ones are let go")
             with client(node.server) as kazoo:
                 kazoo.create("/late", b"")
@@ -120,8 +117,7 @@ def test_a_node_with_few_descriptors_serves_those_it_has(tmp_path: Path) -> None
         poor = cluster.nodes[1]
         poor.files_max = 200
         cluster.start()
-        with FailoverWriter(poor.server) as writer:
-            wait_until(lambda: writer.writes > 20, PATIENCE, "writes")
+        with steady_writes(poor.server) as writer:
             crowd = []
             for _ in range(300):
                 with contextlib.suppress(OSError):

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from support.harness import PATIENCE, Node, SteadyCluster, wait_until
-from support.workloads import client
+from support.kazoo_client import client
 
 pytestmark = pytest.mark.process
 

@@ -6,13 +6,15 @@ the damage itself while it runs.
 
 from __future__ import annotations
 
-import threading
 from pathlib import Path
 
 import pytest
 
+from faults.clients import Clients
+from faults.workloads.steady import SteadyWrites
+from faults.workloads.writers import Pipelines
 from support.harness import PATIENCE, Node, SteadyCluster, wait_until
-from support.workloads import CrashLedger, client
+from support.kazoo_client import client
 
 pytestmark = pytest.mark.process
 
@@ -53,14 +55,10 @@ def test_pl_4_a_flipped_byte_in_the_log_is_repaired_from_peers_under_load(
     with SteadyCluster(tmp_path, options=options) as cluster:
         cluster.start()
         fill(cluster.nodes[1].server, 60)
-        ledger = CrashLedger(3)
-        ledger.prepare(cluster.nodes[1].server)
         cluster.wait_quiet_log()  # the victim must have the files
         victim = cluster.followers()[0]
         others = [node.server for node in cluster.nodes.values() if node is not victim]
-        stop = threading.Event()
-        threads = ledger.write_until(stop, others)
-        try:
+        with Clients(others, [SteadyWrites, Pipelines], rate=100) as clients:
             name = flip_in_the_middle(victim)
             if not is_found_running:
                 victim.kill()
@@ -68,19 +66,14 @@ def test_pl_4_a_flipped_byte_in_the_log_is_repaired_from_peers_under_load(
             wait_until(lambda: f"{name} is damaged at byte" in victim.log, PATIENCE, "it is found")
             wait_until(lambda: "the log is repaired" in victim.log, PATIENCE, "it is repaired")
             wait_until(lambda: is_repaired(victim), PATIENCE, "it serves")
-            seen = ledger.acknowledged
-            wait_until(lambda: ledger.acknowledged > seen + 100, PATIENCE, "writes with it")
-        finally:
-            stop.set()
-            for thread in threads:
-                thread.join(PATIENCE)
-        assert ledger.check(others[0]) == []
+            clients.wait_answers(50)
+        assert clients.check(others) == []
         assert not (victim.data / "repair.q").exists()
         # It counts again: with another node gone the two that are left are a majority.
         gone = next(node for node in cluster.nodes.values() if node is not victim)
         gone.kill()
         rest = next(node for node in cluster.nodes.values() if node not in (victim, gone))
-        assert ledger.check(rest.server) == []
+        assert clients.check([rest.server]) == []
         with client(victim.server) as kazoo:
             kazoo.create("/after", b"")
             assert len(kazoo.get("/fill-0")[0]) == 20_000
@@ -94,16 +87,8 @@ def test_ra_4_all_logs_damaged_at_different_places_come_back_without_a_person(
     with SteadyCluster(tmp_path, options=OPTIONS) as cluster:
         cluster.start()
         fill(cluster.nodes[1].server, 60)
-        ledger = CrashLedger(3)
-        ledger.prepare(cluster.nodes[1].server)
-        stop = threading.Event()
-        threads = ledger.write_until(stop, [node.server for node in cluster.nodes.values()])
-        try:
-            wait_until(lambda: ledger.acknowledged > 300, PATIENCE, "writes")
-        finally:
-            stop.set()
-        for thread in threads:
-            thread.join(PATIENCE)
+        with Clients(cluster.servers.split(","), [SteadyWrites, Pipelines], rate=100) as clients:
+            clients.wait_answers(100)
         cluster.wait_quiet_log()
         for node in cluster.nodes.values():
             if is_clean_stop:
@@ -119,7 +104,7 @@ def test_ra_4_all_logs_damaged_at_different_places_come_back_without_a_person(
             node.wait_logged("the log is repaired")
             assert "does not vote until its peers" not in node.log
             assert not (node.data / "repair.q").exists()
-            assert ledger.check(node.server) == []
+            assert clients.check([node.server]) == []
         oldest = min(before[cluster.nodes[1]])
         assert all(log_of(node)[oldest] == before[node][oldest] for node in before)
 

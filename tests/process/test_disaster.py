@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from support.harness import PATIENCE, Cluster, SteadyCluster, run_quorate, wait_until
-from support.workloads import FailoverWriter, client
+from faults.workloads.steady import steady_writes
+from support.harness import Cluster, SteadyCluster, run_quorate
+from support.kazoo_client import client
 
 pytestmark = pytest.mark.process
 
@@ -27,9 +28,8 @@ def test_a_backup_taken_under_load_becomes_a_new_cluster(tmp_path: Path) -> None
             for number in range(50):
                 kazoo.create(f"/n-{number}", b"%d" % number)
         admins = ",".join(f"127.0.0.1:{node.admin_port}" for node in old.nodes.values())
-        with FailoverWriter(old.nodes[2].server) as writer:
-            wait_until(lambda: writer.writes > 50, PATIENCE, "writes")
-            before = writer.writes
+        with steady_writes(old.nodes[2].server) as writer:
+            before = writer.versions["steady-0"]
             result = run_quorate("snapshot", "save", str(backup), "--admin", admins)
             assert result.returncode == 0, result.stderr
         assert writer.errors == []
@@ -49,7 +49,7 @@ def test_a_backup_taken_under_load_becomes_a_new_cluster(tmp_path: Path) -> None
                 kazoo.sync("/")
                 for number in range(50):
                     assert kazoo.get(f"/n-{number}")[0] == b"%d" % number
-                assert int(kazoo.get("/failover")[0]) >= before - 1
+                assert int(kazoo.get(writer.path("steady-0").decode())[0]) >= before
                 kazoo.create(f"/after-{node.node_id}", b"")
         page = new.leader().status()
         assert page is not None

@@ -6,7 +6,7 @@ import pytest
 
 from quorate.node.exit_codes import EXIT_DIRECTORY, EXIT_SETTINGS
 from support.harness import PATIENCE, Cluster, wait_until
-from support.workloads import client
+from support.kazoo_client import client
 
 pytestmark = pytest.mark.process
 

@@ -3,15 +3,19 @@
 import resource
 import signal
 import socket
+import time
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from support.crash import RoundResult, crash_rounds
-from support.failover import measure_failovers
+from faults.clients import Clients
+from faults.nemesis import Nemesis
+from faults.workloads.steady import SteadyWrites, steady_writes
+from faults.workloads.writers import Pipelines
 from support.harness import PATIENCE, Cluster, Node, SteadyCluster, wait_until
+from support.kazoo_client import client
 from support.ports import HOST
-from support.workloads import FailoverWriter, client
 
 pytestmark = pytest.mark.process
 
@@ -22,22 +26,33 @@ GAP_MS_MAX = ELECTION_SECONDS * 1000 / 2
 PATIENT_STOP = ("--drain-timeout", "10m")
 
 
+def change_leaders(directory: Path, depose: Callable[[Node], None]) -> None:
+    """Depose three leaders in a row; a client on a follower must see neither error nor timeout."""
+    with SteadyCluster(directory, election_seconds=ELECTION_SECONDS) as cluster:
+        for _ in range(3):
+            cluster.start()
+            with steady_writes(cluster.followers()[0].server) as writer:
+                writer.mark()
+                depose(cluster.leader())
+                writer.wait_answers(50)
+            assert writer.errors == []
+            assert writer.gap_ms < GAP_MS_MAX
+
+
 @pytest.mark.short
 def test_losing_the_leader_is_invisible_on_surviving_nodes(tmp_path: Path) -> None:
     """kill -9 of the leader: a client on a follower sees no error and waits for no timeout."""
-    gaps, errors = measure_failovers(tmp_path, times=3, election_seconds=ELECTION_SECONDS)
-    assert errors == []
-    assert max(gaps) < GAP_MS_MAX
+    change_leaders(tmp_path, Node.kill)
 
 
 @pytest.mark.short
 def test_ra_10_leadership_moves_on_request_without_a_gap(tmp_path: Path) -> None:
     """RA-10: asked through the admin API, leadership moves; a client on a follower sees nothing."""
-    gaps, errors = measure_failovers(
-        tmp_path, times=3, way="transfer", election_seconds=ELECTION_SECONDS
-    )
-    assert errors == []
-    assert max(gaps) < GAP_MS_MAX
+
+    def transfer(leader: Node) -> None:
+        assert leader.post("/cluster/transfer") == 200
+
+    change_leaders(tmp_path, transfer)
 
 
 def test_a_hung_leader_is_replaced_and_comes_back_as_follower(tmp_path: Path) -> None:
@@ -45,21 +60,14 @@ def test_a_hung_leader_is_replaced_and_comes_back_as_follower(tmp_path: Path) ->
     with SteadyCluster(tmp_path, election_seconds=3) as cluster:
         cluster.start()
         hung = cluster.leader()
-        with FailoverWriter(cluster.followers()[0].server) as writer:
-            wait_until(lambda: writer.writes > 50, PATIENCE, "writes")
+        with steady_writes(cluster.followers()[0].server) as writer:
             hung.send(signal.SIGSTOP)
-            seen = writer.writes
-            wait_until(
-                lambda: writer.writes > seen + 50, PATIENCE, "writes without the hung leader"
-            )
+            writer.wait_answers(50)
             hung.send(signal.SIGCONT)
             wait_until(
                 lambda: (hung.status() or {}).get("role") == "follower", PATIENCE, "it follows"
             )
-            seen = writer.writes
-            wait_until(
-                lambda: writer.writes > seen + 50, PATIENCE, "writes with the old leader back"
-            )
+            writer.wait_answers(50)
         assert writer.errors == []
         assert cluster.leader() is not hung
 
@@ -67,26 +75,30 @@ def test_a_hung_leader_is_replaced_and_comes_back_as_follower(tmp_path: Path) ->
 @pytest.mark.short
 def test_no_acknowledged_write_is_lost_and_none_applied_twice(tmp_path: Path) -> None:
     """RA-4: after kill -9 of all nodes under load, everything acknowledged is there, once."""
-    results: list[RoundResult] = []
-    problems = crash_rounds(
-        tmp_path, rounds=3, seed=7, report=lambda _, result: results.append(result)
-    )
-    assert problems == []
-    assert all(result.acknowledged > 50 for result in results)
+    rounds = []
+    with SteadyCluster(tmp_path) as cluster:
+        cluster.start()
+        nemesis = Nemesis(cluster, seed=7)
+        for _ in range(3):
+            with Clients(cluster.servers.split(","), [SteadyWrites, Pipelines]) as clients:
+                clients.wait_answers(50)
+                time.sleep(nemesis.rng.uniform(0, 0.5))
+                with nemesis.fault("kill all"):
+                    clients.stop.set()
+            rounds.append(clients)
+            assert [problem for each in rounds for problem in each.check()] == []
 
 
-def test_a_clean_stop_of_the_leader_hands_over(tmp_path: Path) -> None:
+def test_a_clean_stop_of_the_leader_transfers_leadership(tmp_path: Path) -> None:
     """SIGTERM of the leader exits 0, and a client on a follower sees neither error nor gap."""
     with SteadyCluster(tmp_path, 3, PATIENT_STOP, ELECTION_SECONDS) as cluster:
         cluster.start()
         leader = cluster.leader()
-        with FailoverWriter(cluster.followers()[0].server) as writer:
-            wait_until(lambda: writer.writes > 50, PATIENCE, "writes")
-            writer.reset()
+        with steady_writes(cluster.followers()[0].server) as writer:
+            writer.mark()
             assert leader.terminate() == 0
-            seen = writer.writes
-            wait_until(lambda: writer.writes > seen + 50, PATIENCE, "writes after the hand-over")
-            assert writer.longest_gap_ms < GAP_MS_MAX
+            writer.wait_answers(50)
+            assert writer.gap_ms < GAP_MS_MAX
         assert writer.errors == []
         assert "transferred leadership to node" in leader.log
 
@@ -106,8 +118,7 @@ def test_rubbish_hurts_nobody_else(tmp_path: Path) -> None:
     with SteadyCluster(tmp_path) as cluster:
         cluster.start()
         leader = cluster.leader()
-        with FailoverWriter(leader.server) as writer:
-            wait_until(lambda: writer.writes > 20, PATIENCE, "writes")
+        with steady_writes(leader.server) as writer:
             half_open = [
                 socket.create_connection((HOST, port), timeout=PATIENCE)
                 for port in _ports(leader)
@@ -116,8 +127,7 @@ def test_rubbish_hurts_nobody_else(tmp_path: Path) -> None:
             for port in _ports(leader):
                 for rubbish in RUBBISH:
                     _throw(port, rubbish)
-            seen = writer.writes
-            wait_until(lambda: writer.writes > seen + 100, PATIENCE, "writes beside the rubbish")
+            writer.wait_answers(100)
             for sock in half_open:
                 sock.close()
         assert writer.errors == []
@@ -165,13 +175,12 @@ def test_without_free_descriptors_those_who_are_connected_go_on(tmp_path: Path) 
         cluster.start()
         node = cluster.nodes[1]
         assert node.process is not None
-        with FailoverWriter(node.server) as writer:
+        with steady_writes(node.server) as writer:
             open_files = len(list(Path(f"/proc/{node.process.pid}/fd").iterdir()))
             limits = (open_files + 4, 4096)
             resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, limits)
             crowd = [socket.create_connection((HOST, node.client_port)) for _ in range(20)]
-            seen = writer.writes
-            wait_until(lambda: writer.writes > seen + 100, PATIENCE, "writes beside the crowd")
+            writer.wait_answers(100)
             for sock in crowd:
                 sock.close()
             with client(node.server) as kazoo:

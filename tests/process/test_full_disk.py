@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import shutil
 import subprocess
-import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -15,8 +14,11 @@ from pathlib import Path
 import pytest
 from kazoo.exceptions import ThrottledOpError
 
+from faults.clients import Clients
+from faults.workloads.steady import SteadyWrites
+from faults.workloads.writers import Pipelines
 from support.harness import PATIENCE, Cluster, Node, SteadyCluster, run_quorate, wait_until
-from support.workloads import CrashLedger, client
+from support.kazoo_client import client
 
 pytestmark = pytest.mark.process
 
@@ -74,32 +76,24 @@ def is_full(node: Node) -> bool:
 def test_the_full_disk_of_a_leader_costs_no_client_an_error(tmp_path: Path) -> None:
     """It hands over, stays up and follows; with space again it has everything, by itself."""
     with cluster_on_small_disks(tmp_path) as cluster:
-        ledger = CrashLedger(3)
-        ledger.prepare(cluster.nodes[1].server)
         leader = cluster.leader()
         pid = leader.process.pid if leader.process else 0
-        others = [node for node in cluster.nodes.values() if node is not leader]
-        stop = threading.Event()
-        threads = ledger.write_until(stop, [node.server for node in others])
-        try:
+        others = cluster.followers()
+        servers = [node.server for node in others]
+        with Clients(servers, [SteadyWrites, Pipelines], rate=100) as clients:
             occupy(leader)
             wait_until(lambda: "the disk is full" in leader.log, PATIENCE, "it notices")
             wait_until(lambda: any(is_leading(node) for node in others), PATIENCE, "another leads")
-            acknowledged = ledger.acknowledged
-            wait_until(lambda: ledger.acknowledged > acknowledged + 50, PATIENCE, "writes go on")
+            clients.wait_answers(50)
             wait_until(lambda: not serves(leader), PATIENCE, "its clients are better off elsewhere")
             assert is_full(leader)
             free(leader)
             wait_until(lambda: "the disk has space again" in leader.log, PATIENCE, "it notices")
             wait_until(lambda: serves(leader), PATIENCE, "it serves again")
-        finally:
-            stop.set()
-            for thread in threads:
-                thread.join(PATIENCE)
         assert leader.process is not None
         assert leader.process.poll() is None
         assert leader.process.pid == pid
-        assert ledger.check(leader.server) == []
+        assert clients.check([leader.server]) == []
 
 
 def test_full_disks_refuse_writes_and_serve_reads_until_there_is_space(tmp_path: Path) -> None:

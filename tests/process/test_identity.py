@@ -16,8 +16,8 @@ from support.harness import (
     run_quorate,
     wait_until,
 )
+from support.kazoo_client import client
 from support.ports import HOST, free_ports
-from support.workloads import client
 
 pytestmark = pytest.mark.process
 

@@ -8,14 +8,15 @@ from typing import Any
 
 import pytest
 
+from faults.replace_all import replace_all
+from faults.workloads.steady import steady_writes
 from quorate.cluster.joining import JOINED
 from quorate.storage.real_disk import RealDisk
 from quorate.storage.settings import StorageSettings
 from quorate.storage.store import Store
 from support.harness import PATIENCE, Cluster, Node, SteadyCluster, run_quorate, wait_until
+from support.kazoo_client import client
 from support.ports import HOST, free_ports
-from support.replacing import SteadyLoad, replace_all, wait_until_left
-from support.workloads import FailoverWriter, client
 
 pytestmark = pytest.mark.process
 
@@ -43,27 +44,26 @@ def wait_status(cluster: Cluster, words: str) -> None:
 
 def test_ra_5_all_nodes_are_replaced_under_load(tmp_path: Path) -> None:
     """RA-5: three nodes become three others; nothing is lost, no error, no long gap."""
-    said: list[str] = []
     with SteadyCluster(tmp_path, election_seconds=ELECTION_SECONDS) as cluster:
         cluster.start()
-        with SteadyLoad(cluster.servers, sessions=6, window=8) as load:
-            last = replace_all(cluster, load, said.append, settle_seconds=0.3)
+        with steady_writes(cluster.servers, sessions=6, window=8) as load:
+            gap_ms = replace_all(cluster, load, settle_seconds=0.3)
         assert sorted(cluster.nodes) == [4, 5, 6]
-    assert (last["problems"], last["lost"]) == ([], []), said
-    gaps = [float(words.partition("longest gap ")[2].partition(" ms")[0]) for words in said]
-    assert max(gaps) < GAP_MS_MAX, said
+    assert load.errors == []
+    assert gap_ms < GAP_MS_MAX
 
 
-def test_the_account_of_the_load_would_notice(tmp_path: Path) -> None:
+def test_the_load_notices_lost_data(tmp_path: Path) -> None:
     """Data that vanishes under the load is found at once, and again when it reads back."""
     with Cluster(tmp_path, size=1) as cluster:
         cluster.start()
-        with SteadyLoad(cluster.servers, sessions=1, window=2) as load:
-            wait_until(lambda: load.report()["writes"] > 10, PATIENCE, "writes")
+        with steady_writes(cluster.servers, window=2) as load:
             with client(cluster.servers) as zk:
-                zk.delete("/steady-0")
-            wait_until(lambda: load.report()["problems"], PATIENCE, "the load notices")
-            assert load.report("stop")["lost"]
+                zk.delete(load.path("steady-0").decode())
+            wait_until(lambda: load.errors, PATIENCE, "the load notices")
+    refused, gone = load.errors
+    assert "was refused" in refused
+    assert "is gone" in gone
 
 
 def test_ra_5_a_node_joins_restarts_and_is_removed_while_it_is_dead(tmp_path: Path) -> None:
@@ -149,20 +149,16 @@ def test_all_nodes_are_restarted_one_after_the_other_under_load(tmp_path: Path) 
     with SteadyCluster(tmp_path, election_seconds=ELECTION_SECONDS) as cluster:
         cluster.start()
         leader = cluster.leader()
-        with SteadyLoad(cluster.servers, sessions=6, window=4) as load:
-            wait_until(lambda: load.report()["writes"] > 100, PATIENCE, "writes")
-            load.say("mark")
+        with steady_writes(cluster.servers, sessions=6, window=4) as load:
+            load.mark()
             for node in (*cluster.followers(), leader):
-                load.say(f"leave {node.server}")
-                wait_until_left(load, node.server)
+                load.remove_server(node.server)
                 assert node.terminate() == 0
-                node.start()
-                wait_until(node.is_serving, PATIENCE, "it is back")
+                cluster.start()
                 wait_until(lambda: is_in_step(cluster), PATIENCE, "all are in step")
-                load.say(f"join {node.server}")
-            last = load.report("stop")
-    assert (last["problems"], last["lost"]) == ([], [])
-    assert last["gap_ms"] < GAP_MS_MAX
+                load.add_server(node.server)
+    assert load.errors == []
+    assert load.gap_ms < GAP_MS_MAX
 
 
 def is_in_step(cluster: Cluster) -> bool:
@@ -177,13 +173,12 @@ def test_a_node_joins_through_a_follower_while_the_leader_changes(tmp_path: Path
         leader, follower = cluster.leader(), cluster.followers()[0]
         fourth = cluster.newcomer(4)
         fourth.join = f"{HOST}:{follower.peer_port}"
-        with FailoverWriter(follower.server) as writer:
+        with steady_writes(follower.server) as writer:
             fourth.start()
             wait_until(lambda: "asking to be added" in fourth.log, PATIENCE, "it asks")
             leader.kill()
             cluster.wait_member(fourth)
-            seen = writer.writes
-            wait_until(lambda: writer.writes > seen + 20, PATIENCE, "writes with the new member")
+            writer.wait_answers(20)
         assert writer.errors == []
 
 
@@ -257,11 +252,9 @@ def test_a_lone_node_grows_to_three(tmp_path: Path) -> None:
             node = cluster.newcomer(number)
             node.start()
             cluster.wait_member(node)
-        with FailoverWriter(cluster.nodes[2].server) as writer:
-            wait_until(lambda: writer.writes > 20, PATIENCE, "writes")
+        with steady_writes(cluster.nodes[2].server) as writer:
             cluster.nodes[1].kill()
-            seen = writer.writes
-            wait_until(lambda: writer.writes > seen + 20, PATIENCE, "writes without the first node")
+            writer.wait_answers(20)
         assert writer.errors == []
 
 

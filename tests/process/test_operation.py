@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
+from faults.workloads.steady import steady_writes
 from support.harness import PATIENCE, Cluster, Node, SteadyCluster, wait_until
-from support.workloads import FailoverWriter
 
 pytestmark = pytest.mark.process
 
@@ -42,8 +42,8 @@ def test_metrics_and_log_tell_of_a_lost_leader(tmp_path: Path) -> None:
         assert metric(old, 'quorate_role{role="leader"}') == 1
         wait_until(lambda: metric(old, "quorate_failures_tolerated") == 1, PATIENCE, "the verdict")
         wait_until(lambda: metric(follower, "quorate_failures_tolerated") == 1, PATIENCE, "a copy")
-        with FailoverWriter(follower.server) as writer:
-            wait_until(lambda: writer.writes > 100, PATIENCE, "writes")
+        with steady_writes(follower.server) as writer:
+            writer.wait_answers(100)
         assert (metric(follower, "quorate_commit_duration_seconds_count") or 0) > 100
         assert (metric(follower, "quorate_disk_write_duration_seconds_count") or 0) > 100
         assert (metric(old, "quorate_batches_applied_total") or 0) > 100
@@ -165,8 +165,8 @@ def test_a_log_that_nobody_reads_stops_nobody(tmp_path: Path) -> None:
         node.stderr = writer
         cluster.start()
         os.close(writer)
-        with FailoverWriter(node.server) as client:
-            wait_until(lambda: client.writes > 50, PATIENCE, "writes")
-        assert client.errors == []
+        with steady_writes(node.server) as writer:
+            writer.wait_answers(50)
+        assert writer.errors == []
         assert node.terminate() == 0
     os.close(reader)

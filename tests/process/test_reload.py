@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from faults.workloads.steady import steady_writes
 from quorate.cli.dev_authority import DevAuthority
 from support.harness import PATIENCE, Cluster, Node, wait_until
 from support.ports import HOST, free_ports
-from support.workloads import FailoverWriter
 
 pytestmark = pytest.mark.process
 SIGNALS = 10
@@ -38,16 +38,14 @@ def test_ten_signals_in_a_row_cost_no_write(with_tls: bool, tmp_path: Path) -> N
             node.options += ["--tls-key", str(own.key)]
             node.options += ["--client-tls-listen", f"{HOST}:{free_ports(1)[0]}"]
         cluster.start()
-        with FailoverWriter(node.server) as writer:
-            wait_until(lambda: writer.writes > 10, PATIENCE, "writes")
+        with steady_writes(node.server) as writer:
             send_and_see(node, "settings reloaded")
             for _ in range(SIGNALS):
                 node.send(signal.SIGHUP)
                 time.sleep(0.02)
             for _ in range(SIGNALS):
                 node.send(signal.SIGHUP)
-            writes = writer.writes
-            wait_until(lambda: writer.writes > writes + 50, PATIENCE, "writes go on")
+            writer.wait_answers(50)
         assert writer.errors == []
         node.send(signal.SIGHUP)
         assert node.terminate() == 0, "also while it stops"

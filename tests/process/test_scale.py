@@ -6,7 +6,7 @@ import pytest
 
 from faults.crowd import Crowd
 from support.harness import PATIENCE, SteadyCluster, wait_until
-from support.workloads import client
+from support.kazoo_client import client
 
 pytestmark = pytest.mark.process
 SESSIONS, TIMEOUT_MS = 600, 8_000

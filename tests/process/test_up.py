@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from support.harness import environment, is_alive, quorate_command, run_quorate, wait_until
+from support.kazoo_client import client
 from support.ports import HOST, free_base_port
-from support.workloads import client
 
 pytestmark = pytest.mark.process
 SECONDS = 45.0

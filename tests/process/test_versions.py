@@ -13,7 +13,7 @@ from quorate.node.versions import LEVEL_VARIABLE, VARIABLE
 from quorate.protocol.peer import PEER_PROTOCOL_VERSION, PEER_PROTOCOL_VERSION_MIN
 from quorate.replication.log_state import LEVEL_MAX
 from support.harness import PATIENCE, Node, SteadyCluster, wait_until
-from support.workloads import client
+from support.kazoo_client import client
 
 pytestmark = pytest.mark.process
 NEWEST = PEER_PROTOCOL_VERSION

@@ -18,11 +18,11 @@ from kazoo.exceptions import (
 )
 
 from faults import failure_graph
-from faults.mixed.wire_session import WireSession
+from faults.wire_session import WireSession
 from quorate.protocol.zookeeper import ErrorCode, OpCode
 from quorate.protocol.zookeeper_client import create, get
 from support.harness import PATIENCE, SteadyCluster, wait_until
-from support.workloads import client
+from support.kazoo_client import client
 
 pytestmark = pytest.mark.process
 SHORT_MS = 8_000

@@ -7,7 +7,7 @@ from random import Random
 from textwrap import indent
 from typing import Any, NamedTuple
 
-from support.class_words import DEFINITIONS, ENDINGS, KINDS, PRELUDE, SURROUNDINGS, Kind
+from support.class_fragments import DEFINITIONS, ENDINGS, KINDS, PRELUDE, SURROUNDINGS, Kind
 
 COMMANDS, QUERIES = ("first", "second", "third", "fourth"), ("look",)
 PATHS = ("/busy", "/quiet")

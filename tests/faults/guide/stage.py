@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Self
 
-from faults.guide.judge import Journal, Pause, Run
+from faults.guide.checks import Journal, Pause, Run
 from support import ROOT
 from support.harness import PATIENCE, SOURCE, Cluster, wait_until
 

@@ -38,10 +38,7 @@ SLEEP_ALLOWED = (
     "tests/process/",
     "tests/faults/",
     "tests/conformance/",
-    # The helpers that drive real processes.
-    "tests/support/crash.py",
     "tests/support/harness.py",
-    "tests/support/replacing.py",
 )
 ACCEPTANCE_PREFIXES = "RA|PX|PL|ZB|ZK|CH|OR|TH"
 MISSPELT_ID = re.compile(rf"\b(?:{ACCEPTANCE_PREFIXES})(?:_| |\.)?0*[1-9][0-9]?\b(?!-)")

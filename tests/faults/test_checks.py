@@ -1,4 +1,4 @@
-"""The judges of mixed_faults.py: each accepts what is right and reports what is wrong."""
+"""The checks of the workloads: each accepts what is right and reports what is wrong."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from faults.mixed import judges, wire_session
+from faults import wire_session
+from faults.workloads import checks
 from quorate.checking.recorder import Recorder
 from quorate.protocol.zookeeper import encode_event, encode_reply
 from quorate.protocol.zookeeper_client import create
@@ -32,74 +33,74 @@ def history(final: tuple[str, int]) -> Recorder:
 @pytest.mark.parametrize("final", [("1", 1), ("1", 2), ("2", 3), ("1", 3)])
 def test_a_lost_a_reordered_and_a_doubled_set_are_not_linearizable(final: tuple[str, int]) -> None:
     """The last write of the order, once."""
-    problems, is_decided = judges.judge_history(history(final).history())
+    problems, is_decided = checks.check_history(history(final).history())
     assert is_decided
     assert "/z is not linearizable" in problems[0]
-    assert judges.judge_history(history(("2", 2)).history()) == ([], True)
+    assert checks.check_history(history(("2", 2)).history()) == ([], True)
 
 
 def test_versions_count_every_set_once() -> None:
     """Lost, doubled, promised twice, and data of another set."""
-    assert judges.judge_versions([1, 2, 4], 1, 4, b"4") == []
-    assert "was acknowledged" in judges.judge_versions([1, 2], 0, 1, b"1")[0]
-    assert "after 2 acknowledged and 1" in judges.judge_versions([1, 2], 1, 4, b"4")[0]
-    assert "promised to two" in judges.judge_versions([1, 2, 2], 0, 3, b"3")[0]
-    assert "holds" in judges.judge_versions([1, 2], 0, 2, b"1")[0]
+    assert checks.check_versions([1, 2, 4], 1, 4, b"4") == []
+    assert "was acknowledged" in checks.check_versions([1, 2], 0, 1, b"1")[0]
+    assert "after 2 acknowledged and 1" in checks.check_versions([1, 2], 1, 4, b"4")[0]
+    assert "promised to two" in checks.check_versions([1, 2, 2], 0, 3, b"3")[0]
+    assert "holds" in checks.check_versions([1, 2], 0, 2, b"1")[0]
 
 
-def test_commands_sent_again_happen_once() -> None:
+def test_each_set_happens_once() -> None:
     """Neither more nor less, and in order."""
-    assert judges.judge_once(5, 0, 5, b"5") == []
-    assert judges.judge_once(5, 2, 6, b"6") == []
-    assert "6 happened" in judges.judge_once(5, 0, 6, b"6")[0]
-    assert "4 happened" in judges.judge_once(5, 0, 4, b"4")[0]
-    assert "order" in judges.judge_once(5, 0, 5, b"4")[0]
+    assert checks.check_sets(5, 0, 5, b"5") == []
+    assert checks.check_sets(5, 2, 6, b"6") == []
+    assert "6 happened" in checks.check_sets(5, 0, 6, b"6")[0]
+    assert "4 happened" in checks.check_sets(5, 0, 4, b"4")[0]
+    assert "order" in checks.check_sets(5, 0, 5, b"4")[0]
 
 
 def test_creates_are_there_once_under_their_names() -> None:
     """Lost, moved, doubled, named twice, written by nobody."""
     promised = {b"a": "n-1", b"b": "n-2"}
     there = [(b"a", "n-1"), (b"b", "n-2")]
-    assert judges.judge_creates(promised, {b"c"}, [*there, (b"c", "n-3")]) == []
-    assert "found None" in judges.judge_creates(promised, set(), there[:1])[0]
-    assert "found ['n-9']" in judges.judge_creates(promised, set(), [there[0], (b"b", "n-9")])[0]
+    assert checks.check_creates(promised, {b"c"}, [*there, (b"c", "n-3")]) == []
+    assert "found None" in checks.check_creates(promised, set(), there[:1])[0]
+    assert "found ['n-9']" in checks.check_creates(promised, set(), [there[0], (b"b", "n-9")])[0]
     twice = [*there, (b"c", "n-3"), (b"c", "n-4")]
-    assert "created 2 times" in judges.judge_creates(promised, {b"c"}, twice)[0]
-    assert "by nobody" in judges.judge_creates(promised, set(), [*there, (b"x", "n-3")])[0]
+    assert "created 2 times" in checks.check_creates(promised, {b"c"}, twice)[0]
+    assert "by nobody" in checks.check_creates(promised, set(), [*there, (b"x", "n-3")])[0]
     same_name = {b"a": "n-1", b"b": "n-1"}
-    assert "promised 2 times" in judges.judge_creates(same_name, set(), there)[0]
+    assert "promised 2 times" in checks.check_creates(same_name, set(), there)[0]
 
 
 def test_pipelined_creates_keep_their_order() -> None:
     """Gaps are allowed, going back is not."""
-    assert judges.judge_order("p", {1: 10, 2: 11, 9: 30}) == []
-    assert "create 3 took effect at 10" in judges.judge_order("p", {2: 11, 3: 10})[0]
+    assert checks.check_order("p", {1: 10, 2: 11, 9: 30}) == []
+    assert "create 3 took effect at 10" in checks.check_order("p", {2: 11, 3: 10})[0]
 
 
 def test_two_holders_of_a_lock_are_seen_by_their_fences() -> None:
     """A holder whose fence is old must not write between others."""
-    write = judges.GuardedWrite
-    assert judges.judge_fences([write(1, 7, "a"), write(3, 9, "b"), write(2, 7, "a")]) == []
+    write = checks.GuardedWrite
+    assert checks.check_fences([write(1, 7, "a"), write(3, 9, "b"), write(2, 7, "a")]) == []
     both = [write(1, 7, "a"), write(2, 9, "b"), write(3, 7, "a")]
-    assert "two held the lock" in judges.judge_fences(both)[0]
-    assert "belongs to" in judges.judge_fences([write(1, 7, "a"), write(2, 7, "b")])[0]
-    assert "was made by" in judges.judge_fences([write(1, 7, "a"), write(1, 8, "b")])[0]
+    assert "two held the lock" in checks.check_fences(both)[0]
+    assert "belongs to" in checks.check_fences([write(1, 7, "a"), write(2, 7, "b")])[0]
+    assert "was made by" in checks.check_fences([write(1, 7, "a"), write(1, 8, "b")])[0]
 
 
 def test_each_item_of_a_queue_is_taken_once() -> None:
     """Taken twice, vanished, invented, taken and still there."""
     a, b, c = b"a", b"b", b"c"
-    assert judges.judge_queue({a, b}, {c}, [a, c], set(), [b]) == []
-    assert judges.judge_queue({a, b}, set(), [a], {b}, []) == []
-    assert "taken 2 times" in judges.judge_queue({a}, set(), [a, a], set(), [])[0]
-    assert "nobody took it" in judges.judge_queue({a, b}, set(), [a], set(), [])[0]
-    assert "never put" in judges.judge_queue({a}, set(), [a, b], set(), [])[0]
-    assert "still there" in judges.judge_queue({a}, set(), [a], set(), [a])[0]
+    assert checks.check_queue({a, b}, {c}, [a, c], set(), [b]) == []
+    assert checks.check_queue({a, b}, set(), [a], {b}, []) == []
+    assert "taken 2 times" in checks.check_queue({a}, set(), [a, a], set(), [])[0]
+    assert "nobody took it" in checks.check_queue({a, b}, set(), [a], set(), [])[0]
+    assert "never put" in checks.check_queue({a}, set(), [a, b], set(), [])[0]
+    assert "still there" in checks.check_queue({a}, set(), [a], set(), [a])[0]
 
 
-def test_standing_watches_tell_every_change_once() -> None:
+def test_persistent_watches_report_every_change_once() -> None:
     """Missed and doubled events; what happened between two connections does not count."""
-    account = judges.WatchAccount("w")
+    account = checks.WatchAccount("w")
     assert account.read(5, 2) == []
     assert account.read(8, 3) == []
     assert "1 changes and 0 events" in account.read(9, 0)[0]
@@ -108,30 +109,30 @@ def test_standing_watches_tell_every_change_once() -> None:
     assert account.read(20, 1) == []
 
 
-def test_one_shot_watches_tell_before_the_new_can_be_read() -> None:
+def test_one_shot_watches_fire_before_the_new_can_be_read() -> None:
     """Missed, false, and back in time."""
-    assert judges.judge_one_shot(3, 3, is_told=False) == []
-    assert judges.judge_one_shot(3, 5, is_told=True) == []
-    assert "no event came" in judges.judge_one_shot(3, 4, is_told=False)[0]
-    assert "the old one" in judges.judge_one_shot(3, 3, is_told=True)[0]
-    assert "after version 3" in judges.judge_one_shot(3, 2, is_told=True)[0]
+    assert checks.check_one_shot(3, 3, has_fired=False) == []
+    assert checks.check_one_shot(3, 5, has_fired=True) == []
+    assert "no event came" in checks.check_one_shot(3, 4, has_fired=False)[0]
+    assert "the old one" in checks.check_one_shot(3, 3, has_fired=True)[0]
+    assert "after version 3" in checks.check_one_shot(3, 2, has_fired=True)[0]
 
 
 def test_ephemerals_come_and_go_once() -> None:
     """Left behind, deleted twice or never there."""
-    assert judges.judge_ephemerals(3, 1, 6, []) == []
-    assert judges.judge_ephemerals(3, 1, 8, []) == []
-    assert "its session is over" in judges.judge_ephemerals(3, 0, 5, ["e"])[0]
-    assert "7 changes" in judges.judge_ephemerals(3, 1, 7, [])[0]
-    assert "4 changes" in judges.judge_ephemerals(3, 0, 4, [])[0]
+    assert checks.check_ephemerals(3, 1, 6, []) == []
+    assert checks.check_ephemerals(3, 1, 8, []) == []
+    assert "its session is over" in checks.check_ephemerals(3, 0, 5, ["e"])[0]
+    assert "7 changes" in checks.check_ephemerals(3, 1, 7, [])[0]
+    assert "4 changes" in checks.check_ephemerals(3, 0, 4, [])[0]
 
 
 def test_sums_and_replicas_are_compared() -> None:
     """Half a transfer, and one node that differs."""
-    assert judges.judge_sums([(50, 50), (40, 60)], 100) == []
-    assert "do not make 100" in judges.judge_sums([(50, 50), (40, 50)], 100)[0]
-    assert judges.judge_replicas({1: 7, 2: 7}) == []
-    assert "different things" in judges.judge_replicas({1: 7, 2: 8})[0]
+    assert checks.check_sums([(50, 50), (40, 60)], 100) == []
+    assert "do not make 100" in checks.check_sums([(50, 50), (40, 50)], 100)[0]
+    assert checks.check_replicas({1: 7, 2: 7}) == []
+    assert "different things" in checks.check_replicas({1: 7, 2: 8})[0]
 
 
 # ---- what a session on the wire checks ----------------------------------------------------------
@@ -142,7 +143,7 @@ def connected(identity: int, timeout_ms: int = 10_000) -> bytes:
     return struct.pack(">iiiqi16s", 36, 0, timeout_ms, identity, 16, b"p" * 16)
 
 
-class Impostor:
+class ScriptedNode:
     """A server that gives prepared answers, one list for each connection, and then hangs up."""
 
     def __init__(self, answers: list[list[bytes]]) -> None:
@@ -167,21 +168,21 @@ class Impostor:
 
 @pytest.fixture
 def talk() -> Iterator[Callable[[list[list[bytes]]], tuple[wire_session.WireSession, list[str]]]]:
-    """A session with an impostor, and what it reports."""
-    impostors = []
+    """A session with a scripted node, and what it reports."""
+    nodes = []
 
     def begin(answers: list[list[bytes]]) -> tuple[wire_session.WireSession, list[str]]:
-        impostors.append(Impostor(answers))
+        nodes.append(ScriptedNode(answers))
         reports: list[str] = []
-        session = wire_session.WireSession([impostors[-1].server], random.Random(1), reports.append)
+        session = wire_session.WireSession([nodes[-1].server], random.Random(1), reports.append)
         return session, reports
 
     yield begin
-    for impostor in impostors:
-        impostor.end()
+    for node in nodes:
+        node.end()
 
 
-def test_answers_out_of_order_and_back_in_time_are_reported(talk) -> None:  # type: ignore[no-untyped-def]
+def test_answers_out_of_order_and_back_in_time_are_reported(talk) -> None:
     """Events in between are put aside, before the answer that shows them."""
     right = encode_event(3, b"/a", 5) + encode_reply(1, 5)
     session, reports = talk([[connected(7), right, encode_reply(2, 4), encode_reply(9, 6)]])
@@ -195,7 +196,7 @@ def test_answers_out_of_order_and_back_in_time_are_reported(talk) -> None:  # ty
     session.leave()
 
 
-def test_a_session_that_ends_too_early_is_reported(talk) -> None:  # type: ignore[no-untyped-def]
+def test_a_session_that_ends_too_early_is_reported(talk) -> None:
     """It was heard a moment ago; one that was silent for its timeout ends rightly."""
     session, reports = talk([[connected(7)], [connected(0, 0)], [connected(8)], [connected(0, 0)]])
     with pytest.raises(wire_session.SessionOver):
@@ -208,7 +209,7 @@ def test_a_session_that_ends_too_early_is_reported(talk) -> None:  # type: ignor
     assert reports == []
 
 
-def test_a_session_that_was_closed_may_be_over(talk) -> None:  # type: ignore[no-untyped-def]
+def test_a_session_that_was_closed_may_be_over(talk) -> None:
     """The answer to the close was lost, the close was not."""
     session, reports = talk([[connected(7)], [connected(0, 0)]])
     session.close()

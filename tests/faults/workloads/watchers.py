@@ -7,15 +7,14 @@ import threading
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import Any
 
-from faults.mixed.arena import Workload
-from faults.mixed.judges import WatchAccount, judge_ephemerals, judge_one_shot
-from faults.mixed.wire_session import Lost, SessionOver, WireSession
+from faults.clients import Workload
+from faults.wire_session import Lost, SessionOver, WireSession
+from faults.workloads.checks import WatchAccount, check_ephemerals, check_one_shot
 from quorate.protocol.zookeeper import AddWatchMode, ErrorCode, OpCode
 from quorate.protocol.zookeeper_client import Reply, create, delete, get, set_data
 
-TOLD_SECONDS = 20.0
+EVENT_SECONDS = 20.0
 """How long after the last change a watcher may take to hear of it, reconnecting included."""
 SHORT_TIMEOUT_MS = 4_000
 GONE_SECONDS = 30.0
@@ -25,34 +24,30 @@ GONE_SECONDS = 30.0
 class Watches(Workload):
     """One znode changes, a directory fills and empties; watchers hear of each change, once.
 
-    One-shot watches are set again with each read and carried over to the next connection; standing
-    ones are counted against what reads on the same connection show.
+    One-shot watches are set again with each read and carried over to the next connection.
+    Persistent ones are counted against what reads on the same connection show.
     """
 
     name = "watches"
 
-    def __init__(self, *args: Any) -> None:
-        super().__init__(*args)
+    def prepare(self, session: WireSession) -> None:
         self.value, self.directory = self.base + b"/value", self.base + b"/directory"
         self.last_version: int | None = None
         self._written = threading.Event()
-
-    def prepare(self, session: WireSession) -> None:
         session.ask(create(self.value, b"0"), create(self.directory))
 
-    def workers(self) -> list[Callable[[], None]]:
-        return [
-            self._write,
-            partial(self._watch_once, "one-shot-0"),
-            partial(self._watch_once, "one-shot-1"),
-            partial(self._watch_on, "persistent", self.value, AddWatchMode.PERSISTENT),
-            partial(self._watch_on, "recursive", self.directory, AddWatchMode.PERSISTENT_RECURSIVE),
-        ]
+    def workers(self) -> dict[str, Callable[[str], None]]:
+        return {
+            "changes": self.work,
+            "one-shot-0": self._watch_once,
+            "one-shot-1": self._watch_once,
+            "persistent": partial(self._watch_on, self.value, AddWatchMode.PERSISTENT),
+            "recursive": partial(self._watch_on, self.directory, AddWatchMode.PERSISTENT_RECURSIVE),
+        }
 
-    def _write(self) -> None:
-        rng, session, serial = self.arena.rng("changes"), self.arena.session("changes"), 0
-        while not self.arena.stop.is_set():
-            serial += 1
+    def work(self, name: str) -> None:
+        rng, session = self.clients.rng(name), self.clients.session(name)
+        for serial in self.turns(rng, session):
             child = self.directory + b"/c%d" % serial
             try:
                 session.ask(set_data(self.value, b"%d" % serial), create(child))
@@ -61,7 +56,6 @@ class Watches(Workload):
                 self.count(acknowledged=3)
             except (Lost, SessionOver):
                 self.count(doubtful=3)
-            self.pause(rng, session)
         while self.last_version is None:  # the last change is certain, whatever happened before
             with contextlib.suppress(Lost, SessionOver):
                 self.last_version = session.ask(set_data(self.value, b"last"))[0].stat().version
@@ -70,30 +64,30 @@ class Watches(Workload):
 
     def _watch_once(self, name: str) -> None:
         """Read and set a watch; read again when the event comes, or now and then without it."""
-        rng, session = self.arena.rng(name), self.arena.session(name)
-        armed, is_told, deadline = -1, False, 0.0
+        rng, session = self.clients.rng(name), self.clients.session(name)
+        armed, has_fired, deadline = -1, False, 0.0
         while not self._written.is_set() or armed != self.last_version:
             if self._written.is_set():
-                deadline = deadline or time.monotonic() + TOLD_SECONDS
+                deadline = deadline or time.monotonic() + EVENT_SECONDS
                 if time.monotonic() > deadline:
-                    self.problem([f"{name} was never told of the last change"])
+                    self.report([f"{name} got no event for the last change"])
                     break
             try:
-                is_told |= self._heard(session, 0.0 if is_told else 0.3)
-                if not is_told and armed >= 0 and (self._written.is_set() or rng.random() < 0.8):
+                has_fired |= self._heard(session, 0.0 if has_fired else 0.3)
+                if not has_fired and armed >= 0 and (self._written.is_set() or rng.random() < 0.8):
                     continue  # after the last change only an event makes it read
                 reply = session.ask(get(OpCode.GET_DATA, self.value, watch=True))[0]
-                is_told |= self._heard(session, 0.0)
+                has_fired |= self._heard(session, 0.0)
             except Lost:
                 continue
             except SessionOver:
-                armed, is_told = -1, False
+                armed, has_fired = -1, False
                 session.events.clear()
                 continue
             version = reply.stat().version
             if armed >= 0:
-                self.problem([f"{name}: {w}" for w in judge_one_shot(armed, version, is_told)])
-            armed, is_told = version, False
+                self.report([f"{name}: {w}" for w in check_one_shot(armed, version, has_fired)])
+            armed, has_fired = version, False
             session.watch_data(self.value)
             self.count(acknowledged=1)
         session.close()
@@ -102,14 +96,14 @@ class Watches(Workload):
         """Whether an event came since the last look."""
         if seconds and not session.events:
             session.listen(seconds)
-        is_told = bool(session.events)
+        has_fired = bool(session.events)
         session.events.clear()
-        return is_told
+        return has_fired
 
-    def _watch_on(self, name: str, path: bytes, mode: AddWatchMode) -> None:
-        rng, session = self.arena.rng(name), self.arena.session(name)
+    def _watch_on(self, path: bytes, mode: AddWatchMode, name: str) -> None:
+        rng, session = self.clients.rng(name), self.clients.session(name)
         account, connection = WatchAccount(name), 0
-        while not self.arena.stop.is_set():
+        while not self.clients.stop.is_set():
             try:
                 if not connection:
                     session.add_watch(path, mode)
@@ -125,13 +119,13 @@ class Watches(Workload):
             stat = reply.stat()
             is_value = mode is AddWatchMode.PERSISTENT
             changes = stat.version if is_value else stat.cversion
-            self.problem(account.read(changes, len(session.events)))
+            self.report(account.read(changes, len(session.events)))
             session.events.clear()
             self.count(acknowledged=1)
             self.pause(rng, session)
         session.close()
 
-    def judge(self, readers: list[WireSession]) -> list[str]:
+    def check(self, readers: list[WireSession]) -> list[str]:
         version = readers[0].read(get(OpCode.EXISTS, self.value)).stat().version
         if version == self.last_version:
             return []
@@ -139,20 +133,18 @@ class Watches(Workload):
 
 
 class Ephemerals(Workload):
-    """Clients come, create ephemerals and go, politely or not; each znode comes and goes once."""
+    """Clients create ephemerals and then close or vanish; each znode is deleted once."""
 
     name = "ephemerals"
+    client_count = 3
 
-    def workers(self) -> list[Callable[[], None]]:
-        return [partial(self._work, f"mayfly-{number}") for number in range(3)]
-
-    def _work(self, name: str) -> None:
-        rng, serial = self.arena.rng(name), 0
-        while not self.arena.stop.is_set():
+    def work(self, name: str) -> None:
+        rng, serial = self.clients.rng(name), 0
+        while not self.clients.stop.is_set():
             serial += 1
             paths = [self.base + b"/%s-%d-%d" % (name.encode(), serial, k) for k in range(3)]
             try:
-                session = self.arena.session(f"{name}.{serial}", SHORT_TIMEOUT_MS)
+                session = self.clients.session(f"{name}.{serial}", SHORT_TIMEOUT_MS)
                 made = self._make(session, paths)
                 self._live(session, made, rng.uniform(0.5, 5))
             except SessionOver:
@@ -177,17 +169,17 @@ class Ephemerals(Workload):
     def _live(self, session: WireSession, paths: list[bytes], seconds: float) -> None:
         """While the session lives, so do its znodes, on whichever node it is."""
         deadline = time.monotonic() + seconds
-        while time.monotonic() < deadline and not self.arena.stop.is_set():
+        while time.monotonic() < deadline and not self.clients.stop.is_set():
             session.listen(0.5)
             for path, answer in zip(
                 paths, session.read_all(*(get(OpCode.EXISTS, path) for path in paths)), strict=True
             ):
                 if answer.error == ErrorCode.NO_NODE:
-                    self.problem([f"{path!r} is gone, and its session lives"])
+                    self.report([f"{path!r} is gone, and its session lives"])
                 elif answer.stat().ephemeral_owner != session.identity:
-                    self.problem([f"{path!r} belongs to another session"])
+                    self.report([f"{path!r} belongs to another session"])
 
-    def judge(self, readers: list[WireSession]) -> list[str]:
+    def check(self, readers: list[WireSession]) -> list[str]:
         deadline = time.monotonic() + GONE_SECONDS
         while True:
             reply = readers[0].read(get(OpCode.GET_CHILDREN2, self.base))
@@ -196,4 +188,4 @@ class Ephemerals(Workload):
                 break
             time.sleep(0.5)
         changes = reply.stat().cversion
-        return judge_ephemerals(self.acknowledged, self.doubtful, changes, left)
+        return check_ephemerals(self.acknowledged, self.doubtful, changes, left)

@@ -3,7 +3,7 @@
     python contender.py HOSTS SESSION_TIMEOUT_MS HANGUP_TIMEOUT_MS HOLD_SECONDS BUGS PATH...
 
 A path that ends in "election" is one. SIGTERM cancels the program's task, and SIGUSR1 makes it
-leave its block and exit. Each event is one line on standard output; see ``judges.Event``.
+leave its block and exit. Each event is one line on standard output; see ``hold_checks.Event``.
 With a finite HOLD_SECONDS it also writes to PATH-store under each hold.
 """
 

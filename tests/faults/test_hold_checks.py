@@ -1,8 +1,8 @@
-"""Each judge of lock_faults.py accepts a correct history and finds a violation."""
+"""Each check of lock_faults.py accepts a correct history and finds a violation."""
 
 import pytest
 
-from faults.locking.judges import Event, judge, vacancies
+from faults.workloads.hold_checks import Event, check, vacancies
 
 
 def held(pid, fence, begin, sure_until):
@@ -28,11 +28,11 @@ FIRST, SECOND = held(1, 10, 1, 1.9), held(2, 20, 2, 6)
 )
 def test_correct_histories_pass(events):
     """A hold may end by its deadline, by a release or with its process."""
-    assert judge(events, (0, 4), []) == []
+    assert check(events, (0, 4), []) == []
 
 
 @pytest.mark.parametrize(
-    ("events", "words"),
+    ("events", "expected"),
     [
         (held(1, 10, 1, 2.1) + SECOND, "two sure holders"),
         (FIRST + SECOND + of_first(3, "sure", 4), "two sure holders"),
@@ -46,10 +46,10 @@ def test_correct_histories_pass(events):
         (SECOND[:2], "nothing was tested"),
     ],
 )
-def test_violations_are_found(events, words):
+def test_violations_are_found(events, expected):
     """Each history breaks exactly one rule."""
-    (problem,) = judge(events, (0, 4), [])
-    assert words in problem
+    (problem,) = check(events, (0, 4), [])
+    assert expected in problem
 
 
 def test_stated_times_count_once():

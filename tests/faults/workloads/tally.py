@@ -91,7 +91,7 @@ async def call(client: quorate.Client, member: quorate.Member | None) -> None:
     report = os.open(sys.argv[1], os.O_WRONLY | os.O_APPEND | os.O_CREAT)
     tally, numbers = client.object(PATH, SharedTally), itertools.count()
 
-    def say(caller: str, outcome: object) -> None:
+    def record(caller: str, outcome: object) -> None:
         os.write(report, f"{caller} {outcome}\n".encode())
 
     async def caller(kind: str) -> None:
@@ -100,11 +100,11 @@ async def call(client: quorate.Client, member: quorate.Member | None) -> None:
             try:
                 count, opened = await tally.count(name, gate)
             except quorate.QuorateError as error:
-                say(name, "end" if isinstance(error, Closed) else repr(error))
+                record(name, "end" if isinstance(error, Closed) else repr(error))
                 return
-            say(name, count)
+            record(name, count)
             if member is not None and member.local(PATH, Tally).counts.get(name) != count:
-                say(name, "a stale local copy")
+                record(name, "a stale local copy")
             if kind == "waiter":
                 gate = opened + 1
             else:

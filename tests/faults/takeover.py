@@ -1,6 +1,6 @@
 """How long a lock is without a holder after its holder is killed, paused, cut off or leaves.
 
-    python tests/faults hand-over [--rounds 20]
+    python tests/faults takeover [--rounds 20]
 
 Each round has a lock of its own, with one process that holds it and one that waits. The time runs
 from the fault to the waiter's first step as the holder. Rounds overlap, and their faults are spread
@@ -21,8 +21,8 @@ from pathlib import Path
 from command_line import names, parser
 
 import quorate
-from faults.locking.judges import holds
-from faults.locking.testbed import Route, Testbed
+from faults.workloads.contenders import Route, Testbed
+from faults.workloads.hold_checks import holds
 from support.harness import PATIENCE, wait_until
 
 SIGNALS = {
@@ -35,7 +35,7 @@ SIGNALS = {
 
 
 def limit_ms(fault: str, session_timeout_ms: int) -> int:
-    """The stated hand-over time."""
+    """The stated takeover time."""
     return {"kill": 1000, "sigterm": 50, "leave": 50}.get(fault, session_timeout_ms + 500)
 
 

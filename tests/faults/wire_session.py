@@ -1,4 +1,4 @@
-"""One session on plain sockets: it goes elsewhere when its connection ends, and checks answers.
+"""A session on plain sockets that reconnects when its connection ends, and checks every answer.
 
 What client libraries hide is visible here: which answers came before the connection broke, and in
 which order events and answers arrived. Nothing is sent again: ``ask`` raises ``Lost`` and the
@@ -25,11 +25,13 @@ from typing import Final, NamedTuple
 
 from quorate.protocol.jute import Reader, encode_buffer
 from quorate.protocol.zookeeper import AddWatchMode, OpCode, Xid, encode_request
-from quorate.protocol.zookeeper_client import CLOSE_SESSION, Part, Reply, decode_reply
+from quorate.protocol.zookeeper_client import CLOSE_SESSION, Part, Reply, decode_reply, get
 
 HANDSHAKE: Final = struct.Struct(">iqiqi16s?")
 CONNECTED: Final = struct.Struct(">iiqi16s")
 RETRY_SECONDS: Final = 0.05
+PARTS_MAX: Final = 500
+"""How many requests are sent at once; a node stops reading from a client that does not read."""
 UNSERVED_SECONDS: Final = 60.0
 """How long all nodes may refuse a client before that is a failure of its own."""
 
@@ -59,7 +61,7 @@ class WireSession:
     Args:
         servers: ``HOST:PORT`` of each node.
         rng: chooses among them.
-        report: is told what must never happen.
+        report: is called with each violation.
         timeout_ms: session timeout.
     """
 
@@ -77,7 +79,7 @@ class WireSession:
         self.connections = 0
         self.events: list[Event] = []
         self._data_watches: set[bytes] = set()  # one-shot
-        self._standing: dict[bytes, AddWatchMode] = {}
+        self._persistent: dict[bytes, AddWatchMode] = {}
         self._socket: socket.socket | None = None
         self._buffer = b""
         self._xid = 0
@@ -104,7 +106,7 @@ class WireSession:
 
     def _try_server(self, server: str) -> bool:
         host, _, port = server.rpartition(":")
-        begun = time.monotonic()
+        started = time.monotonic()
         try:
             self._socket = socket.create_connection((host, int(port)), 2)
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -118,14 +120,14 @@ class WireSession:
             return False
         _, timeout_ms, identity, _, password = CONNECTED.unpack_from(answer, 4)
         if not timeout_ms:
-            self._ended(begun)
+            self._ended(started)
         self.identity, self.password = identity, password
         self.timeout_seconds = timeout_ms / 1000
-        self._heard_from = self._sent_at = begun
+        self._heard_from = self._sent_at = started
         return self._arm_again()
 
     def _ended(self, now: float) -> None:
-        """Our session is refused: rightly, if it was silent for its timeout."""
+        """Handle a refused session, which is a violation unless it was silent for its timeout."""
         silent = now - self._heard_from
         if silent < self.timeout_seconds:
             self._report(
@@ -135,18 +137,18 @@ class WireSession:
         self.leave()
         self.identity, self.password = 0, bytes(16)
         self._data_watches.clear()
-        self._standing.clear()
+        self._persistent.clear()
         raise SessionOver
 
     def _arm_again(self) -> bool:
-        if not (self._data_watches or self._standing):
+        if not (self._data_watches or self._persistent):
             return True
-        standing = [
-            [path for path, its_mode in self._standing.items() if its_mode is mode]
+        persistent = [
+            [path for path, its_mode in self._persistent.items() if its_mode is mode]
             for mode in AddWatchMode
         ]
         body = struct.pack(">q", self.zxid)
-        for paths in (self._data_watches, (), (), *standing):
+        for paths in (self._data_watches, (), (), *persistent):
             body += struct.pack(">i", len(paths)) + b"".join(map(encode_buffer, paths))
         assert self._socket is not None
         try:
@@ -183,7 +185,7 @@ class WireSession:
         """Send these requests together and wait for all answers.
 
         Raises:
-            Lost: the connection broke; a new one stands already.
+            Lost: the connection broke; a new one is open already.
             SessionOver: the same, and the session has ended.
         """
         if self._socket is None:
@@ -209,20 +211,28 @@ class WireSession:
         return answers
 
     def _note_zxid(self, reply: Reply, opcode: int) -> None:
-        if reply.zxid < self.zxid and opcode != OpCode.ONCE:  # which tells the first time's zxid
+        if reply.zxid < self.zxid and opcode != OpCode.ONCE:  # a repeated one has its first zxid
             self._report(f"zxid {reply.zxid} after {self.zxid} in session {self.identity:#x}")
         self.zxid = max(self.zxid, reply.zxid)
 
     def read(self, part: Part) -> Reply:
-        """Read, as often as it takes: a read changes nothing."""
+        """Read, and retry after a lost connection."""
         return self.read_all(part)[0]
 
     def read_all(self, *parts: Part) -> list[Reply]:
-        """The same for several, from one node, which has first heard the newest (``sync``)."""
+        """Like ``read``, for several requests to one node, after a ``sync``."""
         syncs = () if self.is_fresh else (Part(OpCode.SYNC, encode_buffer(b"/")),)
         while True:
             with contextlib.suppress(Lost):
                 return self.ask(*syncs, *parts)[len(syncs) :]
+
+    def read_children(self, path: bytes, opcode: OpCode) -> dict[bytes, Reply]:
+        """Read every child of a znode; return the answers by name."""
+        names, answers = self.read(get(OpCode.GET_CHILDREN, path)).names(), []
+        for first in range(0, len(names), PARTS_MAX):
+            some = names[first : first + PARTS_MAX]
+            answers += self.read_all(*(get(opcode, path + b"/" + name) for name in some))
+        return dict(zip(names, answers, strict=True))
 
     def listen(self, seconds: float) -> None:
         """Take events for so long, and keep the session alive.
@@ -257,12 +267,12 @@ class WireSession:
         self._data_watches.add(path)
 
     def add_watch(self, path: bytes, mode: AddWatchMode) -> None:
-        """Set a standing watch; it is set again on every connection."""
+        """Set a persistent watch; it is set again on every connection."""
         part = Part(OpCode.ADD_WATCH, encode_buffer(path) + struct.pack(">i", mode))
         while True:
             with contextlib.suppress(Lost):
                 self.ask(part)
-                self._standing[path] = mode
+                self._persistent[path] = mode
                 return
 
     # ---- bytes ---------------------------------------------------------------------------------

@@ -1,4 +1,4 @@
-"""Judges what the contenders for one lock reported. Pure: events in, problems out.
+"""Checks what the contenders for one lock reported. Pure: events in, problems out.
 
 All times are seconds on the machine's monotonic clock. Holds are ordered by the time at which they
 were first sure, never by their fences, so that a wrong fence cannot hide itself.
@@ -88,13 +88,13 @@ def vacancies(events: list[Event], run: Span, allowed: list[Span]) -> list[tuple
     return found
 
 
-def judge(
+def check(
     events: list[Event],
     run: Span,
     allowed: list[Span],
     vacant_seconds_max: float = VACANT_SECONDS_MAX,
 ) -> list[str]:
-    """All violations on one lock; ``allowed`` are the stated hand-over times of the faults."""
+    """All violations on one lock; ``allowed`` are the stated takeover times of the faults."""
     problems = []
     for earlier, later in pairwise(holds(events)):
         if later.begin < earlier.end:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import os
-import signal
 import subprocess
 import sys
 import threading
@@ -15,7 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from faults.locking.judges import Event
+from faults.workloads.hold_checks import Event
 from quorate.protocol.peer import HELLO_CHANNEL, Hello, encode_frame
 from quorate.testing import Fault
 from quorate.testing.client_link import ClientLink
@@ -159,8 +158,3 @@ class Testbed(ExitStack):
                     self.latest[path] = event
                     self.first_sure.setdefault(event.pid, event.time)
                 self.events.append(event)
-
-
-def pause(process: subprocess.Popen) -> Fault:
-    process.send_signal(signal.SIGSTOP)
-    return Fault(partial(process.send_signal, signal.SIGCONT))

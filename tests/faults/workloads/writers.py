@@ -1,30 +1,23 @@
-"""Clients that write, and read what others wrote; nothing of theirs may be lost or happen twice.
-
-Kinds: ``registers`` (a few znodes, checked for linearizability), ``once`` (commands that are sent
-again until answered), ``pipelines`` (creates in flight together, in order), ``counters`` and
-``sequences`` (kazoo), ``transfers`` (multi; the sum stays).
-"""
+"""Clients that write and read: no write may be lost or happen twice."""
 
 from __future__ import annotations
 
 import contextlib
-import threading
 from collections.abc import Callable
-from functools import partial
 from typing import Any
 
 from kazoo.exceptions import BadVersionError, KazooException
 
-from faults.mixed.arena import Workload
-from faults.mixed.judges import (
-    judge_creates,
-    judge_history,
-    judge_once,
-    judge_order,
-    judge_sums,
-    judge_versions,
+from faults.clients import Workload
+from faults.wire_session import Lost, SessionOver, WireSession
+from faults.workloads.checks import (
+    check_creates,
+    check_history,
+    check_order,
+    check_sets,
+    check_sums,
+    check_versions,
 )
-from faults.mixed.wire_session import Lost, SessionOver, WireSession
 from quorate.checking.recorder import Recorder
 from quorate.protocol.jute import Reader
 from quorate.protocol.zookeeper import STAT, ErrorCode, OpCode, decode_stat
@@ -39,56 +32,40 @@ from quorate.protocol.zookeeper_client import (
     set_data,
 )
 
+SEQUENTIAL = 2
 REFUSALS = {
     ErrorCode.NO_NODE: "no-node",
     ErrorCode.BAD_VERSION: "bad-version",
     ErrorCode.NODE_EXISTS: "node-exists",
 }
-READ_AT_ONCE = 500
-
-
-def read_stats(reader: WireSession, paths: list[bytes]) -> list[Reply]:
-    """``exists`` for many paths."""
-    answers: list[Reply] = []
-    for begin in range(0, len(paths), READ_AT_ONCE):
-        chosen = paths[begin : begin + READ_AT_ONCE]
-        answers += reader.read_all(*(get(OpCode.EXISTS, path) for path in chosen))
-    return answers
 
 
 class Registers(Workload):
     """Sets, reads, creates and deletes; the whole history of each znode must be linearizable."""
 
     name = "registers"
-    clients, znodes = 4, 6
+    client_count, znodes = 4, 6
     readers, reader_seconds = 8, 6.0  # so slow that some ask a leader that was replaced meanwhile
 
-    def __init__(self, *args: Any) -> None:
-        super().__init__(*args)
+    def prepare(self, session: WireSession) -> None:
         self.recorder = Recorder("znode")
-        self._recording = threading.Lock()
 
-    def workers(self) -> list[Callable[[], None]]:
-        return [
-            *(partial(self._work, f"registers-{number}") for number in range(self.clients)),
-            *(partial(self._read, f"looks-{number}") for number in range(self.readers)),
-        ]
+    def workers(self) -> dict[str, Callable[[str], None]]:
+        return super().workers() | {f"looks-{n}": self._read for n in range(self.readers)}
 
     def _read(self, name: str) -> None:
-        rng, session = self.arena.rng(name), self.arena.session(name)
-        while not self.arena.stop.is_set():
-            path = self.base + b"/z%d" % rng.randrange(self.znodes)
-            self.ask(session, name, "get", path, None)
+        rng, session = self.clients.rng(name), self.clients.session(name)
+        while not self.clients.stop.is_set():
+            self.ask(session, name, "get", self.base + b"/z%d" % rng.randrange(self.znodes), None)
             with contextlib.suppress(SessionOver):
                 session.listen(rng.uniform(0, self.reader_seconds))
 
-    def _work(self, name: str) -> None:
-        rng, session, serial = self.arena.rng(name), self.arena.session(name), 0
+    def work(self, name: str) -> None:
+        rng, session = self.clients.rng(name), self.clients.session(name)
         version = 0  # the newest that this client knows, of whichever znode
-        while not self.arena.stop.is_set():
+        for serial in self.turns(rng, session):
             path = self.base + b"/z%d" % rng.randrange(self.znodes)
             data = f"{name}.{serial}"
-            serial += 1
             match rng.choices(("get", "set", "cas", "create", "delete"), (8, 6, 6, 3, 1))[0]:
                 case "get":
                     found = self.ask(session, name, "get", path, None)
@@ -102,23 +79,22 @@ class Registers(Workload):
                     self.ask(session, name, "create", path, data)
                 case _:
                     self.ask(session, name, "delete", path, -1)
-            self.pause(rng, session)
 
     def ask(self, session: WireSession, name: str, function: str, path: bytes, what: Any) -> Any:
-        """Ask, and take down the question and its answer, which is returned as the model has it."""
+        """Send a request and record it; return the answer in the model's form."""
         part = {
             "get": lambda: get(OpCode.GET_DATA, path),
             "set": lambda: set_data(path, what[0].encode(), what[1]),
             "create": lambda: create(path, what.encode()),
             "delete": lambda: delete(path, what),
         }[function]()
-        with self._recording:
+        with self.lock:
             call = self.recorder.invoke(name, function, path.decode(), what)
         try:
             reply = session.read(part) if function == "get" else session.ask(part)[0]
         except (Lost, SessionOver):
             self.count(doubtful=1)
-            with self._recording:
+            with self.lock:
                 if function == "get":
                     self.recorder.fail(call)
                 else:
@@ -130,16 +106,16 @@ class Registers(Workload):
         elif not reply.error and function == "set":
             result = reply.stat().version
         self.count(acknowledged=1)
-        with self._recording:
+        with self.lock:
             self.recorder.ok(call, result)
         return result
 
-    def judge(self, readers: list[WireSession]) -> list[str]:
+    def check(self, readers: list[WireSession]) -> list[str]:
         for number, reader in enumerate(readers):
             for znode in range(self.znodes):
                 path = self.base + b"/z%d" % znode
                 self.ask(reader, f"reader-{number}", "get", path, None)
-        problems, is_decided = judge_history(self.recorder.history())
+        problems, is_decided = check_history(self.recorder.history())
         self.undecided += not is_decided
         return problems
 
@@ -149,17 +125,13 @@ class Once(Workload):
 
     name = "once"
 
-    def __init__(self, *args: Any) -> None:
-        super().__init__(*args)
+    def prepare(self, session: WireSession) -> None:
         self.ledger: dict[bytes, list[int]] = {}  # path: [acknowledged, doubtful]
 
-    def workers(self) -> list[Callable[[], None]]:
-        return [partial(self._work, f"once-{number}") for number in range(2)]
-
-    def _work(self, name: str) -> None:
-        rng, session, serial = self.arena.rng(name), self.arena.session(name), 0
+    def work(self, name: str) -> None:
+        rng, session, serial = self.clients.rng(name), self.clients.session(name), 0
         path, account = b"", [0, 0]
-        while not self.arena.stop.is_set():
+        while not self.clients.stop.is_set():
             if not serial:  # a new session, and a new znode with it
                 path = self.base + b"/%x" % session.identity
                 self.ledger[path] = account = [0, 0]
@@ -170,7 +142,7 @@ class Once(Workload):
             try:
                 self._until_answered(session, parts, serial + 1, account)
                 serial += len(parts)
-                session.listen(rng.uniform(0.2, 1.8) / self.arena.rate)
+                session.listen(rng.uniform(0.2, 1.8) / self.clients.rate)
             except SessionOver:
                 account[1] += len(parts)
                 self.count(doubtful=len(parts))
@@ -188,12 +160,12 @@ class Once(Workload):
                 answers = lost.answers
             for answer in answers:
                 if answer.error:
-                    self.problem([f"command {serial} was refused: {answer.error}"])
+                    self.report([f"command {serial} was refused: {answer.error}"])
             parts, serial = parts[len(answers) :], serial + len(answers)
             account[0] += len(answers)
             self.count(acknowledged=len(answers))
 
-    def judge(self, readers: list[WireSession]) -> list[str]:
+    def check(self, readers: list[WireSession]) -> list[str]:
         problems = []
         for path, (acknowledged, doubtful) in self.ledger.items():
             answer = readers[0].read(get(OpCode.GET_DATA, path))
@@ -201,135 +173,109 @@ class Once(Workload):
                 problems += [f"{path!r} is gone"] if acknowledged else []
                 continue
             sets = max(acknowledged - 1, 0)  # the first command was the create
-            problems += judge_once(sets, doubtful, answer.stat().version, answer.data())
+            problems += check_sets(sets, doubtful, answer.stat().version, answer.data())
         return problems
 
 
-class Pipelines(Workload):
-    """Creates sent eight at a time: none is lost, and they take effect in the order of sending."""
+class Creates(Workload):
+    """Creates with a unique payload each: none is lost or repeated, and no name is given twice."""
+
+    def prepare(self, session: WireSession) -> None:
+        self.promised: dict[bytes, str] = {}
+        self.unanswered: set[bytes] = set()
+
+    def check(self, readers: list[WireSession]) -> list[str]:
+        self.children = readers[0].read_children(self.base, OpCode.GET_DATA)
+        found = [(answer.data(), name.decode()) for name, answer in self.children.items()]
+        problems = check_creates(self.promised, self.unanswered, found)
+        self.promised |= found  # the doubt is settled: a later check must find the same
+        self.unanswered.clear()
+        return problems
+
+
+class Pipelines(Creates):
+    """Sequential creates, eight at a time. They take effect in the order of sending."""
 
     name = "pipelines"
     at_once = 8
 
-    def __init__(self, *args: Any) -> None:
-        super().__init__(*args)
-        self.promised: dict[bytes, str] = {}
-        self.unanswered: set[bytes] = set()
-
-    def workers(self) -> list[Callable[[], None]]:
-        return [partial(self._work, f"p{number}") for number in range(2)]
-
-    def _work(self, name: str) -> None:
-        rng, session, serial = self.arena.rng(name), self.arena.session(name), 0
-        while not self.arena.stop.is_set():
-            names = [b"%s-%07d" % (name.encode(), serial + k) for k in range(self.at_once)]
-            serial += len(names)
+    def work(self, name: str) -> None:
+        rng, session = self.clients.rng(name), self.clients.session(name)
+        for turn in self.turns(rng, session):
+            serials = range(turn * self.at_once, (turn + 1) * self.at_once)
+            payloads = [f"{name}.{serial}".encode() for serial in serials]
             answers: list[Reply] = []
             try:
-                answers = session.ask(*(create(self.base + b"/" + child) for child in names))
+                answers = session.ask(
+                    *(create(self.base + b"/n-", p, SEQUENTIAL) for p in payloads)
+                )
             except Lost as lost:
                 answers = lost.answers
             except SessionOver:
                 pass
-            for child, answer in zip(names, answers, strict=False):
+            for payload, answer in zip(payloads, answers, strict=False):
                 if answer.error:
-                    self.problem([f"create of {child!r} was refused: {answer.error}"])
-                self.promised[child] = child.decode()
-            self.unanswered.update(names[len(answers) :])
-            self.count(len(answers), len(names) - len(answers))
-            self.pause(rng, session)
+                    self.report([f"create of {payload!r} was refused: {answer.error}"])
+                else:
+                    self.promised[payload] = answer.path().decode().rpartition("/")[2]
+            self.unanswered.update(payloads[len(answers) :])
+            self.count(len(answers), len(payloads) - len(answers))
 
-    def judge(self, readers: list[WireSession]) -> list[str]:
-        names = readers[0].read(get(OpCode.GET_CHILDREN, self.base)).names()
-        problems = judge_creates(
-            self.promised, self.unanswered, [(name, name.decode()) for name in names]
-        )
+    def check(self, readers: list[WireSession]) -> list[str]:
+        problems = super().check(readers)
         zxids: dict[str, dict[int, int]] = {}
-        for name, answer in zip(
-            names, read_stats(readers[0], [self.base + b"/" + name for name in names]), strict=True
-        ):
-            client, _, serial = name.decode().partition("-")
+        for answer in self.children.values():
+            client, _, serial = answer.data().decode().partition(".")
             zxids.setdefault(client, {})[int(serial)] = answer.stat().czxid
         for client, by_serial in zxids.items():
-            problems += judge_order(client, by_serial)
+            problems += check_order(client, by_serial)
         return problems
+
+
+class Sequences(Creates):
+    """kazoo clients create sequential znodes."""
+
+    name = "sequences"
+
+    def work(self, name: str) -> None:
+        with self.clients.kazoo() as kazoo:
+            for serial in self.turns(self.clients.rng(name)):
+                payload = f"{name}.{serial}".encode()
+                try:
+                    path = kazoo.create(self.base.decode() + "/n-", payload, sequence=True)
+                    self.promised[payload] = path.rpartition("/")[2]
+                    self.count(acknowledged=1)
+                except KazooException:
+                    self.unanswered.add(payload)
+                    self.count(doubtful=1)
 
 
 class Counters(Workload):
     """kazoo clients raise one number with the version that they read."""
 
     name = "counters"
-
-    def __init__(self, *args: Any) -> None:
-        super().__init__(*args)
-        self.versions: list[int] = []
+    client_count = 3
 
     def prepare(self, session: WireSession) -> None:
+        self.versions: list[int] = []
         session.ask(create(self.base + b"/n", b"0"))
 
-    def workers(self) -> list[Callable[[], None]]:
-        return [partial(self._work, f"counter-{number}") for number in range(3)]
+    def work(self, name: str) -> None:
+        path = self.base.decode() + "/n"
+        with self.clients.kazoo() as kazoo:
+            for _ in self.turns(self.clients.rng(name)):
+                try:
+                    version = kazoo.get(path)[1].version
+                    self.versions.append(kazoo.set(path, b"%d" % (version + 1), version).version)
+                    self.count(acknowledged=1)
+                except BadVersionError:
+                    pass  # another client was quicker
+                except KazooException:
+                    self.count(doubtful=1)
 
-    def _work(self, name: str) -> None:
-        rng, kazoo, path = self.arena.rng(name), self.arena.kazoo(), (self.base + b"/n").decode()
-        while not self.arena.stop.is_set():
-            try:
-                version = kazoo.get(path)[1].version
-                stat = kazoo.set(path, b"%d" % (version + 1), version)
-                self.versions.append(stat.version)
-                self.count(acknowledged=1)
-            except BadVersionError:
-                continue  # another client was quicker
-            except KazooException:
-                self.count(doubtful=1)
-            self.pause(rng)
-        kazoo.stop()
-        kazoo.close()
-
-    def judge(self, readers: list[WireSession]) -> list[str]:
+    def check(self, readers: list[WireSession]) -> list[str]:
         answer = readers[0].read(get(OpCode.GET_DATA, self.base + b"/n"))
-        version, data = answer.stat().version, answer.data()
-        return judge_versions(self.versions, self.doubtful, version, data)
-
-
-class Sequences(Workload):
-    """kazoo clients create sequential znodes: no name twice, none lost, none doubled."""
-
-    name = "sequences"
-
-    def __init__(self, *args: Any) -> None:
-        super().__init__(*args)
-        self.promised: dict[bytes, str] = {}
-        self.unanswered: set[bytes] = set()
-
-    def workers(self) -> list[Callable[[], None]]:
-        return [partial(self._work, f"sequence-{number}") for number in range(2)]
-
-    def _work(self, name: str) -> None:
-        rng, kazoo, serial = self.arena.rng(name), self.arena.kazoo(), 0
-        while not self.arena.stop.is_set():
-            payload = f"{name}.{serial}".encode()
-            serial += 1
-            try:
-                path = kazoo.create(self.base.decode() + "/n-", payload, sequence=True)
-                self.promised[payload] = path.rpartition("/")[2]
-                self.count(acknowledged=1)
-            except KazooException:
-                self.unanswered.add(payload)
-                self.count(doubtful=1)
-            self.pause(rng)
-        kazoo.stop()
-        kazoo.close()
-
-    def judge(self, readers: list[WireSession]) -> list[str]:
-        names = readers[0].read(get(OpCode.GET_CHILDREN, self.base)).names()
-        found = []
-        for begin in range(0, len(names), READ_AT_ONCE):
-            some = names[begin : begin + READ_AT_ONCE]
-            parts = [get(OpCode.GET_DATA, self.base + b"/" + name) for name in some]
-            answers = readers[0].read_all(*parts)
-            found += [(a.data() or b"", n.decode()) for a, n in zip(answers, some, strict=True)]
-        return judge_creates(self.promised, self.unanswered, found)
+        return check_versions(self.versions, self.doubtful, answer.stat().version, answer.data())
 
 
 class Transfers(Workload):
@@ -356,18 +302,15 @@ class Transfers(Workload):
             reader.at += STAT.size
         return balances, versions
 
-    def workers(self) -> list[Callable[[], None]]:
-        return [partial(self._work, f"transfer-{number}") for number in range(2)]
-
-    def _work(self, name: str) -> None:
-        rng, session = self.arena.rng(name), self.arena.session(name)
-        while not self.arena.stop.is_set():
+    def work(self, name: str) -> None:
+        rng, session = self.clients.rng(name), self.clients.session(name)
+        for _ in self.turns(rng, session):
             giver, taker = rng.sample(range(self.accounts), 2)
             amount = rng.randint(1, 20)
             paths = self._paths()
             try:
                 balances, versions = self._balances(session)
-                self.problem(judge_sums([balances], self.accounts * self.deposit))
+                self.report(check_sums([balances], self.accounts * self.deposit))
                 gives = set_data(paths[giver], b"%d" % (balances[giver] - amount), versions[giver])
                 takes = set_data(paths[taker], b"%d" % (balances[taker] + amount), versions[taker])
                 results = session.ask(multi([gives, takes]))[0].results()
@@ -375,11 +318,10 @@ class Transfers(Workload):
                     self.count(acknowledged=1)
             except (Lost, SessionOver):
                 self.count(doubtful=1)
-            self.pause(rng, session)
 
-    def judge(self, readers: list[WireSession]) -> list[str]:
+    def check(self, readers: list[WireSession]) -> list[str]:
         found = [self._balances(reader) for reader in readers]
-        problems = judge_sums([balances for balances, _ in found], self.accounts * self.deposit)
+        problems = check_sums([balances for balances, _ in found], self.accounts * self.deposit)
         sets = sum(found[0][1])
         if sets % 2 or not self.acknowledged <= sets // 2 <= self.acknowledged + self.doubtful:
             problems.append(

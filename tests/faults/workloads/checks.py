@@ -1,8 +1,7 @@
-"""What clients were told against what the cluster holds: each judge answers with its complaints.
+"""Checks of what clients were told against what the cluster holds. Each returns the violations.
 
-Pure functions over plain values, so that each can be fed a bad history and seen to complain
-(``tests/faults/test_mixed_judges.py``). They know nothing of clients, sockets and faults.
-"Doubtful" is what was asked and never answered: it may have happened, once.
+They are pure functions, so that ``test_checks.py`` can give each a bad history.
+A request is doubtful if it was never answered: it may have happened, once.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ CONFIGURATIONS_MAX = 300_000
 """Some seconds of search at most; a history that needs more is counted as undecided."""
 
 
-def judge_history(history: History) -> tuple[list[str], bool]:
+def check_history(history: History) -> tuple[list[str], bool]:
     """Whether the znodes of a history are linearizable, each alone; and whether that is decided."""
     verdict = check(history, model_named("znode"), budget=Budget(CONFIGURATIONS_MAX))
     if verdict.answer is not Answer.NOT_LINEARIZABLE:
@@ -28,13 +27,13 @@ def judge_history(history: History) -> tuple[list[str], bool]:
     shown = verdict.counterexample
     assert shown is not None
     model = model_named("znode")
-    words = "; ".join(
+    operations = "; ".join(
         f"client {found.process}: {model.describe_operation(found)}" for found in shown.operations
     )
-    return [f"{shown.key} is not linearizable from {shown.before}: {words}"], True
+    return [f"{shown.key} is not linearizable from {shown.before}: {operations}"], True
 
 
-def judge_versions(
+def check_versions(
     acknowledged: Sequence[int], doubtful: int, version: int, data: bytes | None
 ) -> list[str]:
     """A counter that clients raise with the version they expect, and what it ended as.
@@ -60,11 +59,8 @@ def judge_versions(
     return problems
 
 
-def judge_once(acknowledged: int, doubtful: int, version: int, data: bytes | None) -> list[str]:
-    """Sets that were sent again until an answer came; the n-th writes n.
-
-    Doubtful are only those whose session ended before the answer came.
-    """
+def check_sets(acknowledged: int, doubtful: int, version: int, data: bytes | None) -> list[str]:
+    """Sets of one client, the n-th of which writes n."""
     problems = []
     if not acknowledged <= version <= acknowledged + doubtful:
         problems.append(
@@ -75,7 +71,7 @@ def judge_once(acknowledged: int, doubtful: int, version: int, data: bytes | Non
     return problems
 
 
-def judge_creates(
+def check_creates(
     acknowledged: Mapping[bytes, str], doubtful: set[bytes], found: Iterable[tuple[bytes, str]]
 ) -> list[str]:
     """Creates with a payload each: all that were acknowledged are there, under the promised name.
@@ -102,7 +98,7 @@ def judge_creates(
     return problems
 
 
-def judge_order(client: str, zxids: Mapping[int, int]) -> list[str]:
+def check_order(client: str, zxids: Mapping[int, int]) -> list[str]:
     """The czxids of one client's znodes by the order in which it sent the creates."""
     last = (0, 0)
     for serial in sorted(zxids):
@@ -121,7 +117,7 @@ class GuardedWrite(NamedTuple):
     holder: str
 
 
-def judge_fences(writes: Iterable[GuardedWrite]) -> list[str]:
+def check_fences(writes: Iterable[GuardedWrite]) -> list[str]:
     """Writes under a lock, by the versions they made: one holder after the other.
 
     The service lets a write through while the holder's znode exists, and the next holder comes in
@@ -143,7 +139,7 @@ def judge_fences(writes: Iterable[GuardedWrite]) -> list[str]:
     return problems
 
 
-def judge_queue(
+def check_queue(
     put: set[bytes],
     doubtful_put: set[bytes],
     taken: Sequence[bytes],
@@ -173,7 +169,7 @@ class WatchAccount:
         self._seen: int | None = None
 
     def begin(self) -> None:
-        """A new connection: what happened in between is not told to standing watches."""
+        """A new connection: persistent watches miss what happened in between."""
         self._seen = None
 
     def read(self, changes: int, events: int) -> list[str]:
@@ -184,18 +180,18 @@ class WatchAccount:
         return [f"{self.name}: {changes - before} changes and {events} events"]
 
 
-def judge_one_shot(armed: int, seen: int, is_told: bool) -> list[str]:
+def check_one_shot(armed: int, seen: int, has_fired: bool) -> list[str]:
     """A one-shot watch set at version ``armed``; then a read shows version ``seen``."""
     if seen < armed:
         return [f"version {seen} was read after version {armed}"]
-    if (seen > armed) == is_told:
+    if (seen > armed) == has_fired:
         return []
-    if is_told:
+    if has_fired:
         return [f"an event came, and version {seen} is the old one"]
     return [f"version {seen} was read, and no event came for the watch set at {armed}"]
 
 
-def judge_ephemerals(
+def check_ephemerals(
     acknowledged: int, doubtful: int, children_changes: int, left: Sequence[str]
 ) -> list[str]:
     """A directory of ephemerals whose sessions are all over: each came once and went once.
@@ -216,14 +212,14 @@ def judge_ephemerals(
     return problems
 
 
-def judge_sums(balances: Iterable[Sequence[int]], total: int) -> list[str]:
+def check_sums(balances: Iterable[Sequence[int]], total: int) -> list[str]:
     """What reads of all accounts at once gave: a transfer leaves the sum as it is."""
     return [
         f"accounts {list(found)} do not make {total}" for found in balances if sum(found) != total
     ]
 
 
-def judge_replicas(by_node: Mapping[Any, Any]) -> list[str]:
+def check_replicas(by_node: Mapping[Any, Any]) -> list[str]:
     """What each node holds after ``sync``, when nobody writes: the same."""
     if len(set(by_node.values())) <= 1:
         return []

@@ -88,8 +88,8 @@ class Verdict(NamedTuple):
     figures: str
 
 
-def judge(runs: list[Run], pauses: Iterable[Pause], excused: Collection[int]) -> Verdict:
-    """Judge the runs of one work, whose occurrences are whole seconds.
+def check(runs: list[Run], pauses: Iterable[Pause], excused: Collection[int]) -> Verdict:
+    """Check the runs of one work, whose occurrences are whole seconds.
 
     Args:
         runs: in the order in which they began.

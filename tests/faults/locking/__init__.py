@@ -1,1 +1,0 @@
-"""What ``hand_over.py`` and ``lock_faults.py`` share."""
