@@ -8,10 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from quorate.client.core import requests
+from quorate.client.core.effects import SessionSettings
+from quorate.client.core.host_selector import Endpoint
+from quorate.client.values import OPEN_ACL
 from quorate.consensus.entry import Recovered
 from quorate.consensus.membership import Configuration
 from quorate.service.server import CoordinationServer, ServerSettings
 from quorate.simulation.checks.checkers import Checkers
+from quorate.simulation.model.client_process import ClientProcess
 from quorate.simulation.model.cluster import VirtualCluster
 from quorate.simulation.model.host import Host, MakeEngine
 from quorate.simulation.model.sockets import BufferedConnection, Route, Sockets
@@ -89,3 +94,52 @@ class SimulatedEnsemble:
     def connect(self, node_id: int) -> BufferedConnection:
         """Open a client's connection, which the caller polls."""
         return BufferedConnection(self.sockets, node_id, self._route, lambda: None)
+
+
+class SimulatedClient(ClientProcess):
+    """quorate's own client on an ensemble. The test is its program.
+
+    Attributes:
+        outcomes: the value and the error of each request that is finished.
+    """
+
+    def __init__(self, ensemble: SimulatedEnsemble, name: str = "client", **settings) -> None:
+        self.ensemble, self.outcomes = ensemble, {}
+        endpoints = tuple(Endpoint(str(node), 2181) for node in ensemble.hosts)
+        route = Route("127.0.0.1", ensemble.world.rng(name), sees_power_loss=True)
+        session = SessionSettings(endpoints, **{"timeout_ms": 10_000, **settings})
+        super().__init__(name, session, ensemble.sockets, route)
+
+    def act(self, method, *arguments) -> None:
+        """Call a method of the core, with the time as its last argument, and carry out effects."""
+        method(*arguments, self.ensemble.world.now_ms)
+        self._turn()
+
+    def send(self, request):
+        """Send a request and return it."""
+
+        def finish(value, error):
+            assert request not in self.outcomes, "a request is finished once"
+            self.outcomes[request] = value, error
+
+        self.call(request, finish)
+        self._turn()
+        return request
+
+    def wait(self, request):
+        """Let time pass until a request is finished; return its value or raise its error."""
+        self.ensemble.run_until(lambda: request in self.outcomes, 60_000_000)
+        value, error = self.outcomes[request]
+        if error is not None:
+            raise error
+        return value
+
+    def ask(self, request):
+        return self.wait(self.send(request))
+
+    def create(self, path, data=b"", **options):
+        part = requests.create_part(path.encode(), data, OPEN_ACL, **options)
+        return self.send(requests.create(part, path.encode(), path))
+
+    def get(self, path):
+        return self.ask(requests.get(path.encode(), path))

@@ -10,14 +10,14 @@ from collections import Counter
 
 import pytest
 
-from quorate.client.core import in_doubt_writes
-from quorate.client.core.requests import sync
+from quorate.client.core import in_doubt_writes, requests
+from quorate.client.core.watching import WatchInbox
 from quorate.client.errors import OutcomeUnknown
-from quorate.client.values import EventKind, State
+from quorate.client.values import EventKind
 from quorate.protocol import connection
 from quorate.protocol.zookeeper import OpCode
-from support.ensemble_stories import agree, run_steps, started
-from support.virtual_session import VirtualSession, disturb
+from support.ensemble import SimulatedClient
+from support.ensemble_stories import agree, crash_and_restart, run_steps, started
 
 WRITES = 120
 SEEDS = range(8)
@@ -31,22 +31,32 @@ def numbers_below(ensemble, path):
     return [int(znodes[key].data) for key in sorted(znodes) if key.startswith(prefix)]
 
 
+def disturb(ensemble, step, client):
+    """Crash the client's node and the leader in turn; they come back."""
+    if step % 150 == 20 and step <= 1_200:
+        sockets = client.open_sockets()
+        victim = sockets[-1].host.node_id if sockets and step % 300 != 20 else ensemble.leader()
+        if victim and ensemble.hosts[victim].alive:
+            crash_and_restart(ensemble, victim, 300_000)
+
+
 def writes_over_crashes(seed, **settings):
     """Sequential creates, several under way at a time, while nodes lose power."""
     ensemble = started(seed)
-    client = VirtualSession(ensemble, **settings)
+    client = SimulatedClient(ensemble, **settings)
     client.wait(client.create("/q"))
-    asked = []
+    asked, session, sockets = [], client.core.session, set()
 
     def act(step):
-        client.poll()
+        sockets.update(client.open_sockets())
         if len(asked) < WRITES and len(client.core.traffic) < 6:
             asked.append(client.create("/q/n-", b"%d" % len(asked), sequential=True))
-            client.poll()
         disturb(ensemble, step, client)
 
     run_steps(ensemble, 1_500, act)
-    client.settle()
+    ensemble.run_until(lambda: len(client.core.traffic) == 0, 60_000_000)
+    assert client.core.session == session
+    assert len(sockets) > 1
     return ensemble, client, asked
 
 
@@ -55,10 +65,8 @@ def test_zk_3_numbered_writes_survive_every_crash_once_and_in_order(seed):
     """Each create is answered with success, happened once, and in the order of the calls (ZK-3)."""
     ensemble, client, asked = writes_over_crashes(seed)
     assert client.core.traffic.numbering.known
-    assert client.connections > 1
-    assert [client.outcome(request)[1] for request in asked] == [None] * len(asked)
+    assert [client.outcomes[request][1] for request in asked] == [None] * len(asked)
     assert numbers_below(ensemble, "/q") == list(range(len(asked)))
-    assert State.LOST not in client.states
 
 
 def test_ordinary_writes_are_done_at_most_once_and_say_what_they_know(monkeypatch):
@@ -75,7 +83,7 @@ def test_ordinary_writes_are_done_at_most_once_and_say_what_they_know(monkeypatc
         ensemble, client, asked = writes_over_crashes(seed, exactly_once=False)
         times = Counter(numbers_below(ensemble, "/q"))
         for number, request in enumerate(asked):
-            _, error = client.outcome(request)
+            _, error = client.outcomes[request]
             if error is None:
                 assert times[number] == 1
             else:
@@ -90,14 +98,14 @@ def test_a_service_without_numbered_writes_is_recognised(monkeypatch):
     """One that answers "unimplemented" gets the same writes again as ordinary ones, once each."""
     monkeypatch.delitem(connection._PIECES, int(OpCode.ONCE))
     ensemble = started(1)
-    client = VirtualSession(ensemble)
+    client = SimulatedClient(ensemble)
     asked = [
         client.create("/a"),
         *(client.create("/a/n-", b"%d" % n, sequential=True) for n in range(9)),
     ]
-    client.settle()
+    client.wait(asked[-1])
     assert client.core.traffic.numbering.known is False
-    assert [client.outcome(request)[1] for request in asked] == [None] * 10
+    assert [client.outcomes[request][1] for request in asked] == [None] * 10
     assert numbers_below(ensemble, "/a") == list(range(9))
 
 
@@ -122,24 +130,24 @@ def test_zk_7_watches_lose_nothing_in_silence(recursive):
     gaps = told = 0
     for seed in SEEDS:
         ensemble = started(seed)
-        watcher = VirtualSession(ensemble, name="watcher")
-        writer = VirtualSession(ensemble, name="writer")
+        watcher = SimulatedClient(ensemble, "watcher")
+        writer = SimulatedClient(ensemble, "writer")
         writer.wait(writer.create("/w"))
-        inbox = watcher.watch("/w", recursive=recursive)
+        inbox = WatchInbox(b"/w", 0, recursive=recursive)
+        watcher.ask(requests.add_watch(b"/w", "/w", recursive=watcher.core.watching.add(inbox)))
+        inbox.is_armed = True
         asked = []
 
         def act(step, watcher=watcher, writer=writer, asked=asked, ensemble=ensemble):
-            watcher.poll()
-            writer.poll()
             if len(writer.core.traffic) == 0 and step < 1_400:
-                asked.append(writer.set("/w", b"%d" % step))
+                asked.append(writer.send(requests.set_data(b"/w", "/w", b"%d" % step, None)))
             disturb(ensemble, step, watcher)
 
         run_steps(ensemble, 1_800, act)
-        writer.settle()
-        watcher.wait(watcher.submit(sync(b"/", "/")))
-        last = watcher.wait(watcher.get("/w"))
-        changes = [writer.outcome(request)[0].mzxid for request in asked]
+        writer.wait(asked[-1])
+        watcher.ask(requests.sync(b"/", "/"))
+        last = watcher.get("/w")
+        changes = [writer.outcomes[request][0].mzxid for request in asked]
         events = list(inbox.items)
         assert last.stat.mzxid == changes[-1]
         told += len({event.zxid for event in events} & set(changes))

@@ -16,9 +16,9 @@ from quorate.replication.turn import ReplicaSettings
 from quorate.service.server import ServerSettings
 from quorate.service.settings import ServiceSettings
 from quorate.tree.state import State
+from support.ensemble import SimulatedClient
 from support.ensemble_stories import agree, crash_and_restart, started
 from support.mutants import catches, must_fail
-from support.virtual_session import VirtualSession
 
 LEVELS = pytest.mark.parametrize("level", [1, 2])
 ACL = (quorate.AclEntry(29, "world", "anyone"),)
@@ -33,44 +33,36 @@ class Scene:
             service=ServiceSettings(reap_interval_ms=1_000, ttl_interval_ms=1_000),
         )
         self.ensemble = started(seed, settings=settings)
-        self.ann, self.bob = (VirtualSession(self.ensemble, name=name) for name in ("ann", "bob"))
+        self.ann, self.bob = (SimulatedClient(self.ensemble, name) for name in ("ann", "bob"))
         hosts = self.ensemble.hosts.values()
         self.until(lambda: all(host.core.replica.log_state.level == level for host in hosts))
 
     def until(self, condition):
-        def is_met():
-            self.ann.poll()
-            self.bob.poll()
-            return condition()
-
-        self.ensemble.run_until(is_met, 60_000_000)
+        self.ensemble.run_until(condition, 60_000_000)
 
     def idle(self, duration_ms):
-        end_ms = self.ann.now_ms + duration_ms
-        while self.ann.now_ms < end_ms:
-            self.ensemble.world.run(50_000)
-            self.until(lambda: True)
+        self.ensemble.world.run(duration_ms * 1_000)
 
     def hold(self, path, client=None):
         client, contender = client or self.ann, ContenderCore(path)
-        client.core.enter(contender, client.now_ms)
+        client.act(client.core.enter, contender)
         self.until(lambda: contender.was_granted)
         return contender
 
-    def release(self, contender):
-        contender.core.leave(contender, self.ann.now_ms)
+    def release(self, contender, client=None):
+        (client or self.ann).act(contender.core.leave, contender)
         self.until(lambda: contender.stage is Stage.OUT)
 
     def use(self, path):
         self.release(self.hold(path))
 
     def close(self):
-        self.ann.core.close(self.ann.now_ms)
+        self.ann.act(self.ann.core.close)
         self.until(lambda: self.ann.core.state is quorate.State.CLOSED)
 
     def paths(self):
-        self.bob.wait(self.bob.submit(requests.sync(b"/", "/")))
-        return set(self.bob.wait(self.bob.submit(requests.children(b"/", "/")))) - {"zookeeper"}
+        self.bob.ask(requests.sync(b"/", "/"))
+        return set(self.bob.ask(requests.children(b"/", "/"))) - {"zookeeper"}
 
 
 def reaps_a_written_path(patches):
@@ -105,15 +97,15 @@ def test_acknowledged_writes_stay_and_unused_paths_go(level, seed):
         writes[str(number)] = write = (change, requests.Multi([change]), protect)[number % 3]
         contender = scene.hold(path)
         if number < 3:
-            bob.wait(bob.submit(write))
+            bob.ask(write)
         else:
             span_us = 1_500_000 if level == 2 else 1_500 * IDLE_MS
-            scene.ensemble.world.after(rng.draw(span_us), partial(bob.submit, write))
+            scene.ensemble.world.after(rng.draw(span_us), partial(bob.send, write))
         scene.release(contender)
     scene.use("/unused")
     crash_and_restart(scene.ensemble, scene.ensemble.leader(), 300_000)
     scene.idle(5_000 if level == 2 else 2 * IDLE_MS)
-    assert scene.paths() == {name for name, write in writes.items() if not bob.outcome(write)[1]}
+    assert scene.paths() == {name for name, write in writes.items() if not bob.outcomes[write][1]}
     agree(scene.ensemble)
 
 
@@ -128,21 +120,27 @@ def test_without_its_rule_an_acknowledged_write_goes(mutant, level):
 
 def race(*writes):
     """Bob's writes come between the sweeper's last look and its delete."""
-    scene, look = Scene(1), Sweeper._is_untouched
+    scene, look, looks = Scene(1), Sweeper._is_untouched, []
 
     def look_and_lag(self, children):
         is_untouched = yield from look(self, children)
         if children:
-            names = scene.bob.wait(scene.bob.submit(requests.children(b"/p", "/p")))
-            for write in writes:
-                scene.bob.wait(scene.bob.submit(write(f"/p/{names[0]}")))
+            looks.append(is_untouched)
+            (socket,) = scene.ann.open_sockets()
+            socket.stall(scene.ensemble.world.now_us + 200_000, only_replies=False)
         return is_untouched
 
     scene.use("/p")
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Sweeper, "_is_untouched", look_and_lag)
-        scene.close()
-    assert scene.bob.wait(scene.bob.get("/p")).data == b"paid"
+        scene.ann.act(scene.ann.core.close)
+        scene.until(lambda: looks)
+        (name,) = scene.bob.ask(requests.children(b"/p", "/p"))
+        for write in writes:
+            scene.bob.ask(write(f"/p/{name}"))
+        scene.idle(1_000)
+    assert (looks, scene.ann.core.state) == ([True], quorate.State.CLOSED)
+    assert scene.bob.get("/p").data == b"paid"
 
 
 def sweeps_any_version(patches):
@@ -190,7 +188,7 @@ def test_a_closing_client_removes_its_own_paths_only():
         scene.use(path)
     contender = scene.hold("/at-work")
     contender.worker = object()
-    scene.ann.core.close(scene.ann.now_ms)
+    scene.ann.act(scene.ann.core.close)
     scene.release(contender)
     scene.close()
     assert scene.paths() == {"bobs"}
@@ -200,14 +198,14 @@ def test_a_path_stays_while_it_is_used():
     """A repeated acquire finds it, and another client's hold only puts the removal off."""
     scene = Scene(1)
     scene.use("/p")
-    czxid = scene.bob.wait(scene.bob.get("/p")).stat.czxid
+    czxid = scene.bob.get("/p").stat.czxid
     for _ in range(2):
         scene.idle(IDLE_MS * 2 // 3)
         scene.use("/p")
     contender = scene.hold("/p", scene.bob)
     scene.idle(IDLE_MS + 1_000)
-    assert scene.bob.wait(scene.bob.get("/p")).stat.czxid == czxid
-    scene.release(contender)
+    assert scene.bob.get("/p").stat.czxid == czxid
+    scene.release(contender, scene.bob)
     scene.idle(IDLE_MS)
     assert not scene.paths()
 
