@@ -20,8 +20,6 @@ class ReadBarriers:
         unanswered: tokens to retry.
     """
 
-    __slots__ = ("_count", "unanswered", "waiting")
-
     def __init__(self) -> None:
         self.waiting: list[tuple[int, int, Hashable]] = []
         self.unanswered: list[Hashable] = []

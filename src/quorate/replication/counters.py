@@ -46,16 +46,6 @@ class ReplicaStatistics(NamedTuple):
 class ReplicaCounters:
     """The mutable counters behind ``ReplicaStatistics``."""
 
-    __slots__ = (
-        "_last_leader",
-        "batches_applied",
-        "bytes_applied",
-        "duplicates_refused",
-        "leader_changes",
-        "snapshots_installed",
-        "snapshots_saved",
-    )
-
     def __init__(self) -> None:
         self.batches_applied = 0
         self.bytes_applied = 0

@@ -31,8 +31,6 @@ class DigestAgreement:
         may_compare: whether the digest is cheap to compute now; if not, the comparison is skipped.
     """
 
-    __slots__ = ("_interval", "_may_compare", "_node_id", "_reports", "agreed_index")
-
     def __init__(
         self,
         node_id: int,

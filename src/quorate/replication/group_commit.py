@@ -35,18 +35,6 @@ late, and a timeout costs less than a successful delay saves.
 class GroupCommitDelay:
     """Decides when enough bytes are queued for the next entry."""
 
-    __slots__ = (
-        "_credit",
-        "_expected_bytes",
-        "_in_flight_bytes",
-        "_is_enabled",
-        "_last_wait",
-        "_peak_bytes",
-        "_rest",
-        "_rounds",
-        "waiting",
-    )
-
     def __init__(self) -> None:
         self._last_wait = 0
         self._rounds = ROUNDS_MIN  # length of the next backoff

@@ -35,8 +35,6 @@ class LogClock:
         is_slow: whether the log time is slewed to 90 % speed.
     """
 
-    __slots__ = ("_is_running", "_slowed_ms", "is_slow", "now_ms", "time_ms", "wall_ms")
-
     def __init__(self) -> None:
         self.now_ms = self.wall_ms = self.time_ms = 0
         self.is_slow = False
@@ -63,11 +61,11 @@ def agreed_clock(clocks: Iterable[int], voters: int) -> int | None:
 
     The values need a common reference: here, each wall clock's offset from one monotonic clock.
     """
-    told = sorted(clocks)
-    if not told:
+    ordered = sorted(clocks)
+    if not ordered:
         return None
-    middle = told[(len(told) - 1) // 2]
-    supporters = sum(abs(clock - middle) <= TOLERANCE_MS for clock in told)
+    middle = ordered[(len(ordered) - 1) // 2]
+    supporters = sum(abs(clock - middle) <= TOLERANCE_MS for clock in ordered)
     return middle if 2 * supporters > voters else None
 
 
@@ -77,8 +75,6 @@ class Correction:
     Just after an election or upgrade it is corrected at once, because the previous leader may have
     been unable to. Otherwise the error must last for ``HOLD_MS``.
     """
-
-    __slots__ = ("_soon_until_ms", "_wrong_since_ms")
 
     def __init__(self) -> None:
         self.begin(0)

@@ -22,8 +22,6 @@ class MemberCaps:
         own_bytes: its cap.
     """
 
-    __slots__ = ("_node_id", "_others", "own_bytes")
-
     def __init__(self, node_id: int) -> None:
         self.own_bytes = 0
         self._node_id = node_id
@@ -38,7 +36,7 @@ class MemberCaps:
             self._others.pop(node, 0)
         return self._others.get(node, 0) != before
 
-    def told(self, node: int, cap_bytes: int) -> None:
+    def announced(self, node: int, cap_bytes: int) -> None:
         """Note the smallest cap according to the leader."""
         self._others.clear()
         self.reported(node, cap_bytes)

@@ -24,8 +24,6 @@ _ROW = struct.Struct(">IQQ")
 class AppliedBatches:
     """The last applied batch of each node."""
 
-    __slots__ = ("_last",)
-
     def __init__(self) -> None:
         self._last: dict[int, tuple[int, int]] = {}  # node -> (incarnation, number)
 

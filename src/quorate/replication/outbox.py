@@ -41,21 +41,6 @@ class Outbox:
         resend_ms: time without progress before the first probe.
     """
 
-    __slots__ = (
-        "_incarnation",
-        "_limit",
-        "_node_id",
-        "_now_ms",
-        "_number_sent",
-        "_pending",
-        "_progress_ms",
-        "_resend_ms",
-        "_sent",
-        "_wait_ms",
-        "bytes_pending",
-        "number_last",
-    )
-
     def __init__(self, node_id: int, incarnation: int, resend_ms: int = 500) -> None:
         self._node_id = node_id
         self._incarnation = incarnation

@@ -40,21 +40,6 @@ class Proposer:
         entry_bytes_max: approximate maximum payload of one entry.
     """
 
-    __slots__ = (
-        "_admitted",
-        "_entry_bytes_max",
-        "_held",
-        "_held_bytes",
-        "_queue",
-        "_queued_bytes_max",
-        "_time_ms",
-        "_wait_at_last_tick",
-        "delay",
-        "dropped",
-        "in_flight",
-        "queued_bytes",
-    )
-
     def __init__(self, queued_bytes_max: int, entry_bytes_max: int) -> None:
         self.delay = GroupCommitDelay()
         self.dropped = 0

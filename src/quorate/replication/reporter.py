@@ -82,7 +82,7 @@ class Reporter:
         self._open: dict[int, bool] = {}  # connected peers, and whether they send reports
         self._reasons: dict[int, str] = {}
         self._heard: dict[int, _Heard] = {}
-        self._told: dict[int, int] = {}  # when each peer was last sent the present report
+        self._sent_ms: dict[int, int] = {}  # when each peer was last sent the present report
         self._report = Report("", ())
         self._body = encode_report(self._report)
         self._disk_mark = (0, 0)  # the durable step, and since when a later one waits
@@ -107,14 +107,14 @@ class Reporter:
         """The link to a peer is up; ``reports``: its release sends them."""
         self._open[peer] = reports and self._interval_ms > 0
         self._reasons.pop(peer, None)
-        self._told.pop(peer, None)
+        self._sent_ms.pop(peer, None)
         self.changed()
 
     def closed(self, peer: int) -> None:
         """The link to a peer is down."""
         self._open.pop(peer, None)
         self._heard.pop(peer, None)
-        self._told.pop(peer, None)
+        self._sent_ms.pop(peer, None)
         self.changed()
 
     def failed(self, peer: int, reason: str) -> None:
@@ -138,7 +138,7 @@ class Reporter:
         else:
             report = decode_report(body)
             if self._node_id not in report.linked:  # it may have dropped ours with an old link
-                self._told.pop(peer, None)
+                self._sent_ms.pop(peer, None)
             self.changed()
         self._heard[peer] = _Heard(now_ms, sent_ms, body, report, trips_ms)
 
@@ -166,12 +166,12 @@ class Reporter:
             return []
         if report != self._report:
             self._report, self._body = report, encode_report(report)
-            self._told.clear()
+            self._sent_ms.clear()
         sends = []
         for peer in configuration.members:
-            told_ms = self._told.get(peer)
-            if self._open.get(peer) and (told_ms is None or now_ms - told_ms >= self._interval_ms):
-                self._told[peer] = now_ms
+            sent_ms = self._sent_ms.get(peer)
+            if self._open.get(peer) and (sent_ms is None or now_ms - sent_ms >= self._interval_ms):
+                self._sent_ms[peer] = now_ms
                 heard = self._heard.get(peer)
                 echo_ms = 0 if heard is None else heard.sent_ms + now_ms - heard.at_ms
                 sends.append((peer, join_notice(now_ms, echo_ms, self._body)))

@@ -40,20 +40,6 @@ class SnapshotPolicy:
     unlikely to snapshot at the same time.
     """
 
-    __slots__ = (
-        "_bytes_before",
-        "_bytes_min",
-        "_factor",
-        "_is_asked",
-        "_node_id",
-        "_round",
-        "_running",
-        "_size_bytes",
-        "_spread",
-        "bytes_since_last",
-        "last_size_bytes",
-    )
-
     def __init__(self, bytes_min: int, factor: float, node_id: int = 0) -> None:
         self._bytes_min = bytes_min
         self._factor = factor

@@ -81,23 +81,6 @@ class Timekeeper:
         caps: the members' caps on data.
     """
 
-    __slots__ = (
-        "_ask_due_ms",
-        "_asked",
-        "_correction",
-        "_heard_ms",
-        "_is_leading",
-        "_is_noted",
-        "_level_max",
-        "_node_id",
-        "_note_due_ms",
-        "_release",
-        "_replies",
-        "caps",
-        "clock",
-        "level_offered",
-    )
-
     def __init__(self, node_id: int, level_max: int, release: str) -> None:
         self.clock = LogClock()
         self._node_id = node_id
@@ -187,7 +170,7 @@ class Timekeeper:
             self._heard_ms = clock.now_ms
             self._asked = (peer, stamp)
             cap_bytes, member = _limits_at(notice, _QUESTION.size)
-            self.caps.told(member, cap_bytes)
+            self.caps.announced(member, cap_bytes)
         elif kind == _ANSWERED and size >= _ANSWER.size and self._is_leading:
             _, stamp, wall, level = _ANSWER.unpack_from(notice)
             asked_ms = ~stamp

@@ -50,8 +50,6 @@ _CHUNK_BYTES: Final = 2_048
 class SpaceGauge:
     """Tracks a disk's last measured free space and, with hysteresis, whether it is full."""
 
-    __slots__ = ("_reserve_bytes", "free_bytes", "is_full")
-
     def __init__(self, reserve_bytes: int) -> None:
         self._reserve_bytes = reserve_bytes
         self.is_full = False
