@@ -15,40 +15,7 @@ same without ``await``. docs/client.md has a tutorial and a reference.
 
 from quorate.client.client import Client
 from quorate.client.connecting import connect
-from quorate.client.errors import (
-    AuthFailed,
-    BadVersion,
-    CallFailed,
-    ClientClosed,
-    ConnectionLost,
-    DidNotHappen,
-    EphemeralParent,
-    ExpiredBefore,
-    ExpiredMeanwhile,
-    HoldLost,
-    HoldLostBefore,
-    HoldLostMeanwhile,
-    InvalidAcl,
-    LockBusy,
-    NoAuth,
-    NodeExists,
-    NoNode,
-    NotEmpty,
-    OutcomeUnknown,
-    Overloaded,
-    QuorateError,
-    QuotaExceeded,
-    Refused,
-    SessionExpired,
-    TimedOut,
-    TimedOutBefore,
-    TimedOutMeanwhile,
-    TimedOutUnreachable,
-    UnfitData,
-    Unreachable,
-    Unsupported,
-    UsageError,
-)
+from quorate.client.errors import *
 from quorate.client.naming import escape
 from quorate.client.recipes.barrier import Barrier
 from quorate.client.recipes.counter import Counter

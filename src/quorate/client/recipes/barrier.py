@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from types import TracebackType
 
 from quorate.client.clock import due
 from quorate.client.core.groups import PartyCore
@@ -38,10 +37,5 @@ class Barrier:
     async def __aenter__(self) -> None:
         await self.wait()
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         pass  # a party that has passed holds nothing

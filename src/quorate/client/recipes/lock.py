@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import partial, wraps
 from itertools import takewhile
-from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar
 
 from quorate.client.address import join
@@ -103,12 +102,7 @@ class Lock:
         self._blocks.begin(hold)
         return hold
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, _kind: object, error: BaseException | None, _: object) -> None:
         await self._blocks.end(error)
 
     async def _acquire(self, timeout_ms: float | None, worker: object) -> Hold:
@@ -224,10 +218,5 @@ class IfFree:
         self._blocks.begin(hold)
         return hold
 
-    async def __aexit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    async def __aexit__(self, _kind: object, error: BaseException | None, _: object) -> None:
         await self._blocks.end(error)

@@ -4,7 +4,6 @@
 from __future__ import annotations
 
 import weakref
-from types import TracebackType
 from typing import Self
 
 from quorate.client.clock import due
@@ -79,12 +78,7 @@ class Watch:
     def __enter__(self) -> Self:
         return self.open()
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
     def __iter__(self) -> Self:

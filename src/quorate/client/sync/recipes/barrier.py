@@ -4,7 +4,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from types import TracebackType
 
 from quorate.client.clock import due
 from quorate.client.core.groups import PartyCore
@@ -39,10 +38,5 @@ class Barrier:
     def __enter__(self) -> None:
         self.wait()
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         pass  # a party that has passed holds nothing

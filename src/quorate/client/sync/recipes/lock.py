@@ -7,7 +7,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial, wraps
 from itertools import takewhile
-from types import TracebackType
 from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
 
 from quorate.client.address import join
@@ -104,12 +103,7 @@ class Lock:
         self._blocks.begin(hold)
         return hold
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    def __exit__(self, _kind: object, error: BaseException | None, _: object) -> None:
         self._blocks.end(error)
 
     def _acquire(self, timeout_ms: float | None, worker: object) -> Hold:
@@ -223,10 +217,5 @@ class IfFree:
         self._blocks.begin(hold)
         return hold
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    def __exit__(self, _kind: object, error: BaseException | None, _: object) -> None:
         self._blocks.end(error)
