@@ -106,30 +106,32 @@ def summarise(
         if server.state in _LEADING and found
     ]
     notes = _clusters(servers, [server for server, _ in leading])
-    told = [(server, found or {}) for server, (_, found) in zip(servers, answers, strict=True)]
+    replies = [(server, found or {}) for server, (_, found) in zip(servers, answers, strict=True)]
     # A follower repeats its leader's last report, so the leader's own answer comes first.
-    informed = [(server, found) for server, found in told if _TOLERATES in found]
+    informed = [(server, found) for server, found in replies if _TOLERATES in found]
     if not leading and not informed:
-        notes += _notes(told)
-        return ClusterStatus(servers, None, None, None, notes, why_no_leader=_why_no_leader(told))
+        notes += _notes(replies)
+        return ClusterStatus(
+            servers, None, None, None, notes, why_no_leader=_why_no_leader(replies)
+        )
     server, found = (leading or informed)[0]
-    told = [each for each in told if each[0].cluster_id == server.cluster_id]
+    replies = [each for each in replies if each[0].cluster_id == server.cluster_id]
     voters = _number(found, "zk_quorate_voters") or _number(found, "zk_learners") + 1
     if _TOLERATES in found:
         tolerated, whole = _number(found, _TOLERATES), _number(found, "zk_quorate_tolerates_whole")
     else:
-        tolerated, more = _count(found, voters, told)
+        tolerated, more = _count(found, voters, replies)
         notes, whole = notes + more, (voters - 1) // 2
     leader = server.server if leading else f"node {_number(found, 'zk_quorate_leader')}"
-    notes += _notes([(server, found), *told])
+    notes += _notes([(server, found), *replies])
     notes += _objects(leader, found)
     return ClusterStatus(servers, leader, voters, tolerated, notes, whole)
 
 
-def _why_no_leader(told: list[tuple[ServerStatus, Metrics]]) -> str:
-    if all(server.state == "no answer" for server, _ in told):
+def _why_no_leader(replies: list[tuple[ServerStatus, Metrics]]) -> str:
+    if all(server.state == "no answer" for server, _ in replies):
         return "none of these servers answers, so nothing is known of the cluster"
-    if any(server.state in _FOLLOWING for server, _ in told):
+    if any(server.state in _FOLLOWING for server, _ in replies):
         return "these servers only follow, and do not tell of their leader: ask it too"
     nodes = [
         messages.Leaderless(
@@ -137,27 +139,27 @@ def _why_no_leader(told: list[tuple[ServerStatus, Metrics]]) -> str:
             _number(found, "zk_quorate_leaderless_id"),
             [_ids(found, "zk_quorate_voter_ids"), _ids(found, "zk_quorate_outgoing_ids")],
         )
-        for server, found in told
+        for server, found in replies
         if "zk_quorate_leaderless_id" in found
     ]
     reason = messages.no_quorum(nodes)
     return f"{reason}; none of these servers leads" if reason == messages.NO_QUORUM else reason
 
 
-def _notes(told: list[tuple[ServerStatus, Metrics]]) -> list[str]:
+def _notes(replies: list[tuple[ServerStatus, Metrics]]) -> list[str]:
     """The servers' own notes, each once."""
-    notes = [note for _, found in told for note in found.get("zk_quorate_notes", "").split("\t")]
+    notes = [note for _, found in replies for note in found.get("zk_quorate_notes", "").split("\t")]
     return list(dict.fromkeys(filter(None, notes)))
 
 
 def _count(
-    found: Metrics, voters: int, told: list[tuple[ServerStatus, Metrics]]
+    found: Metrics, voters: int, replies: list[tuple[ServerStatus, Metrics]]
 ) -> tuple[int, list[str]]:
     """Failures tolerated, and notes, under a leader that counts only who answers."""
     if "zk_quorate_failures_tolerated" not in found:  # ZooKeeper
         return max(0, _number(found, "zk_synced_followers") - voters // 2), []
     tolerated = _number(found, "zk_quorate_failures_tolerated")
-    full = [server.server for server, each in told if server.disk_full and _votes(server, each)]
+    full = [server.server for server, each in replies if server.disk_full and _votes(server, each)]
     notes = [messages.full_disks(full, is_too_many=len(full) > tolerated)] if full else []
     return max(0, tolerated - len(full)), [*notes, messages.OLDER_LEADER]
 

@@ -100,7 +100,7 @@ class Driver:
         self._batches = BatchTimer(self._measures.commit)
         self._woken_seconds = 0.0  # arrival of the next turn's first event
         self._log_turn = log_turn
-        self._due_seconds = self._begun_seconds = 0.0
+        self._due_seconds = self._turn_started_seconds = 0.0
         self._idle_ticks = 0  # in a row, without a turn
         self._observes_clock = observes_clock
         self._loop = asyncio.get_running_loop()
@@ -192,7 +192,7 @@ class Driver:
         self._scheduled = False
         if self._stopped:
             return
-        self._begun_seconds = monotonic()
+        self._turn_started_seconds = monotonic()
         self._is_turning = True
         try:
             self._take_turns()
@@ -262,15 +262,15 @@ class Driver:
 
     def _time(self, turn: ServerTurn) -> None:
         """Record stage latencies for the batches of this node's clients."""
-        stages, begun, now = self._measures.stages, self._begun_seconds, monotonic()
+        stages, started, now = self._measures.stages, self._turn_started_seconds, monotonic()
         if turn.submitted:
             self._batches.begin(turn.submitted, now)
-            stages.submitted(turn.submitted, self._woken_seconds, begun)
+            stages.submitted(turn.submitted, self._woken_seconds, started)
         if turn.departed:
             stages.left(turn.departed, now)
         if turn.results:
             self._batches.end(turn.results[-1][0], now)
-            stages.applied(turn.results[-1][0], begun, now)
+            stages.applied(turn.results[-1][0], started, now)
 
     def _submit(self, turn: ServerTurn) -> None:
         for step in turn.persists:
@@ -287,7 +287,7 @@ class Driver:
     def _announce_soon(self) -> None:
         if not self._announce_due:
             self._announce_due = True
-            self._announce_since_seconds = self._begun_seconds
+            self._announce_since_seconds = self._turn_started_seconds
         if not self._announce_armed:
             self._announce_armed = True
             self._loop.call_later(MOMENT_SECONDS, self._announce)

@@ -85,7 +85,7 @@ _POLL_SECONDS = 0.005
 
 class _Outcome(NamedTuple):
     exit_code: int
-    words: str
+    reason: str
 
 
 class Node:
@@ -305,10 +305,10 @@ class Node:
             self._is_stopping = True
             if outcome.exit_code != exit_codes.RESTART:  # a re-exec is not a stop to systemd
                 self._manager.stopping()
-            events.NODE_STOPPING.log(reason=outcome.words)
+            events.NODE_STOPPING.log(reason=outcome.reason)
             await self._drain()
         else:
-            events.NODE_FAILED.log(reason=outcome.words)
+            events.NODE_FAILED.log(reason=outcome.reason)
             self._clients.abort_all()
         self._close()
         events.NODE_STOPPED.log(exit_code=outcome.exit_code)
@@ -379,7 +379,7 @@ class Node:
     @property
     def why_stopped(self) -> str:
         """Why the node stops or has stopped; empty while it runs."""
-        return self._outcome.result().words if self._outcome.done() else ""
+        return self._outcome.result().reason if self._outcome.done() else ""
 
     def stop(self, reason: str) -> None:
         """Begin a graceful shutdown."""
@@ -481,8 +481,8 @@ class Node:
         if advice := build_info.speed_advice(loop):
             events.COULD_BE_FASTER.log(advice="; ".join(advice))
         in_force = describe(settings)
-        words = ", ".join(f"{key} {value}" for key, value in in_force.items())
-        events.SETTINGS_IN_FORCE.log(settings=words, in_force=in_force)
+        listed = ", ".join(f"{key} {value}" for key, value in in_force.items())
+        events.SETTINGS_IN_FORCE.log(settings=listed, in_force=in_force)
         if links := service_links(os.environ):
             events.SERVICE_LINKS.log(variables=", ".join(links))
         if self._damage is not None:
@@ -491,18 +491,18 @@ class Node:
 
     # ---- what ends a node ----------------------------------------------------------------------
 
-    def _finish(self, code: int, words: str) -> None:
+    def _finish(self, code: int, reason: str) -> None:
         if not self._outcome.done():
-            self._outcome.set_result(_Outcome(code, words))
+            self._outcome.set_result(_Outcome(code, reason))
 
-    def _broken(self, words: str) -> None:
-        self._finish(exit_codes.EXIT_INVARIANT, f"{words}; this node stops to protect the data")
+    def _broken(self, reason: str) -> None:
+        self._finish(exit_codes.EXIT_INVARIANT, f"{reason}; this node stops to protect the data")
 
-    def _wrong_directory(self, words: str) -> None:
+    def _wrong_directory(self, reason: str) -> None:
         self._driver.stop()
-        if OLD_COPY in words:
-            self._store.retire(OLD_COPY_NAME, words)
-        self._finish(exit_codes.EXIT_DIRECTORY, words)
+        if OLD_COPY in reason:
+            self._store.retire(OLD_COPY_NAME, reason)
+        self._finish(exit_codes.EXIT_DIRECTORY, reason)
 
     def _ask_for_snapshot(self) -> int:
         if self._server.health()["disk_full"]:
@@ -524,10 +524,10 @@ class Node:
         is_backfill = request.get("ask") == "entries"
         return self._gaps.answer(request) if is_backfill else self._members.answer_peer(request)
 
-    def was_removed(self, words: str) -> None:
+    def was_removed(self, reason: str) -> None:
         """Retire the directory, and stop."""
-        self._store.retire(REMOVED_NAME, words)  # before the exit: a supervisor may start it again
-        self._finish(exit_codes.EXIT_REMOVED, words)
+        self._store.retire(REMOVED_NAME, reason)  # before the exit: a supervisor may start it again
+        self._finish(exit_codes.EXIT_REMOVED, reason)
 
     def _leave(self, error: QuorateError) -> None:
         if isinstance(error, WasRemoved):

@@ -289,18 +289,18 @@ async def _unless_stopped(work: Callable[[], Coroutine[Any, Any, _T]], owner: Ow
         _Stopped: by the owner.
     """
     loop = asyncio.get_running_loop()
-    task, is_told = loop.create_task(work()), False
+    task, is_stopped = loop.create_task(work()), False
 
     def stop() -> None:
-        nonlocal is_told
-        is_told = True
+        nonlocal is_stopped
+        is_stopped = True
         task.cancel()
 
     try:
         with owner.waiting(stop):
             return await task
     except asyncio.CancelledError:
-        if is_told:
+        if is_stopped:
             raise _Stopped from None
         raise
 

@@ -94,7 +94,7 @@ class Recorder:
                 index, digest = replica.applied_index, replica.digest()
                 tape.add(END, index, data=encode((digest, reason)))
                 events.RECORDING_ENDED.log(index=index, digest=f"{digest:016x}")
-        self._hand_over()
+        self._queue_records()
         self._queue.put(partial(self._collect_child, 0))
         self._queue.put(self._ring.close)
         self._queue.put(None)
@@ -111,7 +111,7 @@ class Recorder:
             self._pause(self._failure or "inputs arrive faster than they can be written")
             return
         else:
-            self._hand_over()
+            self._queue_records()
             wanted_bytes = max(_SEGMENT_BYTES_MIN, _SEGMENT_FACTOR * self._checkpoint_bytes)
             is_due = self._segment_bytes >= min(wanted_bytes, self._size_bytes // 8)
         if self._is_checkpointing:
@@ -123,7 +123,7 @@ class Recorder:
             except OSError as error:
                 self._pause(f"cannot fork for a checkpoint: {error}")
 
-    def _hand_over(self) -> None:
+    def _queue_records(self) -> None:
         if records := self._source.tape.take():
             self._segment_bytes += len(records)
             self._queued_bytes += len(records)
@@ -197,10 +197,10 @@ class Recorder:
     def _write_checkpoint(self, number: int) -> None:
         path = self._ring.path(number, "unfinished")
 
-        def emit(piece: bytes) -> None:
-            if file.tell() + BLOCK_HEAD_BYTES + len(piece) > self._ring.checkpoint_bytes_max:
+        def emit(chunk: bytes) -> None:
+            if file.tell() + BLOCK_HEAD_BYTES + len(chunk) > self._ring.checkpoint_bytes_max:
                 raise OSError("the state exceeds a quarter of the ring; raise --record-size")
-            write_block(file, piece)
+            write_block(file, chunk)
 
         with create(path) as file:
             self._source.write_checkpoint(emit)

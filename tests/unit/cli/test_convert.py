@@ -180,9 +180,9 @@ def test_files_with_a_wildcard_for_their_own_server_get_one_list(
         lines = {
             f"server.{n}": f"{name}:2888:3888" for n, name in (names | {own: "0.0.0.0"}).items()
         }
-        told = Conversion(parse_properties(BASE) | lines, {}, own, host)
-        assert (told.settings["cluster"], told.warnings) == (expected, [])
-        assert told.settings["peer_listen"] == "[::]:2888"
+        reported = Conversion(parse_properties(BASE) | lines, {}, own, host)
+        assert (reported.settings["cluster"], reported.warnings) == (expected, [])
+        assert reported.settings["peer_listen"] == "[::]:2888"
         untold = Conversion(parse_properties(BASE) | lines, {}, own)
         assert (untold.settings["cluster"] == expected) == is_inferred
         assert "--host" in untold.warnings[0]

@@ -64,8 +64,8 @@ def weakness(*node_ids: int) -> list[dict[str, Any]]:
 @pytest.mark.parametrize("wanted", [3, 5])
 def test_no_running_pod_is_stopped_while_another_is_down(wanted: int) -> None:
     """In every state of three pods, even if the leader has noticed nothing yet."""
-    words = ["missing", *STATES, *(f"old-{state}" for state in STATES)]
-    for states in itertools.product(words, repeat=3):
+    names = ["missing", *STATES, *(f"old-{state}" for state in STATES)]
+    for states in itertools.product(names, repeat=3):
         found = nodes(" ".join(states), wanted)
         step = next_step(found, page(3))
         if step.pod is not None and step.pod.is_running:

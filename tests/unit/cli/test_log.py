@@ -59,8 +59,8 @@ def flip(path: Path, at: int) -> None:
 def test_a_good_directory_is_good_and_left_alone(directory: Path) -> None:
     """Exit code 0; no byte, name or time changes, and no lock is made."""
     before = state_of(directory)
-    for words in (["verify"], ["inspect"], ["inspect", "--records"], ["inspect", "--json"]):
-        result = run(*words, directory)
+    for argv in (["verify"], ["inspect"], ["inspect", "--records"], ["inspect", "--json"]):
+        result = run(*argv, directory)
         assert result.exit_code == 0, result.output
     assert state_of(directory) == before
 

@@ -63,8 +63,8 @@ def directory(path: Path, *, own: int = 1, saved: int = 1, logged: int = 1) -> P
 
 
 def recovered(source: Path, target: Path, node_id: int = 1) -> Identity:
-    words = [str(source), "--to", str(target), "--id", str(node_id), "--cluster", MEMBERS]
-    result = CliRunner().invoke(recover, [*words, "--force", "--yes"], catch_exceptions=False)
+    arguments = [str(source), "--to", str(target), "--id", str(node_id), "--cluster", MEMBERS]
+    result = CliRunner().invoke(recover, [*arguments, "--force", "--yes"], catch_exceptions=False)
     assert result.exit_code == 0, result.output
     return identity_of(target)
 
@@ -102,7 +102,7 @@ def test_a_backup_begins_the_next_era(tmp_path: Path) -> None:
         write_backup(file, head, snapshot(1, (3 << 40) + 7, 2))
     made = [tmp_path / "one", tmp_path / "two"]
     for node_id, path in enumerate(made, 1):
-        words = ["--data", str(path), "--id", str(node_id), "--cluster", MEMBERS]
-        result = CliRunner().invoke(restore, [str(backup), *words], catch_exceptions=False)
+        arguments = ["--data", str(path), "--id", str(node_id), "--cluster", MEMBERS]
+        result = CliRunner().invoke(restore, [str(backup), *arguments], catch_exceptions=False)
         assert result.exit_code == 0, result.output
     assert {identity_of(path).incarnation for path in made} == {4 << 40}

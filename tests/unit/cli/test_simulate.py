@@ -21,15 +21,15 @@ from quorate.simulation.scenario import parse_scenario
 ONE = ("run", "--first-seed", "3", "--duration", "1s", "--nodes", "3")
 
 
-def simulate(*words: object, code: int = 0) -> str:
+def simulate(*arguments: object, code: int = 0) -> str:
     """What a command prints."""
-    result = invoke(*words)
+    result = invoke(*arguments)
     assert result.exit_code == code, result.output
     return result.output
 
 
-def invoke(*words: object) -> Result:
-    return CliRunner().invoke(cli, ["simulate", *map(str, words)])
+def invoke(*arguments: object) -> Result:
+    return CliRunner().invoke(cli, ["simulate", *map(str, arguments)])
 
 
 @pytest.fixture
@@ -44,8 +44,8 @@ def losing(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
 def violated(losing: Path) -> Path:
     """The scenario file of a violation."""
     for seed in range(30):
-        words = ("run", "--first-seed", seed, "--duration", "5s", "--nodes", 3)
-        if invoke(*words).exit_code == 1:
+        arguments = ("run", "--first-seed", seed, "--duration", "5s", "--nodes", 3)
+        if invoke(*arguments).exit_code == 1:
             return losing / f"quorate-{seed}.scenario"
     raise AssertionError("no seed was violated")
 
@@ -90,7 +90,7 @@ def test_options_fix_the_run() -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "wrong"),
+    ("arguments", "wrong"),
     [
         (("run", "--duration", "5"), "is not a duration: write 1.5s"),
         (("run", "--duration", "0s"), "must be positive"),
@@ -100,13 +100,13 @@ def test_options_fix_the_run() -> None:
         (("replay", "nowhere.scenario"), "nowhere.scenario"),
     ],
 )
-def test_wrong_options_exit_with_2(words: tuple[str, ...], wrong: str) -> None:
+def test_wrong_options_exit_with_2(arguments: tuple[str, ...], wrong: str) -> None:
     """The option and what it takes are named."""
-    assert wrong in simulate(*words, code=2)
+    assert wrong in simulate(*arguments, code=2)
 
 
 @pytest.mark.parametrize(
-    ("words", "wrong"),
+    ("arguments", "wrong"),
     [
         (("run", "--faults", "rain"), "--faults: unknown kind of fault 'rain'; known: all"),
         (("run", "--machine", "no.such:T"), "cannot import no.such"),
@@ -115,9 +115,9 @@ def test_wrong_options_exit_with_2(words: tuple[str, ...], wrong: str) -> None:
         (("shrink", "--seed", "3", "--duration", "1s"), "does not fail"),
     ],
 )
-def test_impossible_wishes_are_usage_errors(words: tuple[str, ...], wrong: str) -> None:
+def test_impossible_options_are_usage_errors(arguments: tuple[str, ...], wrong: str) -> None:
     """``main`` turns these into one line and exit code 2."""
-    result = invoke(*words)
+    result = invoke(*arguments)
     assert isinstance(result.exception, UsageError)
     assert wrong in str(result.exception)
 
@@ -125,8 +125,8 @@ def test_impossible_wishes_are_usage_errors(words: tuple[str, ...], wrong: str) 
 def test_a_violation_is_told_written_and_replayed(violated: Path) -> None:
     """Property, claim, seed, the command that shows it again, and a file that replays."""
     seed = violated.stem.removeprefix("quorate-")
-    words = ("run", "--first-seed", seed, "--duration", "5s", "--nodes", 3)
-    output = simulate(*words, code=1)
+    arguments = ("run", "--first-seed", seed, "--duration", "5s", "--nodes", 3)
+    output = simulate(*arguments, code=1)
     assert f"VIOLATION in seed {seed}: replicas come to agree (liveness; Paxos Made" in output
     assert "Once faults stop, all replicas become equal" in output
     assert f"again    quorate simulate run --first-seed {seed} --seeds 1 --nodes 3" in output
@@ -148,7 +148,7 @@ def test_a_violation_is_told_written_and_replayed(violated: Path) -> None:
 def test_violations_go_where_they_are_wanted(violated: Path) -> None:
     """--out names the directory, which is made; --json lists them."""
     seed = violated.stem.removeprefix("quorate-")
-    words = (
+    arguments = (
         "run",
         "--first-seed",
         seed,
@@ -160,7 +160,7 @@ def test_violations_go_where_they_are_wanted(violated: Path) -> None:
         "a/b",
         "--json",
     )
-    found = json.loads(simulate(*words, code=1))
+    found = json.loads(simulate(*arguments, code=1))
     assert found["violations"][0]["seed"] == int(seed)
     assert Path("a/b", violated.name).exists()
 
@@ -179,8 +179,8 @@ def test_shrinking_says_before_and_after(violated: Path) -> None:
     assert f"quorate simulate replay {small.name}" in output
     assert simulate("replay", small.name, code=1)
     seed = violated.stem.removeprefix("quorate-")
-    words = ("shrink", "--seed", seed, "--duration", "5s", "--nodes", 3, "--runs", 5, "--json")
-    found = json.loads(simulate(*words, "--out", "here.scenario"))
+    arguments = ("shrink", "--seed", seed, "--duration", "5s", "--nodes", 3, "--runs", 5, "--json")
+    found = json.loads(simulate(*arguments, "--out", "here.scenario"))
     assert found["runs"] == 5
     assert found["before"]["steps"] >= found["after"]["steps"]
     assert Path("here.scenario").exists()
@@ -195,10 +195,10 @@ def test_a_replay_tells_what_happens(tmp_path: Path) -> None:
         "at 400ms crash 1\nat 600ms restart 1\n"
     )
     plain = simulate("replay", file)
-    told = simulate("replay", file, "--trace")
-    assert plain.splitlines()[0] == told.splitlines()[0] == told.splitlines()[-1]
+    shown = simulate("replay", file, "--trace")
+    assert plain.splitlines()[0] == shown.splitlines()[0] == shown.splitlines()[-1]
     assert "no violation" in plain
-    lines = [" ".join(line.split()[1:]) for line in told.splitlines()]
+    lines = [" ".join(line.split()[1:]) for line in shown.splitlines()]
     story = [
         "node 1 starts",
         "client 1 asks: write a 7",

@@ -19,9 +19,9 @@ from quorate.storage.store import Store
 META = SnapshotMeta(2, 7, b"")
 
 
-def ask(command, *words: object) -> Result:
+def ask(command, *arguments: object) -> Result:
     """What a command says; its error is that of the command line."""
-    return CliRunner().invoke(command, [*map(str, words), "--id", "1", "--cluster", "1=a:1"])
+    return CliRunner().invoke(command, [*map(str, arguments), "--id", "1", "--cluster", "1=a:1"])
 
 
 @pytest.mark.parametrize("has_snapshot", [False, True])

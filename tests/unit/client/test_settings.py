@@ -155,8 +155,10 @@ def test_commands_take_a_url_and_name_a_wrong_variable():
     def command(servers: str, auth: tuple[str, str] | None) -> None:
         click.echo(settings_of(servers, auth=auth)[0].credentials[0][1])
 
-    def run(*words: str, **variables: str):
-        return CliRunner().invoke(command, words, env={"QUORATE_AUTH": "variable:v"} | variables)
+    def run(*arguments: str, **variables: str):
+        return CliRunner().invoke(
+            command, arguments, env={"QUORATE_AUTH": "variable:v"} | variables
+        )
 
     url = "quorate://url:u@a"
     assert run("--servers", url).output == "url:u\n"
@@ -169,6 +171,6 @@ def test_commands_take_a_url_and_name_a_wrong_variable():
 def test_a_url_sets_the_default_session_timeout_of_a_command(monkeypatch):
     """The command's own option wins."""
     monkeypatch.setenv("QUORATE_SERVERS", "quorate://a?session_timeout_ms=4000")
-    for words, timeout_ms in (([], 4_000), (["--session-timeout", "7s"], 7_000)):
-        parsed = lock.make_context("lock", [*words, "/a", "--", "true"])
+    for arguments, timeout_ms in (([], 4_000), (["--session-timeout", "7s"], 7_000)):
+        parsed = lock.make_context("lock", [*arguments, "/a", "--", "true"])
         assert parsed.params["session_timeout_ms"] == timeout_ms

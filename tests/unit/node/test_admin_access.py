@@ -6,11 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.addresses import parse_address
 from quorate.errors import SettingsError
 from quorate.node.admin import zookeeper_commands
 from quorate.node.admin.access import Caller, Kind, Policy, check, kind_of
-from quorate.node.admin.cluster import why_not
 from quorate.node.admin.gate import policy_of
 from quorate.node.admin.tokens import TokenFile, read_tokens
 from quorate.node.settings.sources import load_settings
@@ -134,9 +132,7 @@ def test_refusals_say_what_is_needed() -> None:
     assert refusal is not None
     assert refusal.code == 401
     assert "add CN=app to" in str(check(policy(**MUTUAL), APPLICATION, Kind.CHANGE))
-    assert not why_not("loopback", parse_address("0.0.0.0:1"))
-    assert "--admin-token-file" in why_not("loopback", parse_address("10.0.0.1:1"))
-    assert "switched off" in why_not("never", parse_address("127.0.0.1:1"))
+    assert "switched off" in str(check(policy(admin_changes="never"), REMOTE, Kind.CHANGE))
 
 
 @pytest.mark.parametrize(

@@ -56,18 +56,18 @@ def test_with_automatic_ids_a_recovered_directory_knows_its_founders() -> None:
     made = Identity(NOT_FOUNDED, 1, b"d" * 16, founding="1=b:2", files_id=b"f" * 16)
     auto = settings(id="auto", cluster="1=a:1,2=b:2,3=c:3", peer_listen="b:2")
     assert founders_of(auto, made) == {1: Address("b", 2)}
-    begun = begin_again(replace(auto, node_id=1), made)
-    assert (begun.peer_address, begun.more_addresses) == (Address("b", 2), ())
+    started = begin_again(replace(auto, node_id=1), made)
+    assert (started.peer_address, started.more_addresses) == (Address("b", 2), ())
 
 
 def test_a_later_start_believes_the_directory() -> None:
     """With another list or none at all the cluster and its first members stay what they were."""
     for flags in ({"cluster": THREE}, {"cluster": "1=a:1,4=d:4"}, {"peer_listen": "a:1"}, {}):
-        begun = begin_again(settings(**flags), identity())
-        assert begun.cluster_id == CLUSTER
-        assert begun.first_configuration().voters == (1, 2, 3)
-        assert begun.first_configuration().address(2) == "b:2"
-        assert begun.peer_listen == Address("a", 1)
+        started = begin_again(settings(**flags), identity())
+        assert started.cluster_id == CLUSTER
+        assert started.first_configuration().voters == (1, 2, 3)
+        assert started.first_configuration().address(2) == "b:2"
+        assert started.peer_listen == Address("a", 1)
 
 
 def test_another_nodes_directory_is_refused() -> None:
@@ -78,30 +78,30 @@ def test_another_nodes_directory_is_refused() -> None:
 
 def test_who_joined_founds_nothing() -> None:
     """Neither at the first start nor later: no members, so no election."""
-    begun = begin_again(settings(peer_listen="d:4"), identity(founding=JOINED))
-    assert begun.first_configuration() == Configuration.of(())
-    assert begun.peer_address == Address("d", 4)
+    started = begin_again(settings(peer_listen="d:4"), identity(founding=JOINED))
+    assert started.first_configuration() == Configuration.of(())
+    assert started.peer_address == Address("d", 4)
 
 
 def test_the_members_noted_beside_the_log_are_known() -> None:
     """For the day on which the log is damaged; they decide nothing."""
     company = Configuration.of((1, 2), addresses={1: "a:1", 2: "b:2"})
-    begun = begin_again(settings(), identity("1=a:1"), company.encode())
-    assert begun.last_known == company
-    assert begun.first_configuration().voters == (1,)
+    started = begin_again(settings(), identity("1=a:1"), company.encode())
+    assert started.last_known == company
+    assert started.first_configuration().voters == (1,)
 
 
 @pytest.mark.parametrize(
-    ("flags", "words"),
+    ("flags", "message"),
     [
         ({}, "needs --peer-listen"),
         ({"peer_listen": "0.0.0.0:4"}, "give --peer-address"),
         ({"peer_listen": "[::]:4"}, "give --peer-address"),
     ],
 )
-def test_who_cannot_be_dialled_does_not_join(flags: dict[str, str], words: str) -> None:
+def test_who_cannot_be_dialled_does_not_join(flags: dict[str, str], message: str) -> None:
     """The leader must reach a new node; an address of every interface is none."""
-    with pytest.raises(SettingsError, match=words):
+    with pytest.raises(SettingsError, match=message):
         check_joiner(settings(join="a:1", **flags))
     assert check_joiner(
         settings(join="a:1", peer_listen="0.0.0.0:4", peer_address="d:4")
@@ -124,8 +124,8 @@ def test_a_node_that_got_company_listens_after_every_start() -> None:
     assert still.peer_listen is None
     assert located_by(alone, 1, company).peer_listen == Address("a", 1)
     assert located_by(alone, 1, company).peer_address == Address("a", 1)
-    told = begin_again(settings(peer_listen="x:9"), identity("1=a:1"))
-    assert located_by(told, 1, company).peer_listen == Address("x", 9)
+    shown = begin_again(settings(peer_listen="x:9"), identity("1=a:1"))
+    assert located_by(shown, 1, company).peer_listen == Address("x", 9)
 
 
 def test_without_settings_a_node_listens_where_it_was_at_last() -> None:
@@ -138,20 +138,20 @@ def test_without_settings_a_node_listens_where_it_was_at_last() -> None:
 
 def test_a_node_remembers_where_its_log_said_that_it_was() -> None:
     """By the log, or by the first list if the log does not say."""
-    begun = begin_again(settings(peer_listen="x:9"), identity())
-    assert located_by(begun, 1, Configuration.of((1, 2))).logged == Address("a", 1)
+    started = begin_again(settings(peer_listen="x:9"), identity())
+    assert located_by(started, 1, Configuration.of((1, 2))).logged == Address("a", 1)
     now = Configuration.of((1, 2), addresses={1: "m:1"})
-    assert located_by(begun, 1, now).logged == Address("m", 1)
+    assert located_by(started, 1, now).logged == Address("m", 1)
 
 
 def test_settings_say_where_to_look_and_not_who_belongs() -> None:
     """Any list will do for a directory that has begun, also one of strangers."""
     for listed in ("1=x:1,2=y:2,3=z:3", "1=x:1,4=d:4"):
-        begun = begin_again(settings(cluster=listed), identity())
-        assert begun.first_configuration().voters == (1, 2, 3)
+        started = begin_again(settings(cluster=listed), identity())
+        assert started.first_configuration().voters == (1, 2, 3)
         others = parse_cluster(listed)
         del others[1]
-        assert begun.listed == others
+        assert started.listed == others
     assert begin_again(settings(peer_listen="x:1"), identity()).listed == {}
 
 
@@ -173,5 +173,5 @@ def test_a_node_tells_all_its_addresses_the_newest_first(
     flags: dict[str, str], dialled: str
 ) -> None:
     """After a move its entry in --cluster may be the old one, unless that is a name."""
-    begun = begin_again(settings(**flags), identity())
-    assert " ".join(map(str, (begun.peer_address, *begun.more_addresses))) == dialled
+    started = begin_again(settings(**flags), identity())
+    assert " ".join(map(str, (started.peer_address, *started.more_addresses))) == dialled

@@ -161,31 +161,31 @@ def test_every_event_can_be_logged(capsys: pytest.CaptureFixture[str]) -> None:
 
 def test_settings_are_logged_without_secrets() -> None:
     """Every setting in force is named; the digest that opens everything is not shown."""
-    told = describe(
+    shown = describe(
         load_settings(FLAGS | {"super_digest": "super:c2VjcmV0c2VjcmV0c2VjcmV0c2U="}, {})
     )
-    assert told["super_digest"] == "set"
-    assert "c2VjcmV0" not in str(told)
-    assert told["cluster"] == "1=a:1,2=b:1,3=c:1"
-    assert (told["tick"], told["election_timeout"]) == ("2s", "500ms")
-    assert (told["segment_size"], told["request_max"]) == ("64MiB", "1048575B")
+    assert shown["super_digest"] == "set"
+    assert "c2VjcmV0" not in str(shown)
+    assert shown["cluster"] == "1=a:1,2=b:1,3=c:1"
+    assert (shown["tick"], shown["election_timeout"]) == ("2s", "500ms")
+    assert (shown["segment_size"], shown["request_max"]) == ("64MiB", "1048575B")
 
 
 def test_settings_of_tls_are_logged_as_they_came_out() -> None:
     """Files and doors are named, with what was not given but follows; unused ones are not."""
     files = {"tls_cert": "/c.pem", "tls_key": "/k.pem", "tls_ca": "/a.pem"}
-    doors = {"client_tls_listen": "127.0.0.1:2182", "client_tls_cert": "/d.pem"}
-    told = describe(load_settings(FLAGS | files | doors | {"client_tls_key": "/e.pem"}, {}))
-    assert {key: told[key] for key in files} == files
-    assert (told["client_tls_cert"], told["client_tls_key"]) == ("/d.pem", "/e.pem")
-    assert (told["peer_tls"], told["client_tls_listen"]) == ("require", "127.0.0.1:2182")
-    assert (told["client_tls_ca"], told["admin_tls"]) == ("none", "off")
+    listeners = {"client_tls_listen": "127.0.0.1:2182", "client_tls_cert": "/d.pem"}
+    shown = describe(load_settings(FLAGS | files | listeners | {"client_tls_key": "/e.pem"}, {}))
+    assert {key: shown[key] for key in files} == files
+    assert (shown["client_tls_cert"], shown["client_tls_key"]) == ("/d.pem", "/e.pem")
+    assert (shown["peer_tls"], shown["client_tls_listen"]) == ("require", "127.0.0.1:2182")
+    assert (shown["client_tls_ca"], shown["admin_tls"]) == ("none", "off")
 
 
 def test_nothing_is_written_past_the_events() -> None:
     """Node code logs events: no logger and no print of its own."""
-    room = Path(events.__file__).parent / "node"
-    for file in sorted(room.rglob("*.py")):
+    package = Path(events.__file__).parent / "node"
+    for file in sorted(package.rglob("*.py")):
         if file.name != "event_log.py":
             text = file.read_text(encoding="utf-8")
             assert not re.search(r"getLogger|\bprint\(|\b_LOG\b", text), file.name

@@ -270,7 +270,7 @@ def test_without_a_link_messages_are_lost_and_nothing_breaks() -> None:
 
 
 @pytest.mark.parametrize(
-    ("second", "words"),
+    ("second", "message"),
     [
         (
             hello(2, cluster_id="another"),
@@ -281,13 +281,13 @@ def test_without_a_link_messages_are_lost_and_nothing_breaks() -> None:
     ],
 )
 def test_strangers_are_refused_with_a_reason(
-    second: Hello, words: str, caplog: pytest.LogCaptureFixture
+    second: Hello, message: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Another cluster, our own id, an unknown id: no link, and both sides' logs say why."""
 
     async def story() -> None:
         async with pair(second=second) as (one, two):
-            await eventually(lambda: words in caplog.text)
+            await eventually(lambda: message in caplog.text)
             for host in (one, two):
                 assert host.server.events == []
                 assert host.wrong == []
@@ -320,8 +320,8 @@ def test_a_stray_directory_stops_no_healthy_node() -> None:
             stray.network.table.set_members({2: at(two.port)})
             await eventually(lambda: stray.network._links[2]._logged)
             await eventually(lambda: two.network._links[1]._logged)
-            words = next(iter(two.network._links[1]._logged.values()))
-            assert words == "the wrong node answers: node 1 lost its disk"
+            message = next(iter(two.network._links[1]._logged.values()))
+            assert message == "the wrong node answers: node 1 lost its disk"
             assert two.wrong == stray.wrong == []
 
     run(story)
@@ -545,10 +545,10 @@ def test_who_leaves_before_its_answer_comes_hurts_nobody() -> None:
         async with pair() as (one, _):
             troubles: list[object] = []
             asyncio.get_running_loop().set_exception_handler(lambda _, what: troubles.append(what))
-            begun, gone = asyncio.Event(), asyncio.Event()
+            entered, gone = asyncio.Event(), asyncio.Event()
 
             async def answer(_: Request) -> Request:
-                begun.set()
+                entered.set()
                 await gone.wait()
                 return {}
 
@@ -556,7 +556,7 @@ def test_who_leaves_before_its_answer_comes_hurts_nobody() -> None:
             async with dialled(one.port) as (_, writer):
                 writer.writelines(encode_frame(HELLO_CHANNEL, hello(7, cluster_id="").encode()))
                 writer.writelines(encode_frame(REQUEST_CHANNEL, b"{}"))
-                await eventually(begun.is_set)
+                await eventually(entered.is_set)
             await eventually(lambda: not one.network._unidentified)
             gone.set()
             await settle()

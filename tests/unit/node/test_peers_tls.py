@@ -26,7 +26,7 @@ def authority(tmp_path: Path) -> DevAuthority:
 
 
 @pytest.fixture(autouse=True)
-def words(caplog: pytest.LogCaptureFixture) -> pytest.LogCaptureFixture:
+def logged(caplog: pytest.LogCaptureFixture) -> pytest.LogCaptureFixture:
     caplog.set_level(logging.DEBUG, "quorate")
     return caplog
 
@@ -93,7 +93,7 @@ def test_a_certificate_for_a_host_proves_nothing_elsewhere(authority: DevAuthori
 
 
 def test_a_node_with_another_nodes_certificate_is_refused_by_both_sides(
-    authority: DevAuthority, words: pytest.LogCaptureFixture
+    authority: DevAuthority, logged: pytest.LogCaptureFixture
 ) -> None:
     """Node 3's certificate does not make its holder node 2, whoever dials whom."""
     one, impostor = secured(node_files(authority, 1)), secured(node_files(authority, 3))
@@ -101,18 +101,18 @@ def test_a_node_with_another_nodes_certificate_is_refused_by_both_sides(
 
     async def story() -> None:
         async with pair(one, impostor, known) as (first, second):
-            await eventually(lambda: "refused node 2 at 127.0.0.1" in words.text)
-            await eventually(lambda: words.text.count("for quorate:node:3, not for") >= 2)
-            assert "its certificate is for quorate:node:3, not for quorate:node:2" in words.text
+            await eventually(lambda: "refused node 2 at 127.0.0.1" in logged.text)
+            await eventually(lambda: logged.text.count("for quorate:node:3, not for") >= 2)
+            assert "its certificate is for quorate:node:3, not for quorate:node:2" in logged.text
             assert first.server.events == second.server.events == []
             assert known == {}  # what it said about its directory was not remembered
-            words.clear()
+            logged.clear()
 
     run(story)
 
 
 def test_a_client_of_ours_is_no_node(
-    authority: DevAuthority, words: pytest.LogCaptureFixture
+    authority: DevAuthority, logged: pytest.LogCaptureFixture
 ) -> None:
     """A certificate of the same authority for a client cannot speak for a node."""
     one = secured(node_files(authority, 1))
@@ -137,7 +137,7 @@ def test_a_client_of_ours_is_no_node(
 
 
 def test_a_stranger_authority_links_to_nobody(
-    authority: DevAuthority, tmp_path: Path, words: pytest.LogCaptureFixture
+    authority: DevAuthority, tmp_path: Path, logged: pytest.LogCaptureFixture
 ) -> None:
     """Another authority's node is refused on both sides, and both logs say why."""
     one = secured(node_files(authority, 1))
@@ -145,28 +145,28 @@ def test_a_stranger_authority_links_to_nobody(
 
     async def story() -> None:
         async with pair(one, other) as (first, second):
-            await eventually(lambda: "refused 127.0.0.1 on the port for nodes" in words.text)
-            await eventually(lambda: "is not one of ours (--tls-ca)" in words.text)
+            await eventually(lambda: "refused 127.0.0.1 on the port for nodes" in logged.text)
+            await eventually(lambda: "is not one of ours (--tls-ca)" in logged.text)
             assert first.server.events == second.server.events == []
-            words.clear()
+            logged.clear()
 
     run(story)
 
 
 def test_a_plain_node_does_not_link_to_one_that_requires_tls(
-    authority: DevAuthority, words: pytest.LogCaptureFixture
+    authority: DevAuthority, logged: pytest.LogCaptureFixture
 ) -> None:
     """require means require; each side's log names the mismatch in its own words."""
     one = secured(node_files(authority, 1))
 
     async def story() -> None:
         async with pair(one, PeerSecurity()) as (first, second):
-            await eventually(lambda: "it speaks plaintext, and this address" in words.text)
-            await eventually(lambda: "it speaks TLS, and --peer-tls is off here" in words.text)
-            await eventually(lambda: "in the middle of the TLS handshake" in words.text)
+            await eventually(lambda: "it speaks plaintext, and this address" in logged.text)
+            await eventually(lambda: "it speaks TLS, and --peer-tls is off here" in logged.text)
+            await eventually(lambda: "in the middle of the TLS handshake" in logged.text)
             assert "TLS handshake" in first.server.reasons[2]
             assert first.server.events == second.server.events == []
-            words.clear()
+            logged.clear()
 
     run(story)
 
@@ -201,7 +201,7 @@ def test_a_cluster_moves_to_tls_node_by_node(
 
 
 def test_a_certificate_is_checked_while_moving_too(
-    authority: DevAuthority, words: pytest.LogCaptureFixture
+    authority: DevAuthority, logged: pytest.LogCaptureFixture
 ) -> None:
     """With accept and dial plaintext is taken, but a wrong certificate is not."""
     one = secured(node_files(authority, 1), "accept")
@@ -209,15 +209,15 @@ def test_a_certificate_is_checked_while_moving_too(
 
     async def story() -> None:
         async with pair(one, impostor) as (_, second):
-            await eventually(lambda: "refused node 2 at 127.0.0.1" in words.text)
+            await eventually(lambda: "refused node 2 at 127.0.0.1" in logged.text)
             assert second.server.named("LinkOpened") == []
-            words.clear()
+            logged.clear()
 
     run(story)
 
 
 def test_a_node_that_only_asks_speaks_to_any_node_of_ours_and_to_no_stranger(
-    authority: DevAuthority, tmp_path: Path, words: pytest.LogCaptureFixture
+    authority: DevAuthority, tmp_path: Path, logged: pytest.LogCaptureFixture
 ) -> None:
     """A joining node knows addresses, not numbers: every node's certificate will do, no other."""
     four = secured(node_files(authority, 4))
@@ -249,9 +249,9 @@ def test_a_node_that_only_asks_speaks_to_any_node_of_ours_and_to_no_stranger(
                 if answered:
                     await eventually(lambda a=asker: b"for quorate:node:4" in a.heard)
                 else:
-                    await eventually(lambda: f"node at {address}: the authority" in words.text)
+                    await eventually(lambda: f"node at {address}: the authority" in logged.text)
                     assert asker.heard == b""
                 transport.abort()
-            words.clear()
+            logged.clear()
 
     run(story)

@@ -49,7 +49,7 @@ def made(authority: DevAuthority) -> Security:
 
 
 async def certificate_shown(port: int, authority: DevAuthority) -> str:
-    """The serial number of the certificate that this door shows now."""
+    """The serial number of the certificate that this listener shows now."""
     context = client_context(authority, authority.client())
     _, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context)
     shown: ssl.SSLObject = writer.get_extra_info("ssl_object")
@@ -130,7 +130,7 @@ def test_a_broken_new_file_keeps_the_old_one_and_logs_it(
     security = made(authority)
     before = security.peers.material
     assert security.clients is not None
-    door = security.clients.material
+    listener = security.clients.material
     own = authority.pair("node-1")
     if kind == "expired":
         bad = expired(authority)
@@ -147,7 +147,7 @@ def test_a_broken_new_file_keeps_the_old_one_and_logs_it(
     assert not security.reload()
     assert "cannot reload certificates, keeping the old ones" in log.text
     assert security.peers.material is before
-    assert security.clients.material is door
+    assert security.clients.material is listener
     authority.node(1)
     assert security.reload()
     assert security.peers.material is not before
@@ -257,7 +257,7 @@ def test_a_half_secured_cluster_is_reported_at_the_start(
 
 def test_complaints_do_not_fill_the_log(log: pytest.LogCaptureFixture) -> None:
     """The same complaint about a host is logged at doubling intervals; the memory is bounded."""
-    refusals = RefusalLog("a door")
+    refusals = RefusalLog("a listener")
     for _ in range(1000):
         refusals.log("10.0.0.1", "it speaks plaintext")
     assert len(log.records) == 10

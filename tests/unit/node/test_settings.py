@@ -226,13 +226,13 @@ def test_lists_and_fractions_of_toml(tmp_path: Path) -> None:
 
 def test_clients_are_logged_an_address_that_they_reach() -> None:
     """Of several the first that is not for this machine alone."""
-    for listen, told in (
+    for listen, shown in (
         ("127.0.0.1:2181,10.0.0.1:2181", "10.0.0.1:2181"),
         ("0.0.0.0:2181,10.0.0.1:2182", "10.0.0.1:2182"),
         ("127.0.0.1:2181", "127.0.0.1:2181"),
     ):
         flags = FLAGS | {"listen": listen}
-        assert load_settings(flags | {"client_address": "listen"}, {}).client_address == told
+        assert load_settings(flags | {"client_address": "listen"}, {}).client_address == shown
         assert load_settings(flags | {"client_address": "none"}, {}).client_address == ""
 
 

@@ -23,9 +23,9 @@ def authority(tmp_path: Path) -> DevAuthority:
     return DevAuthority(tmp_path / "certs")
 
 
-def refused(bad: Files, *, door: bool = False) -> str:
+def refused(bad: Files, *, listener: bool = False) -> str:
     with pytest.raises(SettingsError) as caught:
-        load_server_material(bad, mutual=True) if door else load_peer_material(bad)
+        load_server_material(bad, mutual=True) if listener else load_peer_material(bad)
     return str(caught.value)
 
 
@@ -47,7 +47,9 @@ def test_an_expired_certificate_is_refused(authority: DevAuthority) -> None:
     bad = files(authority, expired(authority))
     assert "expired.pem: other nodes would refuse this node" in refused(bad)
     assert "its certificate has expired: give it a new one" in refused(bad)
-    assert "clients would refuse this node: its certificate has expired" in refused(bad, door=True)
+    assert "clients would refuse this node: its certificate has expired" in refused(
+        bad, listener=True
+    )
 
 
 def test_a_certificate_of_another_authority_is_refused(

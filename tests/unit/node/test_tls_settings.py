@@ -1,4 +1,4 @@
-"""Settings of TLS: what a door needs is there, or the node does not start."""
+"""Settings of TLS: what a listener needs is there, or the node does not start."""
 
 from pathlib import Path
 
@@ -45,7 +45,7 @@ def test_clients_use_the_nodes_certificate_or_their_own() -> None:
 
 
 def test_the_plain_door_can_be_closed() -> None:
-    """``--listen none`` leaves the door with TLS alone."""
+    """``--listen none`` leaves the listener with TLS alone."""
     settings = load(OWN | DOOR | {"listen": "none", "client_address": "listen"})
     assert settings.listen == ()
     assert settings.client_address == "127.0.0.1:2281"

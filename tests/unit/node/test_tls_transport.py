@@ -37,7 +37,7 @@ def log(caplog: pytest.LogCaptureFixture) -> pytest.LogCaptureFixture:
     return caplog
 
 
-class Door:
+class Listener:
     """A client listener behind TLS, and what its server heard."""
 
     def __init__(self, authority: DevAuthority, *, mutual: bool = True) -> None:
@@ -82,23 +82,23 @@ def test_bytes_pass_both_ways_whole_and_in_order(
     context.maximum_version = version
 
     async def story() -> None:
-        door = Door(authority)
-        async with listening(door.connect) as port, dialled(port, context) as (reader, writer):
+        listener = Listener(authority)
+        async with listening(listener.connect) as port, dialled(port, context) as (reader, writer):
             big = bytes(range(256)) * 12_000
             writer.write(b"hello")
-            await eventually(lambda: door.server.named("client_received"))
+            await eventually(lambda: listener.server.named("client_received"))
             writer.write(big)
-            received = door.server.named("client_received")
-            heard = lambda: b"".join(e[2] for e in door.server.named("client_received"))
+            received = listener.server.named("client_received")
+            heard = lambda: b"".join(e[2] for e in listener.server.named("client_received"))
             assert received[0] == ("client_received", 1, b"hello")
             await eventually(lambda: len(heard()) == 5 + len(big))
             assert heard() == b"hello" + big
-            door.clients.write(1, b"first ")
-            door.clients.write(1, big)
-            door.clients.write(1, b" last")
+            listener.clients.write(1, b"first ")
+            listener.clients.write(1, big)
+            listener.clients.write(1, b" last")
             assert await reader.readexactly(len(big) + 11) == b"first " + big + b" last"
             writer.close()
-            await eventually(lambda: door.server.named("client_closed"))
+            await eventually(lambda: listener.server.named("client_closed"))
 
     run(story)
 
@@ -109,20 +109,20 @@ def test_whom_the_certificate_names_is_known_before_the_first_bytes(
     """The server hears the subject once; without a certificate it hears nothing about one."""
 
     async def story() -> None:
-        for pair, told in (
+        for pair, shown in (
             (authority.client(), [("ClientCertified", 1, "CN=quorate client")]),
             (None, []),
         ):
-            door = Door(authority, mutual=pair is not None)
+            listener = Listener(authority, mutual=pair is not None)
             context = client_context(authority, pair)
-            async with listening(door.connect) as port, dialled(port, context) as (_, writer):
+            async with listening(listener.connect) as port, dialled(port, context) as (_, writer):
                 writer.write(b"hello")
-                await eventually(lambda d=door: d.server.named("client_received"))
+                await eventually(lambda d=listener: d.server.named("client_received"))
                 writer.write(b"again")
-                await eventually(lambda d=door: len(d.server.named("client_received")) == 2)
-            names = [event[0] for event in door.server.events]
-            assert door.server.named("ClientCertified") == told
-            assert names[: 2 + len(told)][-1] == "client_received"
+                await eventually(lambda d=listener: len(d.server.named("client_received")) == 2)
+            names = [event[0] for event in listener.server.events]
+            assert listener.server.named("ClientCertified") == shown
+            assert names[: 2 + len(shown)][-1] == "client_received"
 
     run(story)
 
@@ -131,14 +131,14 @@ def test_a_chunk_stays_one_chunk(authority: DevAuthority) -> None:
     """What arrived together goes on together, however many TLS records it was."""
 
     async def story() -> None:
-        door = Door(authority, mutual=False)
+        listener = Listener(authority, mutual=False)
         context = client_context(authority, None)
-        async with listening(door.connect) as port, dialled(port, context) as (_, writer):
+        async with listening(listener.connect) as port, dialled(port, context) as (_, writer):
             writer.write(bytes(100_000))
             await eventually(
-                lambda: sum(len(e[2]) for e in door.server.named("client_received")) == 100_000
+                lambda: sum(len(e[2]) for e in listener.server.named("client_received")) == 100_000
             )
-            assert len(door.server.named("client_received")) < 5  # seven records at least
+            assert len(listener.server.named("client_received")) < 5  # seven records at least
 
     run(story)
 
@@ -147,13 +147,13 @@ def test_close_sends_what_was_written_and_a_close_notify(authority: DevAuthority
     """The last answer arrives before a clean end, not a broken connection."""
 
     async def story() -> None:
-        door = Door(authority)
+        listener = Listener(authority)
         context = client_context(authority, authority.client())
-        async with listening(door.connect) as port, dialled(port, context) as (reader, writer):
+        async with listening(listener.connect) as port, dialled(port, context) as (reader, writer):
             writer.write(b"x")
-            await eventually(lambda: door.server.named("client_received"))
-            door.clients.write(1, b"last words")
-            door.clients.close(1)
+            await eventually(lambda: listener.server.named("client_received"))
+            listener.clients.write(1, b"last words")
+            listener.clients.close(1)
             assert await reader.read() == b"last words"
 
     run(story)
@@ -163,21 +163,21 @@ def test_a_client_that_does_not_read_is_noticed(authority: DevAuthority) -> None
     """Unread output counts behind TLS as it does without: the server hears of the congestion."""
 
     async def story() -> None:
-        door = Door(authority)
+        listener = Listener(authority)
         context = client_context(authority, authority.client())
-        async with listening(door.connect) as port, dialled(port, context) as (reader, writer):
+        async with listening(listener.connect) as port, dialled(port, context) as (reader, writer):
             writer.write(b"x")
-            await eventually(lambda: door.server.named("client_received"))
+            await eventually(lambda: listener.server.named("client_received"))
             writer.transport.pause_reading()
-            (connection,) = door.clients._connections.values()
+            (connection,) = listener.clients._connections.values()
             for _ in range(400):
-                door.clients.write(1, bytes(100_000))
-                if door.server.named("ClientCongested"):
+                listener.clients.write(1, bytes(100_000))
+                if listener.server.named("ClientCongested"):
                     break
-            assert door.server.named("ClientCongested") == [("ClientCongested", 1, True)]
+            assert listener.server.named("ClientCongested") == [("ClientCongested", 1, True)]
             assert connection.transport.get_write_buffer_size() > 0
             writer.transport.resume_reading()
-            while len(door.server.named("ClientCongested")) < 2:
+            while len(listener.server.named("ClientCongested")) < 2:
                 await reader.read(1 << 20)
 
     run(story)
@@ -222,17 +222,17 @@ def test_a_bad_client_is_refused_with_a_reason_and_others_are_served(
     bad = bad_client(kind, authority, tmp_path)
 
     async def story() -> None:
-        door = Door(authority)
-        async with listening(door.connect) as port, dialled(port, good) as (_, writer):
+        listener = Listener(authority)
+        async with listening(listener.connect) as port, dialled(port, good) as (_, writer):
             writer.write(b"a")
-            await eventually(lambda: door.server.named("client_received"))
+            await eventually(lambda: listener.server.named("client_received"))
             await attempt(port, bad)
             await eventually(lambda: "refused 127.0.0.1 on --client-tls-listen" in log.text)
             assert expected in log.text
-            assert len(door.server.named("client_received")) == 1
+            assert len(listener.server.named("client_received")) == 1
             writer.write(b"b")
-            await eventually(lambda: len(door.server.named("client_received")) == 2)
-            assert door.security.refusals.refused == 1
+            await eventually(lambda: len(listener.server.named("client_received")) == 2)
+            assert listener.security.refusals.refused == 1
             log.clear()
 
     run(story)
@@ -243,8 +243,8 @@ def test_a_refused_client_is_logged_why(authority: DevAuthority) -> None:
     bad = client_context(authority, None)
 
     async def story() -> None:
-        door = Door(authority)
-        async with listening(door.connect) as port:
+        listener = Listener(authority)
+        async with listening(listener.connect) as port:
             for _ in range(5):
                 reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=bad)
                 with pytest.raises(ssl.SSLError, match="ALERT_CERTIFICATE_REQUIRED"):
@@ -266,16 +266,16 @@ def test_plaintext_on_a_tls_port_is_refused_with_a_reason(
     """A client without TLS is told nothing, the log everything; the server hears no byte of it."""
 
     async def story() -> None:
-        door = Door(authority)
-        async with listening(door.connect) as port:
+        listener = Listener(authority)
+        async with listening(listener.connect) as port:
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
             writer.write(sent)
             with contextlib.suppress(ConnectionError):
                 assert await reader.read() == b""
             writer.close()
             await eventually(lambda: "it speaks plaintext" in log.text)
-            await eventually(lambda: door.server.named("client_closed"))
-            assert not door.server.named("client_received")
+            await eventually(lambda: listener.server.named("client_closed"))
+            assert not listener.server.named("client_received")
             log.clear()
 
     run(story)
@@ -291,9 +291,9 @@ def test_tls_on_a_plaintext_port_is_named_in_the_log(
         clients = ClientListener(FakeServer(), lambda: None, BOUNDS)
         pages = AdminPages(dict, str, str)
         async with listening(clients.connect) as port, listening(pages.connect) as admin_port:
-            for door, target in (("--listen", port), ("--admin-listen", admin_port)):
+            for listener, target in (("--listen", port), ("--admin-listen", admin_port)):
                 knock = asyncio.ensure_future(attempt(target, context))
-                await eventually(lambda d=door: f"on {d}: it speaks TLS" in log.text)
+                await eventually(lambda d=listener: f"on {d}: it speaks TLS" in log.text)
                 clients.abort_all()
                 await knock
             log.clear()
@@ -314,13 +314,13 @@ def test_a_slow_handshake_ends_and_blocks_nobody(
         return reader, writer
 
     async def story() -> None:
-        door = Door(authority)
-        async with listening(door.connect) as port, asyncio.timeout(PATIENCE_SECONDS):
+        listener = Listener(authority)
+        async with listening(listener.connect) as port, asyncio.timeout(PATIENCE_SECONDS):
             monkeypatch.setattr(limit, 2 * PATIENCE_SECONDS)
             slow = [await begin_handshake(port) for _ in range(20)]
             async with dialled(port, context) as (_, writer):
                 writer.write(b"served")
-                await eventually(lambda: door.server.named("client_received"))
+                await eventually(lambda: listener.server.named("client_received"))
             assert not any(reader.at_eof() for reader, _ in slow)
             monkeypatch.setattr(limit, 0.05)
             # If the limit passes before the bytes are read, the client counts as silent: try again.
@@ -342,15 +342,15 @@ def test_a_silent_or_leaving_stranger_is_not_logged(
     monkeypatch.setattr("quorate.node.security.security._LISTENER_HANDSHAKE_SECONDS", 0.05)
 
     async def story() -> None:
-        door = Door(authority)
-        async with listening(door.connect) as port:
+        listener = Listener(authority)
+        async with listening(listener.connect) as port:
             _, leaving = await asyncio.open_connection("127.0.0.1", port)
             leaving.close()
             reader, silent = await asyncio.open_connection("127.0.0.1", port)
             with contextlib.suppress(ConnectionError):
                 assert await reader.read() == b""
             silent.close()
-            await eventually(lambda: not len(door.clients))
+            await eventually(lambda: not len(listener.clients))
             assert log.text == ""
 
     run(story)
@@ -362,17 +362,17 @@ def test_garbage_that_begins_like_tls_is_bounded_and_refused(
     """Nonsense behind a first byte of TLS ends the connection, however long it is."""
 
     async def story() -> None:
-        door = Door(authority)
-        async with listening(door.connect) as port:
+        listener = Listener(authority)
+        async with listening(listener.connect) as port:
             for garbage in (b"\x16" * 1000, b"\x16\x03\x01\x40\x00" + bytes(1 << 18)):
                 reader, writer = await asyncio.open_connection("127.0.0.1", port)
                 writer.write(garbage)
                 with contextlib.suppress(ConnectionError):
                     assert len(await reader.read()) < 100  # an alert
                 writer.close()
-            await eventually(lambda: not len(door.clients))
+            await eventually(lambda: not len(listener.clients))
             assert log.text.count("refused 127.0.0.1") >= 1
-            assert not door.server.named("client_received")
+            assert not listener.server.named("client_received")
             log.clear()
 
     run(story)
@@ -433,9 +433,9 @@ def test_whoever_is_gone_before_it_is_refused_is_dropped(authority: DevAuthority
     """asyncio raises where uvloop does not; in the middle of a turn that would cost its rest."""
 
     async def story() -> None:
-        door = Door(authority)
+        listener = Listener(authority)
         with socket.socket() as sock:
-            transport, protocol = Gone(sock), door.connect()
+            transport, protocol = Gone(sock), listener.connect()
             protocol.connection_made(transport)
             protocol.data_received(b"plaintext")
             assert transport.is_aborted

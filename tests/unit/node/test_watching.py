@@ -165,7 +165,7 @@ def test_a_member_lags_and_catches_up_once() -> None:
 def test_tolerance_is_logged_when_it_changes() -> None:
     """Lower and higher are different events; a new leadership is compared with a whole cluster."""
     watch = MemberWatch()
-    told = [
+    shown = [
         [event.name for event, _ in watch.check(each, 0)]
         for each in (
             picture(failures=1),
@@ -177,7 +177,7 @@ def test_tolerance_is_logged_when_it_changes() -> None:
         )
     ]
     lower, higher = ["tolerance_lower"], ["tolerance_higher"]
-    assert told == [[], lower, higher, [], lower, []]
+    assert shown == [[], lower, higher, [], lower, []]
     weak = picture(failures=0, epoch=2) | {"weaknesses": [{"message": "a"}, {"message": "b"}]}
     ((event, fields),) = watch.check(weak, 0)
     assert event.message.format(**fields) == "tolerates 0 more of 1 failures; a; b"

@@ -87,12 +87,10 @@ class Words:
         self.view = View(lambda: info, lambda: statistics, Clients(), list_max=list_max)
         self.resets: list[bool] = []
 
-    def reset_counters(self, *, server: bool) -> None:
-        self.resets.append(server)
-
 
 def ask(name: str, words: Words | None = None) -> dict[str, Any]:
-    sources = Sources(words or Words(), lambda: PICTURE, {}, lambda: (7, 1_700))
+    words = words or Words()
+    sources = Sources(words.view, words.resets.append, lambda: PICTURE, {}, lambda: (7, 1_700))
     code, kind, body = answer_command(sources, AdminRequest("GET", f"/commands/{name}"))
     assert (code, kind) == (200, "application/json")
     content: dict[str, Any] = json.loads(body)
@@ -110,7 +108,7 @@ def test_commands_answer_in_zookeepers_shape(name: str) -> None:
 
 def test_the_list_of_commands_links_to_each() -> None:
     """What a browser shows at /commands is what there is."""
-    sources = Sources(Words(), lambda: PICTURE, {}, lambda: None)
+    sources = Sources(Words().view, print, lambda: PICTURE, {}, lambda: None)
     code, kind, body = answer_command(sources, AdminRequest("GET", "/commands"))
     assert (code, kind) == (200, "text/html;charset=utf-8")
     links = re.findall(r'href="/commands/(\w+)"', body.decode())

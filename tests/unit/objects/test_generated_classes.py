@@ -29,12 +29,12 @@ from support.story_replica import STEP_MS, replicated
 Workers = Sequence["subprocess.Popen[str]"]
 
 
-def expected(told: Story, directory: Path) -> list[tuple[str, str]]:
+def expected(case: Story, directory: Path) -> list[tuple[str, str]]:
     """What is observed, and how it must be: from modules that no replica has registered."""
-    modules = [load(text, directory, f"plain_{told.seed}_{n}") for n, text in enumerate(told.texts)]
+    modules = [load(text, directory, f"plain_{case.seed}_{n}") for n, text in enumerate(case.texts)]
     objects = {path: Plain(modules[0].Shop) for path in PATHS}
     seen, parked = [], []
-    for token, (what, *details) in enumerate(told.steps, 1):
+    for token, (what, *details) in enumerate(case.steps, 1):
         for module in modules:
             module.now = lambda token=token: (DATE_MS + token * STEP_MS) / 1000
         if what == "switch":
@@ -54,10 +54,10 @@ def expected(told: Story, directory: Path) -> list[tuple[str, str]]:
 def difference(wanted: list[tuple[str, str]], seen: list[str], number: int) -> str:
     """The first one; only replica 0 tells its state after each step."""
     wanted = [each for each in wanted if number == 0 or not each[0].startswith("state")]
-    for (what, right), told in zip(wanted, seen, strict=False):
-        if not is_expected(told, right):
-            at = max(0, len(os.path.commonprefix([told, right])) - 200)  # noqa: RUF071
-            return f"replica {number}, {what}:\n{told[at:][:3000]}\nplain:\n{right[at:][:500]}"
+    for (what, right), case in zip(wanted, seen, strict=False):
+        if not is_expected(case, right):
+            at = max(0, len(os.path.commonprefix([case, right])) - 200)  # noqa: RUF071
+            return f"replica {number}, {what}:\n{case[at:][:3000]}\nplain:\n{right[at:][:500]}"
     assert len(wanted) == len(seen)
     return ""
 
@@ -82,10 +82,10 @@ def started(pythons: Sequence[str | Path], directory: Path) -> Iterator[Workers]
         ]
 
 
-def fault_in(told: Story, workers: Workers, directory: Path) -> str:
+def fault_in(case: Story, workers: Workers, directory: Path) -> str:
     for worker in workers:
-        print(json.dumps(told), file=worker.stdin, flush=True)
-    wanted = expected(told, directory)
+        print(json.dumps(case), file=worker.stdin, flush=True)
+    wanted = expected(case, directory)
     reports = [json.loads(worker.stdout.readline()) for worker in workers]
     for number, (seen, notes) in enumerate(reports):
         if found := difference(wanted, seen, number):
@@ -98,9 +98,9 @@ def fault_in(told: Story, workers: Workers, directory: Path) -> str:
 
 def check(seeds: range, pythons: Sequence[str | Path], directory: Path) -> None:
     with started(pythons, directory) as workers:
-        for told in map(story, seeds):
-            found = fault_in(told, workers, directory)
-            assert not found, "\n".join([f"seed {told.seed}, {found}", *told.texts])
+        for case in map(story, seeds):
+            found = fault_in(case, workers, directory)
+            assert not found, "\n".join([f"seed {case.seed}, {found}", *case.texts])
 
 
 def test_replicas_do_what_a_plain_instance_does(tmp_path: Path) -> None:
@@ -149,6 +149,6 @@ def test_a_planted_fault_is_found(
     """The comparison notices a lost undo, an unchecked type, and a shared value that is split."""
     plant(monkeypatch)
     assert any(
-        difference(expected(told, tmp_path), replicated(told, 0, tmp_path)[0], 0)
-        for told in map(story, range(60))
+        difference(expected(case, tmp_path), replicated(case, 0, tmp_path)[0], 0)
+        for case in map(story, range(60))
     )

@@ -64,11 +64,11 @@ def test_no_minority_has_a_say(voters):
     right = [-200, 0, 250][: voters // 2 + 1]
     wrong = (-DAY_MS, -501, 900, DAY_MS)
     for lies in itertools.product(wrong, repeat=voters - len(right)):
-        told = [*right, *lies]
-        everybody = agreed_clock(told, voters)
+        shown = [*right, *lies]
+        everybody = agreed_clock(shown, voters)
         assert everybody is not None
         for count in range(1, voters + 1):
-            for some in itertools.combinations(told, count):
+            for some in itertools.combinations(shown, count):
                 agreed = agreed_clock(some, voters)
                 assert agreed is None or any(abs(agreed - one) <= TOLERANCE_MS for one in right)
 

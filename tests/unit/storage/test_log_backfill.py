@@ -167,8 +167,8 @@ def test_nodes_that_are_damaged_at_different_places_backfill_each_other() -> Non
         assert backfill is not None
         found = {}
         for wanted in backfill.wanted:
-            told = [other.entries(wanted) for other in backfills if other not in (backfill, None)]
-            found[wanted] = next(entries for entries in told if entries is not None)
+            shown = [other.entries(wanted) for other in backfills if other not in (backfill, None)]
+            found[wanted] = next(entries for entries in shown if entries is not None)
         assert backfill.fill_gaps(found)
     assert [contents(disk) for disk in disks] == [before] * 3
 

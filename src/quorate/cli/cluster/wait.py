@@ -108,9 +108,11 @@ def _poll(cluster: Cluster) -> tuple[ClusterView | str, float]:
 
 def _hold_seconds(pages: Mapping[str, Page]) -> float:
     """Twice the election timeout: the leader counts a stopped node as active for one."""
-    told = [page.get("settings", {}).get("election_timeout") for page in pages.values()]
+    timeouts = [page.get("settings", {}).get("election_timeout") for page in pages.values()]
     return (
-        2 * max([_ELECTION_TIMEOUT_MS, *(parse_duration_ms(text) for text in told if text)]) / 1000
+        2
+        * max([_ELECTION_TIMEOUT_MS, *(parse_duration_ms(text) for text in timeouts if text)])
+        / 1000
     )
 
 

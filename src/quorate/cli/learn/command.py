@@ -24,8 +24,8 @@ from quorate.learn.story import Story, tell
 from quorate.runpage.page import render
 
 
-def _complete(_context: click.Context, _parameter: click.Parameter, begun: str) -> list[str]:
-    return [lesson.name for lesson in LESSONS if lesson.name.startswith(begun)]
+def _complete(_context: click.Context, _parameter: click.Parameter, prefix: str) -> list[str]:
+    return [lesson.name for lesson in LESSONS if lesson.name.startswith(prefix)]
 
 
 @click.command("learn")

@@ -19,33 +19,33 @@ _COLOURS = {"good": "cyan", "bad": "red", "warning": "yellow"}
 
 def show_lessons() -> None:
     """List the lessons."""
-    _say("Stories: a narrated run, then what breaks without its rule", bold=True)
+    _print("Stories: a narrated run, then what breaks without its rule", bold=True)
     _show_rows([[Cell(each.name, "good"), Cell(each.title)] for each in STORIES])
-    _say("Experiments: a measurement and its picture", bold=True)
+    _print("Experiments: a measurement and its picture", bold=True)
     _show_rows([[Cell(each.name, "good"), Cell(each.title)] for each in EXPERIMENTS])
-    _say("Start with `quorate learn election`; add --open to see it in a browser.")
+    _print("Start with `quorate learn election`; add --open to see it in a browser.")
 
 
 def show_story(story: Story, real: Narration, broken: Narration, *, pauses: bool) -> None:
     """Print both runs of a story; with ``pauses``, wait for a key after each step."""
     epoch = real.writer.head["vocabulary"]["epoch"]
-    _say(story.title, bold=True)
-    _say(
+    _print(story.title, bold=True)
+    _print(
         f"In the logs, [2 x=1] is an entry of {epoch} 2 that the node knows to be committed, and "
         "(2 x=1) one that it does not. [1 123] names the voters. A * marks what has changed."
     )
     click.echo()
     if not _show_run(real, epoch, pauses=pauses):
         return
-    _say(f"What breaks without this rule: {story.mutant.removes}", bold=True)
-    _say(f"The next run uses the mutant {story.mutant.name}.")
+    _print(f"What breaks without this rule: {story.mutant.removes}", bold=True)
+    _print(f"The next run uses the mutant {story.mutant.name}.")
     click.echo()
     if not _show_run(broken, epoch, pauses=pauses):
         return
     assert broken.violation is not None
     violated = broken.violation.property
-    _say(f'The simulator reports a violation of "{violated.name}":', bold=True)
-    _say(violated.claim)
+    _print(f'The simulator reports a violation of "{violated.name}":', bold=True)
+    _print(violated.claim)
     _show_next(story)
 
 
@@ -53,8 +53,8 @@ def _show_run(run: Narration, epoch: str, *, pauses: bool) -> bool:
     """Return whether the reader wants more."""
     before: Rows = []
     for number, moment in enumerate(run.moments, 1):
-        _say(f"{number}/{len(run.moments)}  {moment.what}", bold=True)
-        _say(moment.why)
+        _print(f"{number}/{len(run.moments)}  {moment.what}", bold=True)
+        _print(moment.why)
         click.echo()
         rows = _node_rows(moment, run.labels)
         indexes = range(1, 1 + max(len(node.log) for node in moment.nodes))
@@ -87,9 +87,9 @@ def _node_rows(moment: Moment, labels: dict[tuple[int, int], str]) -> Rows:
         row += [Cell(str(node.epoch)), Cell(str(node.vote or "-"))]
         for index, epoch in enumerate(node.log, 1):
             label = labels[index, epoch] or "no-op"
-            words = f"{epoch} {label.replace('voters ', '').replace(',', '')}"
+            text = f"{epoch} {label.replace('voters ', '').replace(',', '')}"
             is_committed = index <= node.commit
-            row.append(Cell(f"[{words}]") if is_committed else Cell(f"({words})", "warning"))
+            row.append(Cell(f"[{text}]") if is_committed else Cell(f"({text})", "warning"))
         rows.append(row)
     return rows
 
@@ -103,13 +103,13 @@ def _wants_more() -> bool:
 
 def show_result(experiment: Experiment, result: Result) -> None:
     """Print an experiment."""
-    _say(experiment.title, bold=True)
-    _say(result.method)
+    _print(experiment.title, bold=True)
+    _print(result.method)
     click.echo()
     for figure in result.figures:
-        _say(figure.title, bold=True)
+        _print(figure.title, bold=True)
         _show_rows(figure.text())
-    _say(result.conclusion)
+    _print(result.conclusion)
     _show_next(experiment)
 
 
@@ -119,8 +119,8 @@ def _show_next(lesson: Story | Experiment) -> None:
         click.echo(f"Next lesson:  quorate learn {LESSONS[LESSONS.index(lesson) + 1].name}")
 
 
-def _say(words: str, *, bold: bool = False) -> None:
-    click.secho(textwrap.fill(words, _columns(), break_on_hyphens=False), bold=bold)
+def _print(text: str, *, bold: bool = False) -> None:
+    click.secho(textwrap.fill(text, _columns(), break_on_hyphens=False), bold=bold)
 
 
 def _columns() -> int:

@@ -130,8 +130,8 @@ def run_lines(shell: Shell, lines: Iterable[str]) -> None:
         try:
             run_line(shell, line)
         except QuorateError:
-            told = line.split()[0] + " ..." if may_hold_password(line) else line.strip()
-            click.echo(f"quorate: line {number}: {told:.200}", err=True)
+            shown = line.split()[0] + " ..." if may_hold_password(line) else line.strip()
+            click.echo(f"quorate: line {number}: {shown:.200}", err=True)
             raise
 
 

@@ -15,19 +15,11 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from quorate.cluster.addresses import Address
 from quorate.errors import RemoteProtocolError
-from quorate.node.admin.access import Caller, Kind, Policy, check
 from quorate.node.admin.request import AdminRequest, Answer, json_answer
 from quorate.node.peers.requests import Request, decode_object
 
 OPERATIONS = {"/cluster/change": "change", "/cluster/transfer": "transfer"}
-
-
-def why_not(setting: str, listen: Address) -> str:
-    """Why a command on the node's machine needs more than this address to make a change."""
-    address = "127.0.0.1" if listen.is_wildcard or listen.is_loopback else listen.host
-    return str(check(Policy(setting), Caller(address), Kind.CHANGE) or "")
 
 
 class ClusterPages:

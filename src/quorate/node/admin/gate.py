@@ -9,12 +9,11 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from quorate import events
-from quorate.errors import RemoteProtocolError
 from quorate.node.admin.access import Caller, Policy
 from quorate.node.admin.tokens import TokenFile
 from quorate.node.listeners.binding import BACKLOG
+from quorate.node.security.identity import certified_subject
 from quorate.node.settings.node_settings import NodeSettings
-from quorate.protocol.x509 import subject_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +37,7 @@ class Gate:
         if self.tokens is not None and scheme.lower() == "bearer":
             token_name = self.tokens.name_of(token.strip())
         address, dialled = host_of(transport), host_of(transport, "sockname")
-        return Caller(address, dialled, headers, token_name, _subject(transport))
+        return Caller(address, dialled, headers, token_name, certified_subject(transport))
 
     def warn_if_open(self) -> None:
         """Log it if callers without a credential may change the cluster."""
@@ -83,12 +82,3 @@ def host_of(transport: asyncio.BaseTransport, end: str = "peername") -> str:
     """The IP address of one end of a connection."""
     address = transport.get_extra_info(end)
     return str(address[0]).removeprefix("::ffff:") if address else "unknown"
-
-
-def _subject(transport: asyncio.BaseTransport) -> str | None:
-    secured = transport.get_extra_info("ssl_object")
-    certificate = secured.getpeercert(binary_form=True) if secured is not None else None
-    try:
-        return subject_of(certificate) if certificate else None
-    except RemoteProtocolError:  # TLS has verified it, so it is merely unusual
-        return ""

@@ -40,8 +40,7 @@ def add_live_pages(pages: AdminPages, tree: Tree, *, shows_notes: bool) -> None:
 
 def write_stages(measures: Measures) -> dict[str, dict[str, float]]:
     """Number and total time of the batches in each stage, for ``/status``."""
-    names = ("read", "gather", "peers", "apply", "reply")
-    stages = {name: getattr(measures.stages, name) for name in names}
+    stages = measures.stages.by_name()
     return {name: {"count": each.count, "seconds": each.total} for name, each in stages.items()}
 
 

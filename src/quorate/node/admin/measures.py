@@ -28,8 +28,6 @@ class Histogram:
         bounds: upper bounds of the buckets, inclusive, rising; one more bucket takes the rest.
     """
 
-    __slots__ = ("bounds", "counts", "maximum", "total")
-
     def __init__(self, bounds: Sequence[float] = FINE_SECONDS) -> None:
         assert list(bounds) == sorted(set(bounds))
         self.bounds = tuple(float(bound) for bound in bounds)
@@ -57,8 +55,6 @@ class Histogram:
 
 class BatchTimer:
     """Times batches through one stage, at a few operations per turn."""
-
-    __slots__ = ("_histogram", "_in_flight", "_newest", "last_seconds")
 
     def __init__(self, histogram: Histogram) -> None:
         self._histogram = histogram
@@ -95,8 +91,6 @@ class Stages:
     The local disk is not a stage, as it works in parallel with the peers: ``Measures.disk_write``.
     """
 
-    __slots__ = ("_gathering", "_replicating", "apply", "gather", "peers", "read", "reply")
-
     def __init__(self) -> None:
         self.read = Histogram()
         self.gather = Histogram()
@@ -105,6 +99,10 @@ class Stages:
         self.reply = Histogram()
         self._gathering = BatchTimer(self.gather)
         self._replicating = BatchTimer(self.peers)
+
+    def by_name(self) -> dict[str, Histogram]:
+        """The stages, in the order in which a write passes them."""
+        return {name: getattr(self, name) for name in ("read", "gather", "peers", "apply", "reply")}
 
     @property
     def round_seconds(self) -> float:

@@ -53,28 +53,16 @@ class MetricSources:
     backup_seconds: int = 0
 
 
-def _status(key: str) -> Callable[[MetricSources], Samples]:
-    def read(sources: MetricSources) -> Samples:
-        value: Samples = sources.status[key]
-        return value
-
-    return read
+def _status(key: str) -> Callable[[MetricSources], Any]:
+    return lambda sources: sources.status[key]
 
 
 def _by_member(key: str) -> Callable[[MetricSources], Samples]:
-    def read(sources: MetricSources) -> Iterator[tuple[tuple[str, ...], Any]]:
-        for member in sources.status["members"]:
-            yield (str(member["node_id"]),), member[key]
-
-    return read
+    return lambda p: [((str(member["node_id"]),), member[key]) for member in p.status["members"]]
 
 
 def _by_reason(key: str) -> Callable[[MetricSources], Samples]:
-    def read(sources: MetricSources) -> Iterator[tuple[tuple[str, ...], Any]]:
-        for reason, count in sources.status[key].items():
-            yield (reason,), count
-
-    return read
+    return lambda p: [((reason,), count) for reason, count in p.status[key].items()]
 
 
 def _weaknesses(sources: MetricSources) -> Iterator[tuple[tuple[str, ...], int]]:
@@ -100,9 +88,8 @@ def _role_changes(sources: MetricSources) -> Iterator[tuple[tuple[str, ...], int
 
 
 def _stages(sources: MetricSources) -> Iterator[tuple[tuple[str, ...], Histogram]]:
-    stages = sources.measures.stages
-    for name in ("read", "gather", "peers", "apply", "reply"):
-        yield (name,), getattr(stages, name)
+    for name, histogram in sources.measures.stages.by_name().items():
+        yield (name,), histogram
 
 
 def _links(sources: MetricSources) -> Iterator[tuple[tuple[str, ...], int]]:

@@ -13,31 +13,19 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import time
 from collections.abc import Callable
-from typing import Protocol
 from urllib.parse import parse_qs
 
 from quorate.consensus.entry import SnapshotMeta
 from quorate.errors import CorruptData, DiskFull
-from quorate.node.admin.request import AdminRequest, Answer
+from quorate.node.admin.request import AdminRequest, Answer, json_answer
 from quorate.service.server import CoordinationServer
-from quorate.storage.snapshot import SnapshotRange
+from quorate.storage.store import Store
 
 CHUNK_BYTES = 1 << 20
 BARRIER_SECONDS = 5.0
 _POLL_SECONDS = 0.01
-
-
-class SnapshotStore(Protocol):
-    """The store methods that this endpoint uses."""
-
-    def newest_snapshot(self) -> tuple[SnapshotMeta, int, bool] | None:
-        """Metadata and stored size of the newest snapshot, and whether it is compressed."""
-
-    def read_snapshot(self, meta: SnapshotMeta, offset: int, size_bytes: int) -> SnapshotRange:
-        """A range of a snapshot's payload."""
 
 
 class SnapshotPages:
@@ -57,7 +45,7 @@ class SnapshotPages:
 
     def __init__(
         self,
-        store: SnapshotStore,
+        store: Store,
         server: CoordinationServer,
         wake: Callable[[], None],
         ask: Callable[[], int],
@@ -90,13 +78,13 @@ class SnapshotPages:
                 "bytes": size,
                 "compressed": is_compressed,
             }
-            return _json(200, page)
+            return json_answer(200, page)
         return self._chunk(meta, query)
 
     async def _post(self, query: str) -> Answer:
         if query == "saved=1":
             self.saved_seconds = int(time.time())
-            return _json(200, {})
+            return json_answer(200, {})
         is_fresh = query == "fresh=1"
         if is_fresh and not await self._pass_barrier():
             reason = self._server.why_not_serving() or "it lags, or its leader has no majority"
@@ -106,7 +94,7 @@ class SnapshotPages:
             )
             return 503, "text/plain", message.encode()
         try:
-            return _json(202, {"index": self._ask(), "fresh": is_fresh})
+            return json_answer(202, {"index": self._ask(), "fresh": is_fresh})
         except DiskFull as error:
             return 507, "text/plain", f"{error}\n".encode()
 
@@ -138,7 +126,3 @@ class SnapshotPages:
         if data is None:
             return 410, "text/plain", b"that snapshot is gone; begin again with the newest\n"
         return 200, "application/octet-stream", data
-
-
-def _json(code: int, page: dict[str, object]) -> tuple[int, str, bytes]:
-    return code, "application/json", json.dumps(page).encode() + b"\n"

@@ -15,7 +15,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, Protocol, TypeAlias
+from typing import Any, TypeAlias
 
 from quorate.node.admin.request import AdminRequest, Answer
 from quorate.protocol.four_letter import (
@@ -32,35 +32,23 @@ from quorate.service.read_only_mode import READ_ONLY_MODE
 Content: TypeAlias = dict[str, Any]
 
 
-class Words(Protocol):
-    """The part of ``FourLetterWords`` that the commands use."""
-
-    view: View
-
-    def reset_counters(self, *, server: bool) -> None:
-        """Reset the server's counters, or those of the connections."""
-
-
 @dataclass(frozen=True, slots=True)
 class Sources:
     """Where answers come from.
 
     Attributes:
-        words: the source of the statistics.
+        view: the node as four-letter words show it.
+        reset_counters: true: the server's; false: those of the connections.
         status: the node's status.
         settings: in force, as text, by name.
         newest_snapshot: its index and when it was taken, in seconds since 1970; None without one.
     """
 
-    words: Words
+    view: View
+    reset_counters: Callable[[bool], None]
     status: Callable[[], Mapping[str, Any]]
     settings: Mapping[str, str]
     newest_snapshot: Callable[[], tuple[int, int] | None]
-
-    @property
-    def view(self) -> View:
-        """The node as four-letter words show it."""
-        return self.words.view
 
 
 def command_of(path: str) -> str:
@@ -313,7 +301,7 @@ def _zabstate(sources: Sources, info: ServerInfo) -> Content:
 
 
 def _reset(sources: Sources, *, server: bool) -> Content:
-    sources.words.reset_counters(server=server)
+    sources.reset_counters(server)
     return {}
 
 

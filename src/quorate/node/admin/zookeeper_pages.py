@@ -12,23 +12,12 @@ from quorate.node.admin.measures import Measures
 from quorate.node.admin.metrics import CONTENT_TYPE
 from quorate.node.admin.request import AdminRequest, Answer
 from quorate.node.admin.server import AdminPages
-from quorate.node.admin.snapshot_pages import SnapshotStore
 from quorate.node.admin.zookeeper_commands import Sources, answer_command
 from quorate.node.admin.zookeeper_metrics import render_for_zookeeper
 from quorate.node.settings.node_settings import NodeSettings, describe
 from quorate.service.controls import ResetCounters
 from quorate.service.server import CoordinationServer
-
-
-class _Words:
-    """Resets counters through the server, so that a recording has the reset."""
-
-    def __init__(self, server: CoordinationServer) -> None:
-        self.view = server.service.words.view
-        self._server = server
-
-    def reset_counters(self, *, server: bool) -> None:
-        self._server.control(ResetCounters(server))
+from quorate.storage.store import Store
 
 
 def add_zookeeper_pages(
@@ -37,20 +26,23 @@ def add_zookeeper_pages(
     server: CoordinationServer,
     status: Callable[[], dict[str, Any]],
     settings: NodeSettings,
-    store: SnapshotStore,
+    store: Store,
     measures: Measures,
 ) -> None:
     """Add ``/commands`` and ``/metrics/zookeeper``."""
-    words = _Words(server)
+    view = server.service.words.view
 
     def newest_snapshot() -> tuple[int, int] | None:
         newest = store.newest_snapshot()
         return None if newest is None else (newest[0].index, _taken_seconds(settings.data))
 
     def metrics(_: AdminRequest) -> Answer:
-        return 200, CONTENT_TYPE, render_for_zookeeper(words.view, measures).encode()
+        return 200, CONTENT_TYPE, render_for_zookeeper(view, measures).encode()
 
-    sources = Sources(words, status, describe(settings), newest_snapshot)
+    def reset(is_whole_server: bool) -> None:
+        server.control(ResetCounters(is_whole_server))  # so that a recording has the reset
+
+    sources = Sources(view, reset, status, describe(settings), newest_snapshot)
     pages.more["/commands"] = pages.below["/commands/"] = partial(answer_command, sources)
     pages.more["/metrics/zookeeper"] = metrics
 

@@ -20,12 +20,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, cast
 
-from quorate.errors import RemoteProtocolError
 from quorate.events import CLIENT_REFUSED, CLIENT_UNREAD
 from quorate.node.listeners.refusal_log import RefusalLog
 from quorate.node.peers.write_now import descriptor_of, write_one
 from quorate.node.security.failures import NO_TLS_HERE, TLS_RECORD
-from quorate.protocol.x509 import subject_of
+from quorate.node.security.identity import certified_subject
 from quorate.protocol.zookeeper import OpCode, Xid, encode_request
 from quorate.service.controls import ClientCertified, ClientCongested, ClientRefused
 from quorate.service.server import CoordinationServer
@@ -250,7 +249,7 @@ class ClientConnection(asyncio.Protocol):
         self._is_new = False
         if data[0] == TLS_RECORD:
             self._listener.refusals.log(self._host, NO_TLS_HERE)
-        elif subject := _certified_subject(self.transport):
+        elif subject := certified_subject(self.transport):
             self._listener.server.control(ClientCertified(conn, subject))
 
     def eof_received(self) -> bool:
@@ -300,15 +299,3 @@ class ClientConnection(asyncio.Protocol):
             if self.transport.get_write_buffer_size():
                 loop = asyncio.get_running_loop()
                 loop.call_later(_LINGER_SECONDS, self.transport.abort)
-
-
-def _certified_subject(transport: asyncio.Transport) -> str:
-    """The subject of the client's certificate; empty without a certificate or TLS."""
-    secured = transport.get_extra_info("ssl_object")
-    certificate = secured.getpeercert(binary_form=True) if secured is not None else None
-    if not certificate:
-        return ""
-    try:
-        return subject_of(certificate)
-    except RemoteProtocolError:  # TLS has verified it, so it is merely unusual
-        return ""

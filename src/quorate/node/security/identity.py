@@ -15,7 +15,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from ipaddress import ip_address
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+from quorate.errors import RemoteProtocolError
+from quorate.protocol.x509 import subject_of
+
+if TYPE_CHECKING:
+    from asyncio import BaseTransport
 
 NODE_NAME = "quorate:node:"
 
@@ -23,6 +29,16 @@ NODE_NAME = "quorate:node:"
 def node_name(node_id: int) -> str:
     """The URI that names a node in its certificate."""
     return f"{NODE_NAME}{node_id}"
+
+
+def certified_subject(transport: BaseTransport) -> str | None:
+    """The subject of the certificate that a client showed; None without one."""
+    secured = transport.get_extra_info("ssl_object")
+    certificate = secured.getpeercert(binary_form=True) if secured is not None else None
+    try:
+        return subject_of(certificate) if certificate else None
+    except RemoteProtocolError:  # TLS has verified it, so it is merely unusual
+        return ""
 
 
 def names_nodes(certificate: Mapping[str, Any]) -> bool:

@@ -337,7 +337,7 @@ class NodeSettings:
     record_bytes: int
     log_level: str
     log_format: str
-    client_address: str  # told to the other nodes; empty: never advertised to clients
+    client_address: str  # sent to the other nodes; empty: never advertised to clients
     is_client_address_given: bool
     reconfig: str
     read_only: str
@@ -413,7 +413,7 @@ def complete(
     Raises:
         SettingsError: something required is missing or two settings contradict each other.
     """
-    known = {setting.field: values.get(setting.field) for setting in SETTINGS}
+    known: dict[str, Any] = {setting.field: values.get(setting.field) for setting in SETTINGS}
     for key in ("id", "data"):
         setting = BY_KEY[key]
         if known.get(setting.field) is None:
@@ -435,10 +435,10 @@ def complete(
     known["limits"] = take_client_limits(known, is_tick_given=is_tick_given)
     listen = known.get("listen") or known["tls"].client_tls_listen
     known["is_client_address_given"] = bool(known.get("client_address"))
-    told = known.get("client_address") or AS_LISTEN
-    if told == AS_LISTEN:
-        told = _advertised_address(listen)
-    known["client_address"] = "" if told == NOT_ADVERTISED else told
+    advertised = known.get("client_address") or AS_LISTEN
+    if advertised == AS_LISTEN:
+        advertised = _advertised_address(listen)
+    known["client_address"] = "" if advertised == NOT_ADVERTISED else advertised
     settings = NodeSettings(**known)
     check_sources(settings.objects, settings.data)
     check_retired(settings.retired_classes, settings.objects)
