@@ -101,12 +101,10 @@ class MemoryDisk:
     partial: SnapshotChunk | None = None  # the last piece of what is incoming
     damage: Damage | None = None
 
-    def lose(self, entries: int, *, hard_state: bytes | None = None) -> None:
-        """Damage: only so many entries are left; with a hard state, only this old one."""
+    def lose(self, entries: int) -> None:
+        """Damage: only so many entries are left."""
         self.entries = self.entries[:entries]
-        if hard_state is not None:
-            self.hard_state = hard_state
-        self.damage = Damage(is_hard_state_known=hard_state is None, reason="planted damage")
+        self.damage = Damage(is_hard_state_known=True, reason="planted damage")
 
     def read(self, first: int, last: int, bytes_max: int) -> list[Entry]:
         """Entries from ``first`` on, as many as fit; nothing when the first one is gone."""

@@ -27,7 +27,6 @@ from quorate.replication.state_machine import ApplyContext
 from quorate.replication.tolerance import QUORUM, UNREPORTED
 from quorate.replication.turn import ReplicaSettings
 from quorate.simulation.checks.checkers import Checkers
-from quorate.simulation.faults.actions import ROT_AT_END
 from quorate.simulation.model.cluster import VirtualCluster
 from quorate.simulation.model.host import Host, MakeEngine
 from quorate.simulation.model.network import LinkQuality
@@ -231,7 +230,7 @@ class _Trial:
         self.story.append(f"damage {host.node_id}")
         cluster.crash(host.node_id)
         self.world.run(10_000)
-        cluster.rot(host.node_id, "wal" if self.may_change else ROT_AT_END)
+        cluster.rot(host.node_id, "wal")
         host.backfill_timeouts = (None,)  # else it would be whole before it starts
         cluster.slow_node(host.node_id, LinkQuality((30_000, 30_000), ordered=True))
         cluster.restart(host.node_id)

@@ -16,6 +16,8 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import NamedTuple
 
+from quorate.errors import CorruptData
+
 
 class EntryKind(IntEnum):
     """What an entry's payload is."""
@@ -146,6 +148,23 @@ class Damage:
 
     is_hard_state_known: bool
     reason: str
+
+    def refuse_lost_vote(self) -> None:
+        """Stop a node that may have forgotten a vote, and so could help two leaders at once.
+
+        Asking every other voter for its term would not do: the lost entries may have changed the
+        voters.
+
+        Raises:
+            CorruptData: a vote may be lost.
+        """
+        if not self.is_hard_state_known:
+            raise CorruptData(
+                "hard state",
+                0,
+                f"{self.reason}. Its last vote may be lost, too, so it must not come back under "
+                "its id: remove this node from the cluster and let it join as a new one",
+            )
 
 
 @dataclass(slots=True)

@@ -8,8 +8,8 @@ from functools import partial
 from typing import Any
 
 from quorate.consensus.engine import HardStatePersisted
-from quorate.consensus.entry import Persist, SnapshotChunk
-from quorate.consensus.raft import engine, repair
+from quorate.consensus.entry import Damage, Persist, SnapshotChunk
+from quorate.consensus.raft import engine
 from quorate.consensus.raft.messages import Append, AppendReply, RepairQuery, VoteRequest
 from quorate.consensus.raft.state import RaftState
 from quorate.errors import DiskFailed
@@ -328,7 +328,7 @@ _REPAIRS = ("repair",)
 
 @GROUP.mutant("protocol-aware recovery, FAST '18", _REPAIRS)
 def votes_with_a_damaged_disk(patches: Patches) -> None:
-    """A node that lost entries or its vote does not vote until it is repaired."""
+    """A node that lost entries does not vote until it is repaired."""
 
     def on_vote_request(state: RaftState, sender: int, message: VoteRequest) -> None:
         kept, state.repair = state.repair, None
@@ -340,8 +340,8 @@ def votes_with_a_damaged_disk(patches: Patches) -> None:
 
 @GROUP.mutant("protocol-aware recovery, FAST '18", _REPAIRS)
 def speaks_with_a_lost_vote(patches: Patches) -> None:
-    """A node that may have lost its vote follows no leader until it has asked every other voter."""
-    patches.put(repair, "may_hear", lambda _state, _kind: True)
+    """A node that may have lost its vote does not start."""
+    patches.put(Damage, "refuse_lost_vote", lambda _self: None)
 
 
 @GROUP.mutant("protocol-aware recovery, FAST '18", _REPAIRS)

@@ -123,16 +123,8 @@ def open_store(
             raise
         repair(identity, error)
         store, recovered = open_it(may_repair=True)
-    damage = recovered.damage
-    if damage is not None and not damage.is_hard_state_known:
-        # The engine could ask all voters, but the lost entries may include membership
-        # changes, so the voters are unknown. The operator must decide.
-        raise CorruptData(
-            "hard state",
-            0,
-            f"{damage.reason}. Its last vote may be lost, too, so it must not come back under its "
-            "id: remove this node from the cluster and let it join as a new one",
-        )
+    if recovered.damage is not None:
+        recovered.damage.refuse_lost_vote()
     return store, recovered
 
 

@@ -14,8 +14,7 @@ from quorate.consensus.study.messages import Fetch, Fetched
 from quorate.consensus.study.paxos import engine as paxos
 from quorate.consensus.study.paxos.acceptances import Mark, still_needed
 from quorate.consensus.study.paxos.messages import Accept, Prepare, Promise
-from quorate.consensus.study.zab.engine import ZabEngine
-from quorate.consensus.study.zab.messages import AckEpoch, NewLeader
+from quorate.consensus.study.zab.messages import AckEpoch
 from quorate.mutants.mutant import Patches
 from support.known_bugs import settle_with_disks
 from support.mutants import catches
@@ -184,33 +183,3 @@ def test_zab_a_candidate_stores_the_history_before_it_accepts_the_epoch():
     cluster.instant_disk = True
     take_over(cluster, 2, 3)
     assert cluster.nodes[2].applied == ["delivered"]
-
-
-def ends_a_repair_without_the_accepted_epoch(patches: Patches) -> None:
-    patches.put(ZabEngine, "may_end_repair", lambda _self: True)
-
-
-@catches(ends_a_repair_without_the_accepted_epoch, match=LOST)
-def test_zab_a_repair_ends_only_with_the_accepted_epoch():
-    """A delivered entry survives although a node gets its log back before its f.a."""
-    cluster = led_by_1("zab")
-    old_hard_state = cluster.nodes[3].disk.hard_state
-    take_over(cluster, 2, 3)
-    take_over(cluster, 1, 3)
-    propose_to(cluster, [1, 3], "delivered")
-    assert cluster.nodes[1].applied == ["delivered"]
-
-    cluster.nodes[3].disk.lose(1, hard_state=old_hard_state)
-    restart(cluster, 2, 3)
-    cluster.blocked = {(1, 2), (2, 1)}
-    cluster.drop_if = lambda letter: isinstance(letter.message, NewLeader)
-    cluster.run(400)
-    assert (cluster.nodes[3].applied, cluster.nodes[3].engine.accepted_epoch) == (["delivered"], 1)
-
-    # Node 2 lacks the entry, but its f.a is later than the one that node 3 is left with.
-    take_over(cluster, 2, 3)
-    cluster.heal()
-    cluster.run(200)
-    cluster.tell_opened(1, 3)
-    cluster.run(200)
-    assert [node.applied for node in cluster.nodes.values()] == [["delivered"]] * 3

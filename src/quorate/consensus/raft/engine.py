@@ -234,9 +234,6 @@ def _on_received(state: RaftState, event: Received) -> None:
     if event.sender == state.node_id:
         state.ignore("message from ourselves")
         return
-    if state.repair is not None and kind is not VoteRequest and not repair.may_hear(state, kind):
-        state.ignore("message while the disk may have lost our vote")
-        return
     if message.term != state.term and kind not in _WITHOUT_TERM:
         if message.term < state.term:
             _on_older_term(state, event.sender, message)

@@ -75,9 +75,6 @@ class Repair:
     """Progress of this node's repair."""
 
     number: int  # nonce: replies to queries from before the restart do not match
-    is_term_known: bool
-    heard: set[int] = field(default_factory=set)  # voters that reported their term since start
     ask_at_ms: int = 0
     goal_term: int = 0  # of the leader whose log we must have
-    goal_leader: int = 0
     goal_index: int = 0  # up to here

@@ -176,7 +176,7 @@ class TimeoutNow:
 
 @dataclass(slots=True)
 class RepairQuery:
-    """A damaged node's request for a peer's term and last index (``repair.py``).
+    """A damaged node's request for its leader's last index (``repair.py``).
 
     ``number`` is a nonce drawn at each start; ``last_index`` is the end of the sender's log.
     """

@@ -1,11 +1,8 @@
-"""Protocol-aware recovery of a node whose disk lost entries or its vote.
+"""Protocol-aware recovery of a node whose disk lost entries.
 
-Storage reports the loss (``Damage``). From then on, across restarts, the node refrains from
-whatever the loss makes unsafe, until a leader has restored its log:
-
-    MUTE       term and vote may be lost     asks every other voter for its term; otherwise silent
-    REPAIRING  entries may be lost           follows and acknowledges; neither votes nor campaigns
-    healthy    holds the leader's log up to where it ended at some moment after this start
+Storage reports the loss (``Damage``). From then on, across restarts, the node follows and
+acknowledges, but neither votes nor campaigns, until it holds the leader's log up to where that
+ended at some moment after this start. A node that may have lost its vote does not start at all.
 
 Why no committed entry is lost (after Alagappan et al., FAST '18):
 
@@ -19,23 +16,15 @@ Why no committed entry is lost (after Alagappan et al., FAST '18):
   since its election, or because it sent it. So it suffices to hold the leader's log up to where it
   ended at one moment after this start. The query for that index carries a nonce, so that no old
   reply matches. The leader's commit index would not do: an old acknowledgement may yet raise it.
-* A lost vote may be from a term T above the one on disk, and its candidate may win with it, so
-  following a leader older than T is unsafe. Candidates persist their term before they ask for
-  votes. So once every other voter has reported its term after this start, T is at most the highest
-  of these, which is ours by then. Mute nodes do not answer. On completion, this term's possibly
-  lost vote is set to the term's leader, so no other node can be elected in it.
 
-Cost: a node under repair counts for commits but not for elections. A mute node stays mute while any
-other voter is down; two mute nodes need an operator. With a majority damaged at once, no leader is
-elected, nothing is discarded, and an operator decides (``quorate cluster recover``).
+Cost: a node under repair counts for commits but not for elections. With a majority damaged at once,
+no leader is elected, nothing is discarded, and an operator decides (``quorate cluster recover``).
 
 The leader must reset the node's match index, or it would never resend the lost entries. The damaged
 files are handled by ``storage/repair.py``.
 """
 
 from __future__ import annotations
-
-from typing import Any
 
 from quorate.consensus.engine import NO_LEADER
 from quorate.consensus.entry import Damage
@@ -51,21 +40,15 @@ def begin(state: RaftState, damage: Damage) -> None:
     Raises:
         CorruptData: this is the only voter, so no other node has the lost data.
     """
-    if state.configuration.is_voter(state.node_id) and not _others(state):
+    voters = {node for _, each in state.configurations for node in each.voters + each.outgoing}
+    if state.configuration.is_voter(state.node_id) and len(voters) == 1:
         raise CorruptData(
             "log",
             0,
             f"{damage.reason}. This is the only voter, so no other node has the lost data: restore "
             "a backup (quorate snapshot restore), or accept the loss (quorate cluster recover)",
         )
-    state.repair = Repair(state.draw(1 << 62), damage.is_hard_state_known)
-
-
-def may_hear(state: RaftState, kind: type[Any]) -> bool:
-    """Whether to process this kind of message; a mute node ignores almost all."""
-    repair = state.repair
-    assert repair is not None, "only a damaged node is asked"
-    return repair.is_term_known or kind is RepairAnswer
+    state.repair = Repair(state.draw(1 << 62))
 
 
 # ---- the damaged node ----------------------------------------------------------------------------
@@ -78,44 +61,19 @@ def on_tick(state: RaftState) -> None:
     if state.now_ms < repair.ask_at_ms:
         return
     repair.ask_at_ms = state.now_ms + state.settings.heartbeat_ms
-    _ask(state)
+    if state.leader != NO_LEADER:
+        state.send(state.leader, RepairQuery(state.term, repair.number, state.disk.durable_index))
 
 
-def _ask(state: RaftState) -> None:
-    repair = state.repair
-    assert repair is not None, "only a damaged node asks"
-    query = RepairQuery(state.term, repair.number, state.disk.durable_index)
-    if not repair.is_term_known:
-        for voter in sorted(_others(state) - repair.heard):
-            state.send(voter, query)
-    elif state.leader != NO_LEADER:
-        state.send(state.leader, query)
-
-
-def _others(state: RaftState) -> set[int]:
-    """The other voters of every configuration that may be in force."""
-    voters: set[int] = set()
-    for _, configuration in state.configurations:
-        voters.update(configuration.voters, configuration.outgoing)
-    return voters - {state.node_id}
-
-
-def on_answer(state: RaftState, sender: int, message: RepairAnswer) -> None:
-    """Record a peer's term and, from a leader, the index to catch up to."""
+def on_answer(state: RaftState, _sender: int, message: RepairAnswer) -> None:
+    """Record the index to catch up to, if a leader answered."""
     assert message.term == state.term, "terms are settled before"
     repair = state.repair
     if repair is None or message.number != repair.number:
         state.ignore("answer to a question about damage that is not ours any more")
         return
-    repair.heard.add(sender)
-    if not repair.is_term_known:
-        if not _others(state) <= repair.heard:
-            return
-        repair.is_term_known = True
-        repair.ask_at_ms = state.now_ms
     if message.end_index and repair.goal_term != state.term:
         repair.goal_term = state.term
-        repair.goal_leader = sender
         repair.goal_index = message.end_index
 
 
@@ -123,13 +81,11 @@ def advance(state: RaftState) -> None:
     """Once per turn: end the repair if the goal index is verified and durable."""
     repair = state.repair
     assert repair is not None, "only a damaged node is repaired"
-    if not repair.is_term_known or repair.goal_term != state.term or state.installing is not None:
+    if repair.goal_term != state.term or state.installing is not None:
         return
     if min(state.following.verified_index, state.disk.durable_index) < repair.goal_index:
         return
     assert state.role is Role.FOLLOWER, "a damaged node never campaigns"
-    if state.voted_for == 0:
-        state.set_vote(state.term, repair.goal_leader)
     state.repair = None
     state.disk.is_repair_done = True
     state.reset_election_timer()
@@ -139,7 +95,7 @@ def advance(state: RaftState) -> None:
 
 
 def on_query(state: RaftState, sender: int, message: RepairQuery) -> None:
-    """Report our term to a damaged node; a leader also resets that node's match index."""
+    """Answer a damaged node; a leader also resets that node's match index."""
     end_index = 0
     leading = state.leading
     if leading is not None:

@@ -158,6 +158,8 @@ class RaftState:
 
     def _recover(self, recovered: Recovered) -> None:
         """Load the recovered state; a snapshot's index is committed and applied."""
+        if recovered.damage is not None:
+            recovered.damage.refuse_lost_vote()
         if recovered.hard_state is not None:
             head, self.hard_suffix = split_hard_state(recovered.hard_state)
             decoded = decode_hard_state(head)
@@ -190,9 +192,6 @@ class RaftState:
             self.log.append(entry)
             if entry.kind == EntryKind.CONFIGURATION and entry.index > self.commit_index:
                 self.configurations.append((entry.index, Configuration.decode(entry.payload)))
-        if recovered.damage is not None and self.log.last_epoch > self.term:
-            assert not recovered.damage.is_hard_state_known, "a known term is as high as the log's"
-            self.set_vote(self.log.last_epoch, 0)
         if self.log.last_epoch > self.term:
             reason = f"term {self.term} below the log's last epoch {self.log.last_epoch}"
             raise CorruptData("hard state", 0, reason + "; a vote may be lost, rebuild this node")

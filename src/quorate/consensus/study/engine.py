@@ -262,8 +262,6 @@ class StudyEngine(ABC):
         state = self.state
         if sender == state.node_id or sender not in state.configuration.members:
             state.ignore("message from ourselves or from a non-member")
-        elif state.repair is not None and not repair.may_hear(state, type(message)):
-            state.ignore("message while the disk may have lost our vote")
         elif isinstance(message, raft.RepairQuery) and message.term < state.term:
             repair.on_query(state, sender, message)
         elif hasattr(message, "term"):
@@ -546,10 +544,6 @@ class StudyEngine(ABC):
         )
         return state.disk.sequence + is_changed
 
-    def may_end_repair(self) -> bool:
-        """Whether holding the leader's log is all that a damaged node still needs."""
-        return True
-
     # ---- effects -------------------------------------------------------------------------------
 
     def take(self) -> Effects:
@@ -558,7 +552,7 @@ class StudyEngine(ABC):
         if leading is not None:
             sending.flush(state, leading)
         else:
-            if state.repair is not None and self.may_end_repair():
+            if state.repair is not None:
                 repair.advance(state)
             if state.following.is_ack_due and state.leader != NO_LEADER:
                 ack = self.acknowledgement()

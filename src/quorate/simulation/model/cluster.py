@@ -403,12 +403,11 @@ class VirtualCluster:
         """
         if not self.operator.may_harm(node):
             return
-        if what != ROT_AT_END:
-            host = self._harm(node)
+        host = self._harm(node)
+        if what == ROT_AT_END:
+            host.disk.rot_end_of_log()
+        else:
             host.disk.rot(host.rng.draw, what)
-        elif len(self.hosts) == self._nodes:
-            # With membership changes, a node that lost its vote refuses to start.
-            self._harm(node).disk.rot_end_of_log()
 
     def decay(self, node: int, what: str) -> None:
         """Some sectors of a stored file cannot be read until they are written again."""
@@ -610,7 +609,6 @@ class VirtualCluster:
                 self.restart(host.node_id)
         for host in self.living():
             self._host_up(host)
-        self._retire_lost_votes()
 
     def _correct_settings(self) -> None:
         """Correct the address list of one voter and of all nodes that have not bootstrapped.
@@ -634,13 +632,6 @@ class VirtualCluster:
             host.listed = current
             if host.alive or host.is_starting:
                 host.kill()  # it reads the list when it starts
-
-    def _retire_lost_votes(self) -> None:
-        """Retire nodes that may have lost their vote and cannot ask every other voter."""
-        mute = [host for host in self.living() if _may_have_lost_vote(host)]
-        if len(mute) > 1 or (mute and len(self.usable()) < len(self.hosts)):
-            for host in mute:
-                host.retire("it may have lost its vote, and not every other voter can be asked")
 
     # ---- links ---------------------------------------------------------------------------------
 
@@ -675,7 +666,3 @@ class VirtualCluster:
 
 def _first_address(machine: int) -> str:
     return f"10.0.0.{machine}:2281"
-
-
-def _may_have_lost_vote(host: Host) -> bool:
-    return host.damage is not None and not host.damage.is_hard_state_known

@@ -193,10 +193,6 @@ class ZabEngine(StudyEngine):
             state.following.acknowledged_index = self._stored_index()
             state.send(state.leader, AckNewLeader(state.term, state.following.acknowledged_index))
 
-    def may_end_repair(self) -> bool:
-        """A damaged node must also have the f.a that goes with the leader's log."""
-        return self.synchronised_epoch == self.state.term
-
     # ---- phase 3: broadcast --------------------------------------------------------------------
 
     def carry(self, peer: int, append: Append) -> Message:
