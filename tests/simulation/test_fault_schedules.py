@@ -1,12 +1,15 @@
 """RA-1, ZB-1, PL-9: seeded fault schedules; every declared property at every step, then calm.
 
-Each seed draws which faults exist, how strong and when; the checkers check Fig. 3, the broadcast
+Each seed draws which faults exist, how strong and when; the checks cover Fig. 3, the broadcast
 contract, durability, exactly-once and what clients saw. A failing seed is named in the message.
 """
 
 import pytest
 
-from quorate.simulation.faults.plan import ScenarioOptions
+from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.run import Run
+from quorate.simulation.scenario import format_scenario, parse_scenario
+from quorate.simulation.workloads.catalogue import workload_named, workload_names
 from support.seeded_runs import run_seed
 
 SEEDS = 120
@@ -31,6 +34,15 @@ def test_the_faults_really_happen():
     for name in ("reads", "unknown"):
         assert sum(outcome.figures[name] for outcome in outcomes) > 5, name
     assert sum(outcome.elections for outcome in outcomes) > 1.5 * len(outcomes)
+
+
+@pytest.mark.parametrize("workload", workload_names())
+def test_pl_9_a_run_repeats_from_its_file(workload):
+    """A scenario that is written and read back is equal, and gives the same run."""
+    drawn = draw_scenario(7, ScenarioOptions(workload, 3, duration_us=5_000_000), workload_named)
+    again = parse_scenario(format_scenario(drawn), "file")
+    assert again == drawn
+    assert Run(again).run() == Run(drawn).run()
 
 
 def test_calm_cluster_elects_once_and_answers_everything():

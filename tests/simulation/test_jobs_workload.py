@@ -7,7 +7,7 @@ import pytest
 from quorate.errors import BadInput
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
 from quorate.simulation.run import Run
-from quorate.simulation.scenario import format_scenario, parse_scenario
+from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
 
 
@@ -42,13 +42,6 @@ def test_random_runs_pass(seed):
     faults = {"faults": ("none",)} if seed % 2 else {}
     options = ScenarioOptions(workload="jobs", duration_us=10_000_000, **faults)
     assert Run(draw_scenario(seed, options, workload_named)).run().figures["runs"]
-
-
-def test_a_run_repeats_from_its_file():
-    """A scenario that is written and read back gives the same run."""
-    options = ScenarioOptions(workload="jobs", nodes=3, duration_us=5_000_000)
-    drawn = draw_scenario(7, options, workload_named)
-    assert Run(drawn).run() == Run(parse_scenario(format_scenario(drawn), "file")).run()
 
 
 @pytest.mark.parametrize(

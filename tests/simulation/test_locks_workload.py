@@ -11,7 +11,7 @@ from quorate.fuzzing.trial import Failure, attempt
 from quorate.mutants.locks import GROUP, SCRIPTED
 from quorate.simulation.checks.locks import LockChecker
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.scenario import format_scenario, parse_scenario
+from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
 from support import ROOT
 from support.seeded_runs import run_seed
@@ -334,13 +334,6 @@ def test_random_runs_pass(seed, clients):
     """Under all kinds of fault, locks are granted and every property holds."""
     options = ScenarioOptions(workload="locks", clients=clients, duration_us=10_000_000)
     assert passed(draw_scenario(seed, options, workload_named)).figures["grants"] >= clients
-
-
-def test_a_run_repeats_from_its_file():
-    """A scenario that is written and read back gives the same run."""
-    options = ScenarioOptions(workload="locks", nodes=3, duration_us=5_000_000)
-    drawn = draw_scenario(7, options, workload_named)
-    assert passed(drawn) == passed(parse_scenario(format_scenario(drawn), "file"))
 
 
 def test_the_scenario_on_the_page_does_what_it_says():

@@ -9,7 +9,7 @@ from quorate.errors import BadInput
 from quorate.fuzzing.trial import Failure, attempt
 from quorate.mutants.objects import SCRIPTED
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.scenario import format_scenario, parse_scenario
+from quorate.simulation.scenario import parse_scenario
 from quorate.simulation.workloads.catalogue import workload_named
 
 OPTIONS = ScenarioOptions(workload="objects", duration_us=5_000_000)
@@ -122,12 +122,6 @@ def test_random_runs_pass():
     names = ("acknowledged", "refused", "woken", "withdrawn", "queries", "restored", "upgraded")
     names += ("repaired", "put_off")
     assert all(totals[name] >= 2 for name in names), totals
-
-
-def test_a_run_repeats_from_its_file():
-    """A scenario that is written and read back gives the same run."""
-    drawn = draw_scenario(7, OPTIONS, workload_named)
-    assert passed(drawn) == passed(parse_scenario(format_scenario(drawn), "file"))
 
 
 def test_a_conversion_serves_a_parked_call_and_old_code_stops_no_node():

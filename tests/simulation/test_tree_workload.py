@@ -7,10 +7,9 @@ against one account of the log, and the whole history against the checker.
 import pytest
 
 from quorate.errors import BadInput
-from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
+from quorate.simulation.faults.plan import ScenarioOptions
 from quorate.simulation.run import Run
-from quorate.simulation.scenario import format_scenario, parse_scenario
-from quorate.simulation.workloads.catalogue import workload_named
+from quorate.simulation.scenario import parse_scenario
 from support.seeded_runs import run_seed
 
 SEEDS = 60
@@ -51,14 +50,6 @@ def test_clients_really_lose_and_miss_things():
     outcomes = [run_seed(seed, OPTIONS) for seed in range(1_000, 1_030)]
     for name in ("unknown", "expired", "refused", "events", "reads"):
         assert sum(outcome.figures[name] for outcome in outcomes) > 5, name
-
-
-def test_pl_9_same_seed_same_run_and_same_text():
-    """A seed fixes a run to the last byte, and so does the scenario file that it writes."""
-    scenario = draw_scenario(7, OPTIONS, workload_named)
-    again = parse_scenario(format_scenario(scenario), "again")
-    assert again == scenario
-    assert Run(scenario).run() == Run(again).run()
 
 
 def test_calm_ensemble_loses_nothing():

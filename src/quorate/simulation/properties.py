@@ -81,10 +81,6 @@ class Violation(InvariantBroken):
         found = detail if isinstance(detail, Finding) else Finding(detail)
         self.nodes, self.entries = found.nodes, found.entries
 
-    def __reduce__(self) -> tuple[type[Violation], tuple[Property, str]]:
-        """Support pickling."""
-        return Violation, (self.property, self.detail)
-
 
 _CATALOGUE: dict[str, Property] = {}
 

@@ -89,8 +89,6 @@ class Run:
         wrap_engine: wraps each engine, for example with a mutation.
 
     Attributes:
-        world: virtual time.
-        checkers: the checkers.
         cluster: the nodes.
         workload: the clients.
     """

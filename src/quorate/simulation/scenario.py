@@ -189,7 +189,8 @@ def parse_scenario(text: str, source: str) -> Scenario:
     scenario = Scenario(**head)
     scenario = replace(scenario, settings=replace(scenario.settings, **settings))
     scenario = replace(scenario, actions=tuple(actions), steps=tuple(steps))
-    _check(scenario, source)
+    if problem := _problem_of(scenario):
+        raise BadInput(source, 0, problem)
     return scenario
 
 
@@ -220,30 +221,24 @@ def _parse_line(
             )
 
 
-def _check(scenario: Scenario, source: str) -> None:
+def _problem_of(scenario: Scenario) -> str | None:
     if scenario.engine not in ENGINES:
         known = ", ".join(ENGINES)
-        raise BadInput(source, 0, f"unknown engine {scenario.engine!r}; known: {known}")
+        return f"unknown engine {scenario.engine!r}; known: {known}"
     if not 1 <= scenario.nodes <= NODES_MAX:
-        raise BadInput(source, 0, f"nodes must be 1 to {NODES_MAX}, not {scenario.nodes}")
+        return f"nodes must be 1 to {NODES_MAX}, not {scenario.nodes}"
     if not 0 <= scenario.spares <= NODES_MAX:
-        raise BadInput(source, 0, f"spares must be 0 to {NODES_MAX}, not {scenario.spares}")
+        return f"spares must be 0 to {NODES_MAX}, not {scenario.spares}"
     if not 0 <= scenario.clients <= CLIENTS_MAX:
-        raise BadInput(source, 0, f"clients must be 0 to {CLIENTS_MAX}, not {scenario.clients}")
+        return f"clients must be 0 to {CLIENTS_MAX}, not {scenario.clients}"
     if scenario.duration_us < 0 or scenario.calm_us < 0:
-        raise BadInput(source, 0, "duration and calm must not be negative")
+        return "duration and calm must not be negative"
     for action in scenario.actions:
         if action.name in FOUNDED and not scenario.settings.founding:
-            raise BadInput(source, 0, f"`{format_action(action)}` needs `set founding 1`")
-        if max(nodes_of(action), default=0) > scenario.nodes + scenario.spares:
-            raise BadInput(
-                source,
-                0,
-                f"`{format_action(action)}` names a node that does not exist: there are "
-                f"{scenario.nodes + scenario.spares}",
-            )
+            return f"`{format_action(action)}` needs `set founding 1`"
+        if max(nodes_of(action), default=0) > (count := scenario.nodes + scenario.spares):
+            return f"`{format_action(action)}` names a node that does not exist: there are {count}"
     for step in scenario.steps:
         if not 1 <= step.client <= scenario.clients:
-            raise BadInput(
-                source, 0, f"client {step.client} acts, but there are {scenario.clients}"
-            )
+            return f"client {step.client} acts, but there are {scenario.clients}"
+    return None

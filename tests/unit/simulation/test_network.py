@@ -89,7 +89,7 @@ def test_loss_drops_that_share():
     arrived = net.run()
     assert is_near(len(arrived), 7_000)
     assert len(set(arrived)) == len(arrived)
-    assert net.network.counts().lost == net.network.lost == 10_000 - len(arrived)
+    assert net.network.counts().lost == 10_000 - len(arrived)
 
 
 def test_duplication_delivers_that_share_twice():
@@ -181,7 +181,7 @@ def test_a_cut_is_one_way_and_drops_what_is_under_way():
 @pytest.mark.parametrize(
     ("act", "lost"),
     [
-        (lambda n: n.partial(1, 2), {(1, 2), (2, 1)}),
+        (lambda n: n.partition([1], [2]), {(1, 2), (2, 1)}),
         (lambda n: n.isolate_inbound(1), {(2, 1), (3, 1), (4, 1), (5, 1)}),
         (lambda n: n.isolate_outbound(1), {(1, 2), (1, 3), (1, 4), (1, 5)}),
         (lambda n: n.isolate(1), {link for link in all_links() if 1 in link}),
@@ -293,7 +293,7 @@ def test_a_clogged_link_holds_no_more_than_its_bound():
     net.run()
     net.network.unclog(1, 2)
     assert len(net.run()) == HELD_MESSAGES_MAX
-    assert net.network.lost == 5
+    assert net.network.counts().lost == 5
 
 
 def test_swizzled_clogs_open_in_any_order_and_heal_opens_all():

@@ -24,7 +24,7 @@ class ApplicationChecker:
     """
 
     def __init__(self) -> None:
-        self.on_first: Callable[[bytes, ApplyContext], None] = _ignore
+        self.on_first: Callable[[bytes, ApplyContext], None] = lambda _payload, _context: None
         self.applied = 0  # batches, each counted once
         self._places: dict[tuple[int, int, int], tuple[int, int]] = {}
         self._last: dict[Origin, int] = {}  # number of the newest batch applied anywhere
@@ -86,13 +86,7 @@ class ObservedMachine:
         return self._apply(payload, context)
 
     def snapshot(self) -> Iterator[bytes]:
-        """Pass through."""
         return self.inner.snapshot()
 
     def restore(self, chunks: Iterable[bytes]) -> None:
-        """Pass through."""
         self.inner.restore(chunks)
-
-
-def _ignore(payload: bytes, context: ApplyContext) -> None:
-    """The default ``on_first``: do nothing."""

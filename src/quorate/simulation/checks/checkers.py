@@ -78,7 +78,6 @@ class _UncheckedEngines(EngineChecker):
     """Leaves engines as they are."""
 
     def observe(self, node_id: int, engine: Engine, *_: Any, **__: Any) -> Any:  # noqa: ARG002
-        """Pass through."""
         return engine
 
 
@@ -86,7 +85,6 @@ class _UncheckedMachines(ApplicationChecker):
     """Leaves state machines as they are."""
 
     def observe(self, node_id: int, machine: StateMachine) -> Any:  # noqa: ARG002
-        """Pass through."""
         return machine
 
 

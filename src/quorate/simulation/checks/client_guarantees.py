@@ -64,18 +64,15 @@ class SessionChecker:
     # ---- client events ---------------------------------------------------------------------------
 
     def on_opened(self, session: SimulatedSession) -> None:
-        """A client was given a session."""
         self.sessions_have_one_holder(session)
         self._openers[session.session_id] = session.number
         self.log.session_of[session.connection_number] = session.session_id
 
     def on_resumed(self, session: SimulatedSession, session_id: int, password: bytes) -> None:
-        """A client resumed its session."""
         self.sessions_keep_their_identity(session, session_id, password)
         self.log.session_of[session.connection_number] = session_id
 
     def on_refused(self, session: SimulatedSession) -> None:
-        """A node refused a client's session."""
         self.refused += 1
         self.only_ended_sessions_are_refused(session)
 
@@ -105,12 +102,10 @@ class SessionChecker:
             self.shown = zxid
 
     def on_ping(self, session: SimulatedSession, pings: int, zxid: int) -> None:
-        """A ping is answered."""
         self.ended_sessions_are_silent(session, "a ping", zxid)
         self.pings_are_answered_once(session, pings)
 
     def on_reply(self, session: SimulatedSession, expected: Request | None, reply: Reply) -> None:
-        """A request is answered."""
         self.replies_come_in_order(session, expected, reply)
         assert expected is not None
         request, verb = expected, expected.ask.verb
@@ -148,7 +143,6 @@ class SessionChecker:
     def on_event(
         self, session: SimulatedSession, event: int, path: bytes, zxid: int, waiting: list[Watch]
     ) -> None:
-        """A watch fires."""
         self.events += 1
         self.events_tell_what_happened_once(session, (event, path, zxid), waiting)
 

@@ -20,7 +20,6 @@ from zlib import crc32
 from quorate.consensus.engine import (
     Effects,
     Engine,
-    EngineStatistics,
     Event,
     Leadership,
     Message,
@@ -31,8 +30,7 @@ from quorate.consensus.engine import (
     SnapshotSaved,
     Tick,
 )
-from quorate.consensus.entry import Entry, EntryKind, Persist, Recovered, SnapshotMeta
-from quorate.consensus.membership import Configuration
+from quorate.consensus.entry import Entry, EntryKind, Persist, Recovered
 from quorate.consensus.settings import EngineSettings
 from quorate.simulation.checks.membership import MembershipChecker
 from quorate.simulation.checks.shadow_log import (
@@ -52,8 +50,6 @@ ZAB = "ZAB §II"
 
 class _Broadcast:
     """What one primary was asked to broadcast, what it did, and how much has been delivered."""
-
-    __slots__ = ("asked", "delivered", "sent", "start", "used")
 
     def __init__(self, start: int) -> None:
         self.start = start  # what its node had delivered when it began
@@ -106,6 +102,11 @@ class EngineChecker:
             self.membership.on_start(node_id, recovered, engine.configuration())
         delivered = recovered.snapshot.index if recovered.snapshot is not None else 0
         return ObservedEngine(node_id, engine, self, delivered, settings)
+
+    @property
+    def latest_leader(self) -> int:
+        """The node that won the highest epoch; 0 before the first election."""
+        return self.leaders[max(self.leaders)] if self.leaders else 0
 
     # ---- events ----------------------------------------------------------------------------------
 
@@ -452,22 +453,6 @@ class ObservedEngine:
             checker.membership.on_turn(node_id, effects, self._delivered, self._delivered_epoch)
         return effects
 
-    def snapshot_meta(self, index: int) -> SnapshotMeta:
-        """Pass through."""
-        return self.inner.snapshot_meta(index)
-
-    def configuration(self) -> Configuration:
-        """Pass through."""
-        return self.inner.configuration()
-
-    def statistics(self) -> EngineStatistics:
-        """Pass through."""
-        return self.inner.statistics()
-
-    def describe(self) -> str:
-        """Pass through."""
-        return self.inner.describe()
-
     def __getattr__(self, name: str) -> Any:
-        """Expose the inner engine's attributes to tests."""
+        """Everything else is the inner engine's."""
         return getattr(self.inner, name)

@@ -25,8 +25,6 @@ Item = tuple[Hashable, int]
 class _Account:
     """What one node sent to another since the last reason to repeat anything."""
 
-    __slots__ = ("items", "largest", "repeated", "started_us", "useful")
-
     def __init__(self, now_us: int) -> None:
         self.started_us = now_us
         self.items: set[Hashable] = set()

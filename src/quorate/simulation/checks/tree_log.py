@@ -11,6 +11,7 @@ Invariant: ``model`` is the state after all batches applied anywhere, never behi
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import dataclass
 from typing import Any, Final
 
 from quorate.protocol.zookeeper import REQUEST_HEADER, ErrorCode
@@ -33,15 +34,13 @@ REASON_MS: Final = 15_000
 _SESSION_BYTES: Final = 8
 
 
+@dataclass(slots=True, eq=False)
 class ModelSession:
     """A living session."""
 
-    __slots__ = ("owner", "password", "timeout_ms")
-
-    def __init__(self, password: bytes, timeout_ms: int, owner: tuple[int, int, int]) -> None:
-        self.password = password
-        self.timeout_ms = timeout_ms
-        self.owner = owner
+    password: bytes
+    timeout_ms: int
+    owner: tuple[int, int, int]
 
 
 class SessionActivity:

@@ -12,6 +12,7 @@ Invariant: ``history[path]`` has one entry for each transaction that changed the
 from __future__ import annotations
 
 from bisect import bisect_right
+from copy import copy
 from typing import Any, Final, NamedTuple
 
 from quorate.protocol.zookeeper import ANY_VERSION, ErrorCode, EventType
@@ -61,23 +62,12 @@ class _Refused(Exception):
 class ModelZnode:
     """One znode."""
 
-    __slots__ = (
-        "children", "cversion", "czxid", "data", "mzxid", "owner", "pzxid", "sequence", "version",
-    )  # fmt: skip
-
     def __init__(self, data: bytes, zxid: int, owner: int) -> None:
         self.data = data
         self.owner = owner
         self.version = self.cversion = self.sequence = 0
         self.czxid = self.mzxid = self.pzxid = zxid
         self.children: tuple[bytes, ...] = ()
-
-    def copy(self) -> ModelZnode:
-        """A copy for rollback."""
-        other = ModelZnode(self.data, self.czxid, self.owner)
-        for name in self.__slots__:
-            setattr(other, name, getattr(self, name))
-        return other
 
     def facts(self) -> Facts:
         """As a read shows it."""
@@ -175,7 +165,7 @@ class ModelTree:
         concerned = [part.path for part in ask.parts]
         concerned += [_parent(path) for path in concerned]
         kept = {
-            path: self.znodes[path].copy() if path in self.znodes else None
+            path: copy(self.znodes[path]) if path in self.znodes else None
             for path in dict.fromkeys(concerned)
         }
         held = dict(self.ephemerals[session_id])

@@ -68,7 +68,6 @@ class Ambushes:
     """The pending ambushes of one cluster.
 
     Args:
-        world: virtual time.
         strike: called as ``strike(fault, node, duration_us)``.
     """
 

@@ -24,7 +24,6 @@ class VirtualClock:
     """The two clocks of one node.
 
     Args:
-        world: true time.
         drift_ppm: how much faster (above 0) or slower the node's oscillator runs, in millionths.
         wall_offset_ms: how far its wall clock is ahead of the true one.
     """
@@ -89,7 +88,6 @@ class DiskTiming:
     """Latency model of one disk.
 
     Args:
-        world: virtual time and randomness.
         range_us: shortest and longest sync of the healthy disk.
 
     Attributes:

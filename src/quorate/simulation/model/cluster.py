@@ -24,7 +24,7 @@ from quorate.simulation.faults.actions import ROT_AT_END
 from quorate.simulation.faults.ambush import ELECTED, Ambush, Ambushes
 from quorate.simulation.model.dialled_links import DialledLinks
 from quorate.simulation.model.direct_links import DirectLinks
-from quorate.simulation.model.host import SMALL_STORAGE, Build, Host, HostSettings, WrapEngine
+from quorate.simulation.model.host import Build, Host, HostSettings, WrapEngine
 from quorate.simulation.model.member_tasks import Supervision
 from quorate.simulation.model.network import LinkQuality, VirtualNetwork
 from quorate.simulation.model.operator import Operator
@@ -57,8 +57,6 @@ class VirtualCluster:
     """Nodes ``1 .. nodes`` in one World.
 
     Args:
-        world: virtual time and randomness.
-        checkers: the property checkers.
         nodes: how many.
         build: makes a node's core.
         cluster_id: 16 bytes.
@@ -92,7 +90,6 @@ class VirtualCluster:
         self._ambushes = Ambushes(world, self._strike)
         checkers.engine.on_moment = checkers.durability.on_moment = self._reached
         settings = HostSettings(
-            SMALL_STORAGE,
             cluster_id,
             may_repair=nodes + spares > 1,
             message_us=costs.message_us,
@@ -226,10 +223,8 @@ class VirtualCluster:
 
     def strike_leader(self, fault: str, duration_us: int) -> None:
         """The most recently elected leader suffers this fault for the duration."""
-        leaders = self.checkers.engine.leaders
-        if not leaders:
-            return
-        self._strike(fault, leaders[max(leaders)], duration_us)
+        if leader := self.checkers.engine.latest_leader:
+            self._strike(fault, leader, duration_us)
 
     def strike_when(
         self, moment: str, nodes: tuple[int, ...], fault: str, delay_us: int, duration_us: int
@@ -263,7 +258,8 @@ class VirtualCluster:
         elif fault == "pause":
             self.resume(node)
         elif fault == "clog-inbound":
-            self._unclog_inbound(node)
+            for other in self._others(node):
+                self.network.unclog(other, node)
         else:
             self.network.rejoin(node)
             self.links.healed()
@@ -272,10 +268,9 @@ class VirtualCluster:
 
     def members(self) -> list[Host]:
         """Running members that keep data, in the configuration of the latest leader."""
-        leaders = self.checkers.engine.leaders
-        if not leaders:
+        if not (leader := self.checkers.engine.latest_leader):
             return [host for host in self.living() if host.node_id <= self._nodes]
-        configuration = self.checkers.membership.in_force(leaders[max(leaders)])
+        configuration = self.checkers.membership.in_force(leader)
         ids = set(configuration.members) - set(configuration.witnesses)
         return [host for host in self.living() if host.node_id in ids]
 
@@ -327,8 +322,7 @@ class VirtualCluster:
 
     def partial(self, one: int, other: int) -> None:
         """Two nodes no longer reach each other; the others reach both."""
-        self.partitions += 1
-        self.network.partial(one, other)
+        self.partition([one], [other])
 
     def partition(self, left: Sequence[int], right: Sequence[int]) -> None:
         """Two groups no longer reach each other."""
@@ -352,20 +346,16 @@ class VirtualCluster:
 
     def clog_inbound(self, node: int) -> None:
         """All links to a node hold their messages."""
-        for other in self.hosts:
-            if other != node:
-                self.network.clog(other, node)
+        for other in self._others(node):
+            self.network.clog(other, node)
 
     def reset_links(self, node: int) -> None:
         """A node's connections are closed, as by a proxy that restarts, and opened again."""
-        for other in self.hosts:
-            if other != node:
-                self.links.reset(node, other)
+        for other in self._others(node):
+            self.links.reset(node, other)
 
-    def _unclog_inbound(self, node: int) -> None:
-        for other in self.hosts:
-            if other != node:
-                self.network.unclog(other, node)
+    def _others(self, node: int) -> list[int]:
+        return [other for other in self.hosts if other != node]
 
     def bridge(self, left: Sequence[int], right: Sequence[int], node: int) -> None:
         """Two groups reach each other only through a node that reaches both."""
@@ -411,22 +401,18 @@ class VirtualCluster:
 
     def decay(self, node: int, what: str) -> None:
         """Some sectors of a stored file cannot be read until they are written again."""
-        if not self.operator.may_harm(node):
-            return
-        host = self._harm(node)
-        host.disk.decay(host.rng.draw, what)
+        if self.operator.may_harm(node):
+            self._harm(node).disk.decay(self.hosts[node].rng.draw, what)
 
     def misdirect_write(self, node: int) -> None:
         """The next write lands somewhere else, and is confirmed."""
-        if not self.operator.may_harm(node):
-            return
-        self._harm(node).disk.misdirect_next_write(self.hosts[node].rng.draw)
+        if self.operator.may_harm(node):
+            self._harm(node).disk.misdirect_next_write(self.hosts[node].rng.draw)
 
     def lose_write(self, node: int) -> None:
         """The next write is acknowledged but never reaches the disk."""
-        if not self.operator.may_harm(node):
-            return
-        self._harm(node).disk.lose_next_write()
+        if self.operator.may_harm(node):
+            self._harm(node).disk.lose_next_write()
 
     def wipe(self, node: int) -> None:
         """The whole directory is lost, while the node is down."""
@@ -620,9 +606,8 @@ class VirtualCluster:
         founded = [host for host in members if host.is_founded]
         addresses = {host.node_id: host.address for host in members}
         wrong = [host for host in members if host not in founded]
-        leaders = self.checkers.engine.leaders
-        if leaders:
-            voters = self.checkers.membership.in_force(leaders[max(leaders)]).voters
+        if leader := self.checkers.engine.latest_leader:
+            voters = self.checkers.membership.in_force(leader).voters
             founded = [host for host in founded if host.node_id in voters] or founded
         wrong += [self.world.rng("settings").pick(founded)] if founded else []
         for host in wrong:

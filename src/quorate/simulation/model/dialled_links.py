@@ -60,8 +60,6 @@ class DialledLinks:
     """All processes, their listeners and the links between them.
 
     Args:
-        world: virtual time and randomness.
-        network: carries messages between machines.
         ports: where processes listen.
         machines: the host on each machine, including outsiders.
         checker: checks which nodes get linked.
@@ -138,7 +136,7 @@ class DialledLinks:
         if not host.has_power:
             self._lost.setdefault(host.number, []).append(process)
         for other in self._processes.values():
-            if self._hints and host.has_power and self.is_reachable(host, other.host):
+            if self._hints and host.has_power and self.ports.is_reachable(host, other.host):
                 self.world.after(self.rng.draw(5_000), partial(self._notice, other, process))
                 continue
             self.noticed_us = self.world.now_us + PROBES_US[-1]
@@ -174,22 +172,22 @@ class DialledLinks:
         """The machine that has this address."""
         return next((host for host in self.machines.values() if host.address == address), None)
 
-    def is_reachable(self, one: Host, other: Host) -> bool:
-        """Whether the network carries messages between two machines, both ways."""
-        is_cut = self._network.is_cut
-        return not is_cut(one.number, other.number) and not is_cut(other.number, one.number)
-
     def answer_us(self, caller: Host, address: str) -> int:
         """Time until a connection attempt is answered or times out."""
         host = self.at(address)
-        if host is None or not host.has_power or host.paused or not self.is_reachable(caller, host):
+        if (
+            host is None
+            or not host.has_power
+            or host.paused
+            or not self.ports.is_reachable(caller, host)
+        ):
             return CONNECT_US
         return 200 + self.rng.draw(800)
 
     def listener_at(self, caller: Host, address: str) -> Listener | None:
         """The listener that the caller reaches at this address, or None."""
         host = self.at(address)
-        if host is None or host.paused or not self.is_reachable(caller, host):
+        if host is None or host.paused or not self.ports.is_reachable(caller, host):
             return None
         return self.listeners.get(host.number)
 
@@ -201,7 +199,7 @@ class DialledLinks:
         process.lose_link_to(gone)
 
     def _probe(self, process: Process, gone: Process, *, is_last: bool) -> None:
-        if is_last or (gone.host.has_power and self.is_reachable(process.host, gone.host)):
+        if is_last or (gone.host.has_power and self.ports.is_reachable(process.host, gone.host)):
             process.forget(gone)
 
 

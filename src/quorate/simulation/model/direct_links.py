@@ -28,8 +28,6 @@ class DirectLinks:
     """Connects all running nodes to each other.
 
     Args:
-        world: virtual time and randomness.
-        network: carries the messages.
         ports: where processes listen.
         hosts: all machines, by number.
         hints: whether a closed connection is noticed at once.

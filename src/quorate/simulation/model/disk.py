@@ -25,7 +25,7 @@ from collections.abc import Callable
 from typing import NamedTuple, TypeAlias
 
 from quorate.errors import DiskFailed
-from quorate.simulation.model.disk_faults import DiskFaults, FaultCounts, Where
+from quorate.simulation.model.disk_faults import DiskFaults, FaultCounts, Where, name_test
 from quorate.simulation.model.inode import Draw, Inode, Write
 
 Hook: TypeAlias = Callable[[str, str], None]
@@ -64,7 +64,6 @@ class VirtualFile:
         self._disk.enter(operation, self._name)
 
     def read(self, offset: int, size: int) -> bytes:
-        """Read up to ``size`` bytes; fewer at the end of the file."""
         self._enter("read")
         self._disk.check_read(self._name, self._inode, offset, size)
         return bytes(self._inode.current[offset : offset + size])
@@ -99,18 +98,15 @@ class VirtualFile:
         self.sync()
 
     def truncate(self, size: int) -> None:
-        """Set the size; not durable before ``sync``."""
         assert size >= 0
         self._enter("truncate")
         self._disk.truncate(self._inode, size)
 
     def size(self) -> int:
-        """Current size in bytes."""
         self._enter("read")
         return len(self._inode.current)
 
     def close(self) -> None:
-        """Close; durable is only what was synced."""
         self._open = False
 
 
@@ -159,12 +155,10 @@ class VirtualDisk:
     # ---- the Disk interface --------------------------------------------------------------------
 
     def names(self) -> list[str]:
-        """All file names, sorted."""
         self._check_alive("list", "the directory")
         return sorted(self._names)
 
     def open(self, name: str, *, create: bool = False) -> VirtualFile:
-        """Open for reading and writing; ``create`` makes an empty file and fails if it exists."""
         if create == (name in self._names):
             reason = "File exists (EEXIST)" if create else "No such file (ENOENT)"
             raise DiskFailed(f"cannot {'create' if create else 'open'} {name}: {reason}")
@@ -176,7 +170,6 @@ class VirtualDisk:
         return VirtualFile(self, self._names[name], name)
 
     def rename(self, old: str, new: str) -> None:
-        """Rename, atomically replacing ``new``."""
         self._must_exist("rename", old)
         self.enter("rename", old)
         self._do(_NameChange(new, old, self._names[old]))
@@ -188,14 +181,12 @@ class VirtualDisk:
         self._do(_NameChange("", name, self._names[name]))
 
     def sync_directory(self) -> None:
-        """Make creations, renames and removals durable."""
         self.enter("sync_directory", "")
         self._faults.check_sync("")
         self._durable_names = dict(self._names)
         self._pending.clear()
 
     def free_bytes(self) -> int:
-        """Remaining capacity."""
         free = self._faults.free_bytes(self._names.values())
         return _ENDLESS_BYTES if free is None else free
 
@@ -303,25 +294,25 @@ class VirtualDisk:
 
     def lose_next_write(self, where: Where = "any") -> None:
         """The next write to such a file is acknowledged and synced, and never done."""
-        self._faults.arm_loss(where)
+        self._faults.lose = name_test(where)
 
     def misdirect_next_write(self, draw: Draw, where: Where = "any") -> None:
         """The next write to such a file lands elsewhere, in it or in another; all is acknowledged.
 
         It spares the newest write of each log file, as ``rot`` does.
         """
-        self._faults.arm_misdirection(draw, where)
+        self._faults.misdirect = draw, name_test(where)
 
     def fail_next_sync(self, where: Where = "any") -> None:
         """The next sync of such a file gives EIO; its pages are dropped and count as clean.
 
         ``directory`` means the next sync of the directory; its changes stay as un-synced as before.
         """
-        self._faults.arm_sync_failure(where)
+        self._faults.refuse_sync = name_test(where)
 
     def fail_reads(self, where: Where | None = "any") -> None:
         """Every read of such files gives EIO, until called with None."""
-        self._faults.arm_read_failure(where)
+        self._faults.refuse_reads = None if where is None else name_test(where)
 
     def lose_sectors(self, name: str, offset: int, size: int) -> None:
         """Latent sector errors: reads that touch these bytes' sectors give EIO until rewritten."""
@@ -352,7 +343,7 @@ class VirtualDisk:
 
     def fault_counts(self) -> FaultCounts:
         """How often each fault struck so far."""
-        return self._faults.counts()
+        return FaultCounts(**self._faults.counts)
 
     # ---- called by VirtualFile -----------------------------------------------------------------
 
@@ -418,9 +409,7 @@ class VirtualDisk:
     def _put(self, name: str, inode: Inode, offset: int, data: bytes) -> None:
         self._counts["bytes"] += len(data)
         self._writes += 1
-        write = Write(offset, data, self._writes)
-        if self._faults.is_armed:
-            write = self._faults.divert(name, inode, write, self._names)
+        write = self._faults.divert(name, inode, Write(offset, data, self._writes), self._names)
         inode.write(write)
         if inode.unreadable and data:
             first, last = offset // self._sector_bytes, (write.span[1] - 1) // self._sector_bytes

@@ -57,79 +57,56 @@ class DiskFaults:
     """The armed faults of one disk.
 
     Attributes:
-        is_armed: whether a write fault is armed; lets healthy writes skip ``divert``.
+        lose, misdirect, refuse_sync, refuse_reads: the files on which each fault waits.
         is_silent: at a power failure, the newest WAL write had been lost.
         capacity_bytes: size of the disk; None: unlimited.
     """
 
     def __init__(self) -> None:
-        self.is_armed = False
         self.is_silent = False
         self.capacity_bytes: int | None = None
-        self._counts = dict.fromkeys(FaultCounts._fields, 0)
-        self._lose: Callable[[str], bool] | None = None
-        self._misdirect: tuple[Draw, Callable[[str], bool]] | None = None
-        self._refuse_sync: Callable[[str], bool] | None = None
-        self._refuse_reads: Callable[[str], bool] | None = None
-
-    # ---- arming --------------------------------------------------------------------------------
-
-    def arm_loss(self, where: Where) -> None:
-        """The next write to such a file is acknowledged, synced, and never done."""
-        self._lose = _test(where)
-        self.is_armed = True
-
-    def arm_misdirection(self, draw: Draw, where: Where) -> None:
-        """The next write to such a file lands elsewhere."""
-        self._misdirect = draw, _test(where)
-        self.is_armed = True
-
-    def arm_sync_failure(self, where: Where) -> None:
-        """The next sync of such a file fails."""
-        self._refuse_sync = _test(where)
-
-    def arm_read_failure(self, where: Where | None) -> None:
-        """Reads of such files fail until called with None."""
-        self._refuse_reads = None if where is None else _test(where)
+        self.counts = dict.fromkeys(FaultCounts._fields, 0)
+        self.lose: Callable[[str], bool] | None = None
+        self.misdirect: tuple[Draw, Callable[[str], bool]] | None = None
+        self.refuse_sync: Callable[[str], bool] | None = None
+        self.refuse_reads: Callable[[str], bool] | None = None
 
     def disarm(self) -> None:
         """Disarm all faults; existing damage stays."""
-        self._lose = self._misdirect = self._refuse_sync = self._refuse_reads = None
+        self.lose = self.misdirect = self.refuse_sync = self.refuse_reads = None
         self.capacity_bytes = None
-        self.is_armed = False
 
     # ---- asked by the disk ---------------------------------------------------------------------
 
     def divert(self, name: str, inode: Inode, write: Write, names: Mapping[str, Inode]) -> Write:
         """Apply an armed fault to this write; return the write as it takes effect."""
         assert write.data is not None
-        if self._misdirect is not None and self._misdirect[1](name):
-            draw, self._misdirect = self._misdirect[0], None
-            self._count("misdirected")
+        if self.misdirect is not None and self.misdirect[1](name):
+            draw, self.misdirect = self.misdirect[0], None
+            self.counts["misdirected"] += 1
             self._land(draw, inode, write, names)
             write = write._replace(is_lost=True)
-        elif self._lose is not None and self._lose(name):
-            self._lose = None
-            self._count("lost")
+        elif self.lose is not None and self.lose(name):
+            self.lose = None
+            self.counts["lost"] += 1
             write = write._replace(is_lost=True)
-        self.is_armed = self._lose is not None or self._misdirect is not None
         return write
 
     def check_sync(self, name: str) -> None:
         """Raise DiskFailed when this sync was armed to fail."""
-        if self._refuse_sync is not None and self._refuse_sync(name):
-            self._refuse_sync = None
-            self._count("failed_syncs")
+        if self.refuse_sync is not None and self.refuse_sync(name):
+            self.refuse_sync = None
+            self.counts["failed_syncs"] += 1
             raise DiskFailed(f"cannot sync {name or 'the directory'}: Input/output error (EIO)")
 
     def check_read(self, name: str, inode: Inode, span: Span, sector_bytes: int) -> None:
         """Raise Unreadable when this range cannot be read."""
-        refused = self._refuse_reads is not None and self._refuse_reads(name)
+        refused = self.refuse_reads is not None and self.refuse_reads(name)
         if inode.unreadable and not refused:
             first, last = span[0] // sector_bytes, (span[1] - 1) // sector_bytes
             refused = any(first <= sector <= last for sector in inode.unreadable)
         if refused:
-            self._count("unreadable")
+            self.counts["unreadable"] += 1
             raise Unreadable(name, span[0])
 
     def free_bytes(self, inodes: Iterable[Inode]) -> int | None:
@@ -140,7 +117,7 @@ class DiskFaults:
 
     def no_space(self, operation: str, name: str) -> DiskFull:
         """The error of a full disk."""
-        self._count("no_space")
+        self.counts["no_space"] += 1
         return DiskFull(f"cannot {operation} {name}: No space left on device (ENOSPC)")
 
     def check_power_loss(self, names: Mapping[str, Inode]) -> None:
@@ -168,7 +145,7 @@ class DiskFaults:
                 names[name].rot(begin + at, 1 + draw(255))
                 break
             at -= end - begin
-        self._count("rotten")
+        self.counts["rotten"] += 1
         return name
 
     def rot_end_of_log(self, names: Mapping[str, Inode]) -> bool:
@@ -186,7 +163,7 @@ class DiskFaults:
             return False
         newest.rot(begin - 1, 0xFF)
         newest.rot(end - 1, 0xFF)
-        self._count("rotten")
+        self.counts["rotten"] += 1
         return True
 
     def decay(
@@ -204,17 +181,10 @@ class DiskFaults:
 
     def make_unreadable(self, inode: Inode, sectors: Iterable[int]) -> None:
         """Latent sector errors, until the sectors are written again."""
-        self._count("decayed")
+        self.counts["decayed"] += 1
         inode.unreadable.update(sectors)
 
-    def counts(self) -> FaultCounts:
-        """How often each fault struck so far."""
-        return FaultCounts(**self._counts)
-
     # ---- details -------------------------------------------------------------------------------
-
-    def _count(self, fault: str) -> None:
-        self._counts[fault] += 1
 
     def _land(self, draw: Draw, source: Inode, write: Write, names: Mapping[str, Inode]) -> None:
         """Put a misdirected write's bytes somewhere else; when no place fits, nowhere."""
@@ -234,12 +204,13 @@ class DiskFaults:
                 return
 
 
-def _test(where: Where) -> Callable[[str], bool]:
+def name_test(where: Where) -> Callable[[str], bool]:
+    """Tells from its name whether a file is meant."""
     return KINDS[where] if isinstance(where, str) else where
 
 
 def _chosen(names: Mapping[str, Inode], where: Where) -> list[str]:
-    test = _test(where)
+    test = name_test(where)
     return [name for name in sorted(names) if test(name)]
 
 

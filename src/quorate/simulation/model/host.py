@@ -72,6 +72,7 @@ from quorate.storage.store import Store
 BACKFILLING = "asks the others for what its damaged log lacks"
 INITIALISING = "asks the others which cluster it belongs to"
 
+TICK_US = 10_000
 MOMENT_US = 1_000
 DISK_FULL_RETRY_US = 100_000
 """Retry interval for writes that find the disk full."""
@@ -124,19 +125,13 @@ class HostSettings:
     """How a simulated node is built.
 
     Attributes:
-        storage: of its data directory.
         cluster_id: 16 bytes.
-        tick_us: between two ticks.
-        disk_us: shortest and longest operation of its disk.
         may_repair: whether others can help with a damaged log.
         message_us: how long it is busy with a message, and with each kilobyte of it.
         is_founded: an empty directory founds or joins a cluster; otherwise it gets ``cluster_id``.
     """
 
-    storage: StorageSettings
     cluster_id: bytes
-    tick_us: int = 10_000
-    disk_us: tuple[int, int] = (100, 1_000)
     may_repair: bool = True
     message_us: int = 0
     is_founded: bool = False
@@ -223,10 +218,10 @@ class Host:
         self.may_stop = False
         self.retired: str | None = None
         self.stopped: str | None = None
-        self.timing = DiskTiming(world, settings.disk_us)
+        self.timing = DiskTiming(world)
         self._world = world
         self._checkers = checkers
-        self.gauge = SpaceGauge(settings.storage.reserve_bytes)
+        self.gauge = SpaceGauge(SMALL_STORAGE.reserve_bytes)
         self._settings = settings
         self._build = build
         self._wrap_engine = wrap_engine
@@ -259,7 +254,7 @@ class Host:
         self._queue, self._disk_busy, self._job = [], False, None
         self._backlog, self.paused = deque(), False
         self._is_busy = self._is_tick_late = False
-        self.gauge = SpaceGauge(self._settings.storage.reserve_bytes)
+        self.gauge = SpaceGauge(SMALL_STORAGE.reserve_bytes)
         if power_lost_after is not None:
             self.disk.fail_after(power_lost_after)
         self._is_start_late = False
@@ -304,7 +299,7 @@ class Host:
             node_id=self.node_id,
             cluster_id=cluster_id,
             new_directory_id=self.rng.bytes(16),
-            settings=self._settings.storage,
+            settings=SMALL_STORAGE,
         )
         try:
             return open_it()
@@ -432,9 +427,7 @@ class Host:
         self._checkers.conduct.directories_are_refused_only_if_damaged(
             self.node_id, reason, self.is_harmed
         )
-        self.retired = reason
-        self.disk.restart()
-        self._down()
+        self.give_up(reason)
 
     def obey(self, reason: str) -> None:
         """Stop permanently because a peer reports that the data directory is wrong."""
@@ -643,7 +636,7 @@ class Host:
             self._is_tick_late = True
         elif not self.paused:
             self._tick_once()
-        self._world.after(self._settings.tick_us, partial(self._tick, life))
+        self._world.after(TICK_US, partial(self._tick, life))
 
     def _tick_once(self) -> None:
         core = self.core

@@ -12,6 +12,7 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
 Draw: TypeAlias = Callable[[int], int]
@@ -35,6 +36,7 @@ class Write(NamedTuple):
         return self.offset, self.offset + len(self.data or b"")
 
 
+@dataclass(slots=True, eq=False)
 class Inode:
     """A file's cached and durable bytes.
 
@@ -48,23 +50,13 @@ class Inode:
         lost_number: number of the newest write that was lost despite a sync; 0: none.
     """
 
-    __slots__ = (
-        "current",
-        "durable",
-        "kept_number",
-        "lost_number",
-        "newest",
-        "pending",
-        "unreadable",
-    )
-
-    def __init__(self) -> None:
-        self.current = bytearray()
-        self.durable = bytearray()
-        self.pending: list[Write] = []
-        self.newest: list[Span] = []
-        self.unreadable: set[int] = set()
-        self.kept_number = self.lost_number = 0
+    current: bytearray = field(default_factory=bytearray)
+    durable: bytearray = field(default_factory=bytearray)
+    pending: list[Write] = field(default_factory=list)
+    newest: list[Span] = field(default_factory=list)
+    unreadable: set[int] = field(default_factory=set)
+    kept_number: int = 0
+    lost_number: int = 0
 
     def copy(self) -> Inode:
         """An independent copy."""

@@ -15,7 +15,7 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from functools import partial as bound
+from functools import partial
 from typing import Any, NamedTuple
 
 from quorate.simulation.model.links import FATE_BITS, FATES, Link, LinkQuality, receive_damaged
@@ -54,7 +54,6 @@ class VirtualNetwork:
     """Carries payloads between numbered nodes.
 
     Args:
-        world: virtual time and randomness.
         deliver: called as ``deliver(sender, receiver, channel, payload)``.
         bytes_per_ms: bandwidth of each one-way link; 0: no limit.
 
@@ -70,8 +69,8 @@ class VirtualNetwork:
         bytes_per_ms: int = 0,
     ) -> None:
         self.on_broken: Callable[[int, int], None] = lambda _sender, _receiver: None
-        self.sent = self.lost = 0
-        self._cut_count = self._duplicated = self._delayed = self._corrupted = self._held = 0
+        self.sent = 0
+        self._faults = dict.fromkeys(NetworkCounts._fields[1:], 0)
         self._world = world
         self._observers = world.observers
         self._draw = world.draw
@@ -103,34 +102,34 @@ class VirtualNetwork:
         delay = link.low_us + ((fate >> FATE_BITS) * link.span_us >> FATE_BITS)
         if link.is_ordered:
             delay = self._in_order(link, delay, len(payload))
-        self._world.after(delay, bound(self._arrive, link, channel, payload))
+        self._world.after(delay, partial(self._arrive, link, channel, payload))
 
     def _send_with_fault(self, link: Link, fate: int, channel: int, payload: bytes) -> None:
         """Slow path of ``send``: the message suffers a fault or the link is blocked."""
         if link.is_cut:
-            self._cut_count += 1
+            self._faults["cut"] += 1
             self._report(link, payload, "cut")
             return
         luck = fate & _FATE_MASK
         if luck < link.loss:
-            self.lost += 1
+            self._faults["lost"] += 1
             self._report(link, payload, "lost")
             return
         delay = link.low_us + ((fate >> FATE_BITS) * link.span_us >> FATE_BITS)
         if luck < link.corruption:
-            self._corrupted += 1
+            self._faults["corrupted"] += 1
             delay = self._in_order(link, delay, len(payload))
-            self._world.after(delay, bound(self._arrive_damaged, link, channel, payload))
+            self._world.after(delay, partial(self._arrive_damaged, link, channel, payload))
             return
         if luck < link.duplication:
-            self._duplicated += 1
+            self._faults["duplicated"] += 1
             twin_delay = self._in_order(link, delay, len(payload))
-            self._world.after(twin_delay, bound(self._arrive, link, channel, payload))
+            self._world.after(twin_delay, partial(self._arrive, link, channel, payload))
         if luck < link.trouble:
-            self._delayed += luck >= link.duplication
+            self._faults["delayed"] += luck >= link.duplication
             delay += self._draw(link.delay_us + 1)
         delay = self._in_order(link, delay, len(payload))
-        self._world.after(delay, bound(self._arrive, link, channel, payload))
+        self._world.after(delay, partial(self._arrive, link, channel, payload))
 
     def _in_order(self, link: Link, delay_us: int, size_bytes: int) -> int:
         """The delay that lets nothing overtake, when the link is ordered."""
@@ -156,15 +155,15 @@ class VirtualNetwork:
     def _stop(self, link: Link, channel: int, payload: bytes) -> None:
         """Drop or hold what arrives through a blocked link."""
         if link.is_broken:
-            self.lost += 1
+            self._faults["lost"] += 1
         elif link.is_cut:
-            self._cut_count += 1
+            self._faults["cut"] += 1
         elif len(link.held) < HELD_MESSAGES_MAX:
-            self._held += 1
+            self._faults["held"] += 1
             link.held.append((channel, payload))
             return
         else:
-            self.lost += 1
+            self._faults["lost"] += 1
         self._report(link, payload, "cut" if link.is_cut else "lost")
 
     def _arrive_damaged(self, link: Link, channel: int, payload: bytes) -> None:
@@ -180,7 +179,7 @@ class VirtualNetwork:
         """Close and reopen a one-way link; messages in flight or held are lost."""
         link = self._links.pop((sender, receiver), None)
         if link is not None:
-            self.lost += len(link.held)
+            self._faults["lost"] += len(link.held)
             for _, payload in link.held:
                 self._report(link, payload, "lost")
             link.held.clear()
@@ -191,19 +190,11 @@ class VirtualNetwork:
     @property
     def undelivered(self) -> int:
         """How many messages did not arrive, or not undamaged."""
-        return self.lost + self._cut_count + self._corrupted
+        return self._faults["lost"] + self._faults["cut"] + self._faults["corrupted"]
 
     def counts(self) -> NetworkCounts:
         """What became of messages so far."""
-        return NetworkCounts(
-            sent=self.sent,
-            lost=self.lost,
-            cut=self._cut_count,
-            duplicated=self._duplicated,
-            delayed=self._delayed,
-            corrupted=self._corrupted,
-            held=self._held,
-        )
+        return NetworkCounts(self.sent, **self._faults)
 
     # ---- quality -------------------------------------------------------------------------------
 
@@ -239,10 +230,6 @@ class VirtualNetwork:
         self._cuts.discard((sender, receiver))
         self._flaps.pop((sender, receiver), None)
         self._refresh()
-
-    def partial(self, a: int, b: int) -> None:
-        """Cut the one pair, both ways: a partial partition."""
-        self.partition([a], [b])
 
     def partition(self, *groups: Sequence[int]) -> None:
         """Cut all links between different groups, both ways."""
@@ -312,7 +299,7 @@ class VirtualNetwork:
         else:
             self._cuts.add(key)
         self._refresh()
-        again = bound(self._flap, sender, receiver, half_us, until_us, token)
+        again = partial(self._flap, sender, receiver, half_us, until_us, token)
         self._world.after(half_us, again)
 
     # ---- clogs ---------------------------------------------------------------------------------
@@ -328,7 +315,7 @@ class VirtualNetwork:
         link = self.link(sender, receiver)
         if link.is_clogged:
             link.is_opening = True
-            self._world.after(link.low_us, bound(self._burst, link))
+            self._world.after(link.low_us, partial(self._burst, link))
 
     def _burst(self, link: Link) -> None:
         if not link.is_opening:

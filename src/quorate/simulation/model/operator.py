@@ -59,7 +59,7 @@ class Operator:
     ) -> None:
         self._machines = machines
         self._checker = checkers.membership
-        self._leaders = checkers.engine.leaders  # epoch -> node
+        self._engines = checkers.engine
         self._is_present = is_present
         # node -> whether it is a witness; a node that has kept data never becomes one
         founders = list(machines.hosts)[: len(machines.hosts) - spares]
@@ -82,7 +82,7 @@ class Operator:
                 self._prepare(node, is_witness)
             return
         if self._prepare(node, role is MemberRole.WITNESS):
-            self._ask(Change(add=(NewMember(node, role, self._machines.hosts[node].address),)))
+            self.change(Change(add=(NewMember(node, role, self._machines.hosts[node].address),)))
 
     def replace(self, old: Iterable[int], new: Iterable[int]) -> None:
         """Put machines in the place of others, all at once, as soon as they run."""
@@ -103,11 +103,7 @@ class Operator:
             return
         (old, new), self._replacement = self._replacement, None
         fresh = tuple([NewMember(node, address=hosts[node].address) for node in new])
-        self._ask(Change(add=fresh, remove=old))
-
-    def change(self, change: Change) -> None:
-        """Ask for a change that needs no new machine."""
-        self._ask(change)
+        self.change(Change(add=fresh, remove=old))
 
     def transfer(self, node: int) -> None:
         """Ask a node for a transfer of leadership."""
@@ -126,7 +122,7 @@ class Operator:
         """Repeat the last request, whose outcome is unknown after an election."""
         change = self._last
         if change is not None:
-            self._ask(change)
+            self.change(change)
             self._last = None
 
     def leave(self) -> None:
@@ -142,7 +138,8 @@ class Operator:
         self._machines.restart(node)
         return host.alive
 
-    def _ask(self, change: Change) -> None:
+    def change(self, change: Change) -> None:
+        """Ask the leader for a change whose new machines, if any, are running."""
         self._last = change
         for node in change.remove:
             self._machines.hosts[node].is_leaving = True
@@ -151,8 +148,8 @@ class Operator:
             request = {"ask": "change", "change": change_as_json(change)}
             self._request(self._rng.some(running, len(running)), request)
             return
-        leader = self._leader()
-        if leader is not None and not leader.paused and self.allows(leader, change):
+        leader = self._machines.hosts.get(self._engines.latest_leader)
+        if leader and leader.alive and not leader.paused and self.allows(leader, change):
             self.asked += 1
             leader.call(partial(_change, token=self.asked, change=change))
 
@@ -169,12 +166,6 @@ class Operator:
                 self._request(hosts[1:], request)
 
         hosts[0].runner.start(hosts[0].members.requests.answer({**request, "by": name}), answered)
-
-    def _leader(self) -> Host | None:
-        leaders = self._leaders
-        node = leaders[max(leaders)] if leaders else 0
-        host = self._machines.hosts.get(node)
-        return host if host is not None and host.alive else None
 
     def allows(self, leader: Host, change: Change) -> bool:
         """Whether enough voters would be left whose disks are sound."""

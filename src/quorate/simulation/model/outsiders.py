@@ -51,7 +51,6 @@ class Outsiders:
     """All outsiders of one run.
 
     Args:
-        world: virtual time and randomness.
         hosts: the machines of the cluster, by number.
         links: what connects all machines.
         settings: of nodes.

@@ -22,7 +22,6 @@ class VirtualRunner:
     """The tasks of one host's process.
 
     Args:
-        world: virtual time and randomness.
         ports: carries requests.
         machine: where the process runs.
         failed: called with a disk error that no task handles.

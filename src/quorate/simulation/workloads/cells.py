@@ -121,7 +121,6 @@ class CellsWorkload(ReplicaWorkload):
     # ---- the state machine ---------------------------------------------------------------------
 
     def machine(self) -> Cells:
-        """Make empty cells."""
         return Cells()
 
     def begin(self, step: Step, done: Callable[[], None]) -> None:
@@ -131,7 +130,7 @@ class CellsWorkload(ReplicaWorkload):
             return
         client = self._clients[step.client]
         for _ in range(int(step.words[1])):
-            super().begin(Step(step.at_us, 0, ("flood", str(client.number))), _nothing)
+            super().begin(Step(step.at_us, 0, ("flood", str(client.number))), lambda: None)
         self._clients[0].node = client.node
         done()
 
@@ -143,19 +142,15 @@ class CellsWorkload(ReplicaWorkload):
         return f"{identity} {' '.join(words)} {padding}".encode()
 
     def is_local(self, words: tuple[str, ...]) -> bool:
-        """Local reads are answered at once."""
         return words[0] == "local"
 
     def read(self, machine: Cells, words: tuple[str, ...]) -> str | None:
-        """The value of a key."""
         return machine.values.get(words[1])
 
     def position(self, machine: Cells) -> int:
-        """How many commands took effect."""
         return len(machine.identities)
 
     def identities(self, machine: Cells) -> list[int]:
-        """All commands that took effect."""
         return machine.identities
 
     # ---- the history ---------------------------------------------------------------------------
@@ -190,7 +185,3 @@ class CellsWorkload(ReplicaWorkload):
     def answers_are_linearizable(self, history: History) -> str | None:
         """One order of all operations explains every reply and respects real time."""
         return self._find_no_order(history, model_named("cas-map"))
-
-
-def _nothing() -> None:
-    """A flood waits for nothing."""

@@ -32,11 +32,7 @@ _OPTIONS: Final[dict[str, tuple[str, ...]]] = {
 
 
 def parse_step(words: Sequence[str]) -> LockStep:
-    """Parse a step.
-
-    Raises:
-        ValueError: the step is invalid; the message tells what is allowed.
-    """
+    """Parse a step."""
     verb, *rest = words
     if verb in ("settings", *FAULTS):
         return lock_steps.parse_step(words)

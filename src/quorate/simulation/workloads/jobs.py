@@ -49,7 +49,6 @@ class JobsWorkload(LocksWorkload):
     parse_step = staticmethod(parse_step)
 
     def enter(self, stage: Stage) -> None:
-        """Set up the checker."""
         super().enter(stage)
         are_dates_right = not any("clock" in each.name for each in stage.scenario.actions)
         self._checker = JobChecker(stage.world, JOB, are_dates_right=are_dates_right)
@@ -217,7 +216,6 @@ class JobsWorkload(LocksWorkload):
         return self._has_gone_on and is_closed and super().is_settled()
 
     def check(self) -> None:
-        """Check the whole run."""
         if not self._has_gone_on and self._goes_on():  # a node that waits to join kept the run busy
             end_us = self._world.now_us + self._scenario.calm_us
             while not self.is_settled() and self._world.now_us < end_us:
@@ -233,7 +231,6 @@ class JobsWorkload(LocksWorkload):
         return f"not {what} within the bound after the faults stopped\n{self.describe()}"
 
     def describe(self) -> str:
-        """Nodes, the record and the open jobs, for failure messages."""
         jobs = [
             f"{process.name}: {job.term and job.term.stage.value}; {job.refusal}"
             for process, job in self._open_jobs()
@@ -241,7 +238,6 @@ class JobsWorkload(LocksWorkload):
         return "\n".join([super().describe(), str(self._checker.record), *jobs])
 
     def counters(self) -> dict[str, int]:
-        """Counters of the run."""
         works, record = self._checker.works, self._checker.record
         return {
             "runs": len(works),

@@ -40,11 +40,7 @@ class LockStep(NamedTuple):
 
 
 def parse_step(words: Sequence[str]) -> LockStep:
-    """Parse a step.
-
-    Raises:
-        ValueError: the step is invalid; the message tells what is allowed.
-    """
+    """Parse a step."""
     verb, *rest = words
     if verb not in _OPTIONS:
         raise ValueError(f"unknown step {verb!r}; known: {', '.join(_OPTIONS)}")

@@ -36,9 +36,7 @@ from quorate.simulation.scenario import Step
 from quorate.simulation.workloads.lock_parties import Parties
 from quorate.simulation.workloads.lock_plan import draw_steps
 from quorate.simulation.workloads.lock_steps import FAULTS, LockStep, parse_step
-from quorate.simulation.workloads.node_settings import (
-    server_settings,
-)
+from quorate.simulation.workloads.node_settings import server_settings
 from quorate.simulation.workloads.servers import ServerWorkload
 from quorate.simulation.workloads.workload import Stage
 
@@ -345,7 +343,6 @@ class LocksWorkload(ServerWorkload):
         return len({server.service.tree.digest() for server in self._cores()}) == 1
 
     def check(self) -> None:
-        """Check the whole run."""
         self.all_queues_drain()
 
     @liveness("Paxos Made Live §5.1")
@@ -354,7 +351,6 @@ class LocksWorkload(ServerWorkload):
         return None if self.is_settled() else self._describe_overdue()
 
     def describe(self) -> str:
-        """Nodes, attempts and znodes, for failure messages."""
         nodes = [
             f"node {host.node_id}: zxid {host.core.service.tree.zxid}, {host.replica.leadership}"
             for host in self._cluster.members()
@@ -364,7 +360,6 @@ class LocksWorkload(ServerWorkload):
         return "\n".join([*nodes, *attempts, *self._znodes()])
 
     def counters(self) -> dict[str, int]:
-        """Counters of the run."""
         return {
             "attempts": len(self._locks.attempts),
             **self._counts,

@@ -21,9 +21,7 @@ from quorate.simulation.checks.object_copies import CopyChecker
 from quorate.simulation.checks.objects import NAME, Call
 from quorate.simulation.faults.draft import MS
 from quorate.simulation.model.host import Host
-from quorate.simulation.workloads.node_settings import (
-    server_settings,
-)
+from quorate.simulation.workloads.node_settings import server_settings
 from quorate.simulation.workloads.object_classes import EFFECTS, TEXTS
 from quorate.simulation.workloads.workload import Stage
 

@@ -40,11 +40,7 @@ _PATHS: Final = ("/a", "/a", "/b")
 
 
 def parse_step(words: Sequence[str]) -> tuple[str, list[Any]]:
-    """The verb of a step, and its arguments.
-
-    Raises:
-        ValueError: the step is invalid; the message tells what is allowed.
-    """
+    """The verb of a step, and its arguments."""
     verb, *rest = words
     if verb not in USAGE:
         raise ValueError(f"unknown step {verb!r}; known: {', '.join(USAGE)}")

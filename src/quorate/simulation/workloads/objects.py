@@ -87,12 +87,10 @@ class ObjectsWorkload(ServerWorkload):
             self._nodes.watch(host.node_id, server)
 
     def on_turn(self, host: Host, turn: Any) -> None:
-        """Send a node's replies."""
         self._nodes.on_turn(host, turn)
         super().on_turn(host, turn)
 
     def on_down(self, host: Host) -> None:
-        """Drop a dead node's connections."""
         self._copies.odd.pop(host.node_id, None)
         super().on_down(host)
 
@@ -333,7 +331,6 @@ class ObjectsWorkload(ServerWorkload):
         return self._are_copies_equal()
 
     def check(self) -> None:
-        """Check the whole run."""
         self.copies_become_equal_again()
         self.calls_and_upgrades_finish()
 
@@ -348,7 +345,6 @@ class ObjectsWorkload(ServerWorkload):
         return None if self.is_settled() else self._describe_overdue()
 
     def describe(self) -> str:
-        """Nodes, open calls and their znodes, for failure messages."""
         nodes = []
         for host in self._cluster.members():
             tree, node = host.core.service.tree, host.node_id
@@ -361,7 +357,6 @@ class ObjectsWorkload(ServerWorkload):
         return "\n".join([*nodes, *waiting, *self._children()])
 
     def counters(self) -> dict[str, int]:
-        """Counters of the run."""
         observed = {"upgraded": self._checker.converted, "overruled": self._copies.overruled}
         return {"calls": len(self._checker.calls), **self._counts, **observed}
 

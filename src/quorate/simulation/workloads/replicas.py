@@ -55,11 +55,6 @@ class Call:
         is_over: answered, or given up.
     """
 
-    __slots__ = (
-        "client", "done", "floor", "identity", "invoked", "invoked_us", "is_over", "life", "node",
-        "words",
-    )  # fmt: skip
-
     def __init__(
         self, client: Client, words: tuple[str, ...], host: Host, done: Callable[[], None]
     ) -> None:
@@ -74,8 +69,6 @@ class Call:
 
 class Client:
     """One client: its node and its process id in the history."""
-
-    __slots__ = ("node", "number", "process", "seen")
 
     def __init__(self, number: int, node: int) -> None:
         self.number = number
@@ -126,7 +119,6 @@ class ReplicaWorkload(Workload):
     # ---- the run -------------------------------------------------------------------------------
 
     def enter(self, stage: Stage) -> None:
-        """Set up clients and node settings."""
         super().enter(stage)
         scenario, settings = stage.scenario, stage.scenario.settings
         self._rng = stage.world.rng("clients")
@@ -141,7 +133,6 @@ class ReplicaWorkload(Workload):
     def build(
         self, host: Host, store: Store, recovered: Recovered, make_engine: MakeEngine
     ) -> Replica:
-        """Make a node's replica."""
         replica = Replica(
             node_id=host.node_id,
             incarnation=store.identity.incarnation,
@@ -164,7 +155,6 @@ class ReplicaWorkload(Workload):
     # ---- clients -------------------------------------------------------------------------------
 
     def begin(self, step: Step, done: Callable[[], None]) -> None:
-        """A client asks for something."""
         client = self._clients[step.client]
         host = self._cluster.hosts[client.node]
         if not host.alive:
@@ -311,7 +301,6 @@ class ReplicaWorkload(Workload):
         )
 
     def check(self) -> None:
-        """Check the whole run."""
         self.replicas_come_to_agree()
         for core in self._cores():
             ids = self.identities(core.machine.inner)
@@ -336,12 +325,10 @@ class ReplicaWorkload(Workload):
         return f"no order explains them\n{explain(verdict.counterexample, model)}"
 
     def describe(self) -> str:
-        """Pending requests and each node's progress, for failure messages."""
         pending = f"{len(self._waiting)} commands and {len(self._barriers)} reads unanswered"
         return "\n".join([pending, *self._describe_nodes(lambda core: core.statistics())])
 
     def counters(self) -> dict[str, int]:
-        """Counters of the run."""
         return {
             "requests": self._requests,
             "acknowledged": len(self.acknowledged),
@@ -352,7 +339,6 @@ class ReplicaWorkload(Workload):
         }
 
     def digest(self) -> int:
-        """Digest of the final state."""
         digest: int = self._cores()[0].machine.digest()
         return digest
 

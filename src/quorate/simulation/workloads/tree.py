@@ -27,9 +27,7 @@ from quorate.simulation.checks.tree_model import Facts
 from quorate.simulation.model.host import Host
 from quorate.simulation.properties import liveness, safety
 from quorate.simulation.scenario import Step
-from quorate.simulation.workloads.node_settings import (
-    server_settings,
-)
+from quorate.simulation.workloads.node_settings import server_settings
 from quorate.simulation.workloads.servers import ServerWorkload
 from quorate.simulation.workloads.tree_history import history_of
 from quorate.simulation.workloads.tree_plan import draw_steps
@@ -56,7 +54,6 @@ class TreeWorkload(ServerWorkload):
     parse_step = staticmethod(parse_step)
 
     def enter(self, stage: Stage) -> None:
-        """Set up the model, the checker and the clients."""
         super().enter(stage)
         scenario = stage.scenario
         self.log = TreeLog()
@@ -82,7 +79,6 @@ class TreeWorkload(ServerWorkload):
         )
 
     def begin(self, step: Step, done: Callable[[], None]) -> None:
-        """A client does something."""
         client, does = self.clients[step.client], parse_step(step.words)
         if not isinstance(does, ClientControl):
             if self._world.observers:
@@ -138,7 +134,6 @@ class TreeWorkload(ServerWorkload):
         return lost
 
     def check(self) -> None:
-        """Check the whole run."""
         self.clients_come_to_rest()
         for node, tree in self._trees():
             self.ephemerals_live_as_long_as_their_session(node, tree)
@@ -163,7 +158,6 @@ class TreeWorkload(ServerWorkload):
         return Operation(process, "get", path.decode(), None, result, invoked, returned)
 
     def describe(self) -> str:
-        """Clients, sessions and each node's progress, for failure messages."""
         lines = [client.describe() for client in self.clients.values()]
         lines.append(f"sessions {[f'{each:#x}' for each in self.log.sessions]}")
         lines += self._describe_nodes(
@@ -172,7 +166,6 @@ class TreeWorkload(ServerWorkload):
         return "\n".join([*lines, *self._lost_watches()])
 
     def counters(self) -> dict[str, int]:
-        """Counters of the run."""
         requests = self.observer.requests
         return {
             "requests": len(requests),

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from functools import partial
 from struct import Struct
 from typing import Final, Protocol
@@ -71,12 +72,6 @@ class Request:
         original: the answered request that this one asks for again.
     """
 
-    __slots__ = (
-        "ask", "attempts", "client", "first", "floor", "invoked", "invoked_us", "lane", "original",
-        "outcome", "process", "refused", "reply", "returned", "returned_us", "serial",
-        "session_id", "sync", "xid",
-    )  # fmt: skip
-
     def __init__(self, ask: Ask, session_id: int, xid: int) -> None:
         self.ask = ask
         self.session_id = session_id
@@ -104,6 +99,7 @@ class Request:
         return f"client {self.client}'s {' '.join(filter(None, words))} ({self.xid})"
 
 
+@dataclass(slots=True, eq=False)
 class Watch:
     """A watch that a client waits for.
 
@@ -114,13 +110,10 @@ class Watch:
         place: index in ``changes`` of the event that must fire it; set by the observer.
     """
 
-    __slots__ = ("changes", "kind", "path", "place")
-
-    def __init__(self, kind: str, path: bytes) -> None:
-        self.kind = kind
-        self.path = path
-        self.changes: Changes = []
-        self.place = 0
+    kind: str
+    path: bytes
+    changes: Changes = field(default_factory=list)
+    place: int = 0
 
 
 class SessionObserver(Protocol):
@@ -394,16 +387,14 @@ class SimulatedSession:
             echo.serial, echo.first, echo.original = answered.serial, answered.first, answered
             echo.client = self.number
             again.append(echo)
-        frames: list[bytes] = []
         for request in again:
             self._xid += 1
             request.xid = self._xid
             request.attempts += 1
             self._outstanding.append(request)
             self._observer.on_sent_again(self, request)
-            frames.append(self._frame(request))
-        if frames:
-            self._send(b"".join(frames))
+        if again:
+            self._send(b"".join(map(self._frame, again)))
 
     def _request(self, ask: Ask, xid: int) -> Request:
         request = Request(ask, self.session_id, xid)

@@ -96,11 +96,7 @@ _PLUS: Final = "+"
 
 
 def parse_step(words: tuple[str, ...]) -> TreeStep:
-    """Parse a step.
-
-    Raises:
-        ValueError: the step is invalid; the message gives the syntax.
-    """
+    """Parse a step."""
     if words[0] in _CONTROLS:
         return _parse_control(words[0], words[1:])
     groups = _split(words, _SEPARATOR)
@@ -118,9 +114,7 @@ def _split(words: tuple[str, ...], separator: str) -> list[tuple[str, ...]]:
 
 
 def _parse_control(verb: str, rest: tuple[str, ...]) -> ClientControl:
-    if verb == "die" and not rest:
-        return ClientControl(verb)
-    if verb == "move" and not rest:
+    if verb in ("die", "move") and not rest:
         return ClientControl(verb)
     if verb == "move" and len(rest) == 1 and rest[0].isdecimal() and int(rest[0]) > 0:
         return ClientControl(verb, int(rest[0]))
