@@ -29,7 +29,7 @@ from quorate.replication.turn import ReplicaSettings
 from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.model.cluster import VirtualCluster
 from quorate.simulation.model.host import Host, MakeEngine
-from quorate.simulation.model.network import LinkQuality
+from quorate.simulation.model.links import LinkQuality
 from quorate.simulation.world import World
 from quorate.storage.store import Store
 

@@ -28,7 +28,7 @@ from typing import Any, NamedTuple, TypeVar
 from quorate.errors import UsageError
 from quorate.fuzzing.trial import Failure
 from quorate.simulation.faults.actions import Action, nodes_of
-from quorate.simulation.model.network import LinkQuality
+from quorate.simulation.model.links import LinkQuality
 from quorate.simulation.properties import Kind
 from quorate.simulation.scenario import RunSettings, Scenario, Step
 

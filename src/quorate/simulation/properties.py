@@ -43,7 +43,6 @@ class Property(NamedTuple):
 
     Attributes:
         name: as in reports: "election safety".
-        kind: safety or liveness.
         claim: what must hold, in a sentence.
         source: where it comes from.
     """
@@ -70,7 +69,6 @@ class Violation(InvariantBroken):
     """A property does not hold. The run's seed or scenario file shows it again.
 
     Args:
-        broken: which property.
         detail: what was seen.
     """
 

@@ -44,7 +44,6 @@ class Outcome:
     """Statistics of a successful run.
 
     Attributes:
-        seed: of the run.
         scenario: its summary.
         digest: of everything that happened, and of the final state.
         events: things that happened in virtual time.
@@ -84,13 +83,8 @@ class Run:
     """Executes one scenario.
 
     Args:
-        scenario: what happens.
         workload: overrides the scenario's workload, for a user's state machine.
         wrap_engine: wraps each engine, for example with a mutation.
-
-    Attributes:
-        cluster: the nodes.
-        workload: the clients.
     """
 
     def __init__(

@@ -98,10 +98,8 @@ class Scenario:
         workload: what runs on the nodes and what clients do: a name of ``workloads/``.
         nodes: how many voters.
         spares: extra machines, numbered after the nodes, that may be added during the run.
-        clients: how many clients.
         duration_us: how long faults and clients act.
         calm_us: liveness bound: the time allowed for recovery after the faults end.
-        settings: of the nodes.
         actions: what happens to the cluster, by time.
         steps: what clients do, by time.
         engine: the consensus engine of all nodes.

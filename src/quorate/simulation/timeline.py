@@ -23,7 +23,6 @@ class TraceLine(NamedTuple):
     Attributes:
         at_us: virtual time.
         who: "node 2", "client 1", or "fault".
-        what: the description.
     """
 
     at_us: int

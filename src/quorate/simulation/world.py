@@ -30,12 +30,7 @@ EVENTS_MAX = 2_000_000
 
 
 class Rng:
-    """A named, seeded random stream.
-
-    Args:
-        seed: of the run.
-        name: which stream.
-    """
+    """A named, seeded random stream."""
 
     __slots__ = ("_bits", "_random")
 
@@ -75,7 +70,6 @@ class World:
     """Clock, event queue and rng of one run.
 
     Attributes:
-        now_us: virtual time.
         events: how many things have happened.
         events_max: a run with more of them is taken for one that never ends, and stopped.
         trace: checksum over everything that was marked so far: equal runs, equal traces.

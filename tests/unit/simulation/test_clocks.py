@@ -16,7 +16,8 @@ SECOND_US = 1_000_000
 def test_a_clock_runs_at_its_own_pace(ppm):
     """Ten seconds of the world are ten seconds and the drift; the wall clock drifts along."""
     world = World(1)
-    clock = VirtualClock(world, drift_ppm=ppm)
+    clock = VirtualClock(world)
+    clock.drift(ppm)
     world.run(10 * SECOND_US)
     assert clock.now_us() == 10 * SECOND_US + 10 * ppm
     assert clock.now_ms() == clock.now_us() // 1000
@@ -42,7 +43,8 @@ def test_a_change_of_drift_never_makes_the_clock_jump_or_go_back():
 def test_only_the_wall_clock_jumps():
     """Forward and back; what decides elections does not notice."""
     world = World(1)
-    clock = VirtualClock(world, wall_offset_ms=500)
+    clock = VirtualClock(world)
+    clock.jump(500)
     world.run(SECOND_US)
     clock.jump(3_600_000)
     assert clock.now_ms() == 1_000
@@ -72,7 +74,9 @@ def test_a_wall_clock_is_wrong_for_as_long_as_stated():
 def test_a_corrected_clock_shows_the_true_time_whatever_it_missed():
     """Also what drift has added up."""
     world = World(1)
-    clock = VirtualClock(world, drift_ppm=DRIFT_PPM_MAX, wall_offset_ms=-30)
+    clock = VirtualClock(world)
+    clock.drift(DRIFT_PPM_MAX)
+    clock.jump(-30)
     world.run(10 * SECOND_US)
     assert clock.error_ms == 970
     clock.drift(0)

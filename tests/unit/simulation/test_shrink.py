@@ -12,7 +12,7 @@ from quorate.fuzzing.trial import Failure, attempt
 from quorate.replication import outbox
 from quorate.simulation.faults.actions import Action
 from quorate.simulation.faults.plan import ScenarioOptions, draw_scenario
-from quorate.simulation.model.network import LinkQuality
+from quorate.simulation.model.links import LinkQuality
 from quorate.simulation.properties import Kind, Property
 from quorate.simulation.scenario import (
     RunSettings,

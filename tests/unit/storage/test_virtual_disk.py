@@ -196,8 +196,7 @@ def test_operations_are_counted():
     """Tests assert how many syncs something costs."""
     disk = VirtualDisk()
     durable_file(disk, "a", b"12345")
-    counts = disk.counts()
-    assert counts == (4, 1, 5, 1, 1)
+    assert disk.counts() == (4, 1, 1)
 
 
 def test_a_clone_is_independent_and_keeps_what_is_pending():

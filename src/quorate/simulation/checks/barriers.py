@@ -27,7 +27,6 @@ class Party:
 
     Attributes:
         note: the first data of its znodes; unique in the run.
-        size: of the barrier.
         counted_zxid: the transaction that let it pass; 0 if none has.
         is_answered: the call has returned, or raised ``failure``.
     """

@@ -14,7 +14,8 @@ from typing import Any, NamedTuple
 
 from quorate.simulation.faults.ambush import MOMENTS
 from quorate.simulation.model.clocks import DRIFT_PPM_MAX
-from quorate.simulation.model.network import PERIOD_US_MIN, LinkQuality
+from quorate.simulation.model.links import LinkQuality
+from quorate.simulation.model.network import PERIOD_US_MIN
 from quorate.simulation.units import format_duration, parse_duration_us, parse_whole
 
 ROT_KINDS = ("wal", "snapshot", "identity", "any")

@@ -52,7 +52,6 @@ class Ambush(NamedTuple):
     Attributes:
         moment: one of MOMENTS.
         nodes: the nodes that can trigger it.
-        fault: the fault to inject.
         delay_us: how long after the moment.
         duration_us: how long the fault lasts.
     """

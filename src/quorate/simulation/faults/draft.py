@@ -23,7 +23,6 @@ class Draft:
         rng: the current random stream.
         nodes: all nodes.
         duration_us: how long faults act.
-        election_us: the election timeout.
         victims: the nodes that may be damaged permanently.
     """
 

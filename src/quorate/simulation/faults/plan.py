@@ -25,7 +25,7 @@ from quorate.simulation.faults.identity_plan import draw_identity
 from quorate.simulation.faults.load_plan import draw_load
 from quorate.simulation.faults.membership_plan import draw_membership
 from quorate.simulation.faults.plots import LEFT_ALONE, PLOTS, add_plot
-from quorate.simulation.model.network import LinkQuality
+from quorate.simulation.model.links import LinkQuality
 from quorate.simulation.scenario import RunSettings, Scenario, Step
 from quorate.simulation.workloads.workload import Workload
 from quorate.simulation.world import Rng
@@ -51,7 +51,6 @@ class ScenarioOptions:
     Attributes:
         workload: name of a workload; "": drawn.
         nodes: 0: 3 or 5, drawn.
-        clients: how many.
         duration_us: how long faults act.
         faults: kinds that may exist, see KINDS, and single plots of the ambushes, as
             ``ambush:rivals``, which every run then has; None: all kinds.

@@ -21,7 +21,7 @@ from quorate.simulation.faults.ambush import (
 )
 from quorate.simulation.faults.draft import MS, SECOND, Draft
 from quorate.simulation.model.clocks import DRIFT_PPM_MAX
-from quorate.simulation.model.network import LinkQuality
+from quorate.simulation.model.links import LinkQuality
 
 LOSSES = ("crash", "kill", "isolate", "isolate-outbound")
 DEATHS = ("crash", "kill")

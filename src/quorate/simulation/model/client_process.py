@@ -34,7 +34,6 @@ class ClientProcess:
     """One start of a client program. The hosts of its endpoints are node numbers.
 
     Attributes:
-        core: the client.
         heard_us: when its bytes last reached a node.
         disturbed_until_us: the end of the latest fault that hit it.
         died_us: when it died; None while it lives.

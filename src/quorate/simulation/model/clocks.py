@@ -21,26 +21,20 @@ _MILLION = 1_000_000
 
 
 class VirtualClock:
-    """The two clocks of one node.
+    """The two clocks of one node; ``drift_ppm`` is how much faster they run, in millionths."""
 
-    Args:
-        drift_ppm: how much faster (above 0) or slower the node's oscillator runs, in millionths.
-        wall_offset_ms: how far its wall clock is ahead of the true one.
-    """
-
-    def __init__(self, world: World, *, drift_ppm: int = 0, wall_offset_ms: int = 0) -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
-        self._drift_ppm = 0
+        self.drift_ppm = 0
         self._since_us = world.now_us  # when the drift last changed
         self._local_us = world.now_us  # what the monotonic clock showed then
-        self._wall_offset_ms = WALL_ORIGIN_MS + wall_offset_ms
+        self._wall_offset_ms = WALL_ORIGIN_MS
         self._passing: list[tuple[int, int]] = []  # (until when in true time, by how many ms)
-        self.drift(drift_ppm)
 
     def now_us(self) -> int:
         """Monotonic time in microseconds."""
         elapsed_us = self._world.now_us - self._since_us
-        return self._local_us + elapsed_us * (_MILLION + self._drift_ppm) // _MILLION
+        return self._local_us + elapsed_us * (_MILLION + self.drift_ppm) // _MILLION
 
     def now_ms(self) -> int:
         """Monotonic time in milliseconds."""
@@ -60,16 +54,11 @@ class VirtualClock:
         """How far the wall clock is ahead of the true time."""
         return self.wall_ms() - WALL_ORIGIN_MS - self._world.now_ms
 
-    @property
-    def drift_ppm(self) -> int:
-        """How much faster than the world the clock runs, in millionths."""
-        return self._drift_ppm
-
     def drift(self, ppm: int) -> None:
         """Run faster or slower from now on; what the clock shows does not jump."""
         assert -DRIFT_PPM_MAX <= ppm <= DRIFT_PPM_MAX
         self._local_us, self._since_us = self.now_us(), self._world.now_us
-        self._drift_ppm = ppm
+        self.drift_ppm = ppm
 
     def jump(self, ms: int, duration_us: int = 0) -> None:
         """Step the wall clock, back if negative; a duration makes the step temporary."""

@@ -25,8 +25,9 @@ from quorate.simulation.faults.ambush import ELECTED, Ambush, Ambushes
 from quorate.simulation.model.dialled_links import DialledLinks
 from quorate.simulation.model.direct_links import DirectLinks
 from quorate.simulation.model.host import Build, Host, HostSettings, WrapEngine
+from quorate.simulation.model.links import LinkQuality
 from quorate.simulation.model.member_tasks import Supervision
-from quorate.simulation.model.network import LinkQuality, VirtualNetwork
+from quorate.simulation.model.network import VirtualNetwork
 from quorate.simulation.model.operator import Operator
 from quorate.simulation.model.outsiders import Outsiders, is_led
 from quorate.simulation.model.peer_ports import PeerPorts
@@ -57,7 +58,6 @@ class VirtualCluster:
     """Nodes ``1 .. nodes`` in one World.
 
     Args:
-        nodes: how many.
         build: makes a node's core.
         cluster_id: 16 bytes.
         hints: whether a closed connection is noticed at once.

@@ -32,13 +32,13 @@ from quorate.cluster.peer_checks import DialOutcome, PeerChecks, Refusal
 from quorate.cluster.steps import Message
 from quorate.consensus.membership import Configuration
 from quorate.protocol.peer import Hello
+from quorate.replication.controls import LinkClosed, LinkOpened
 from quorate.replication.eras import newest_in_log
 from quorate.simulation.checks.identity import IdentityChecker
-from quorate.simulation.model.direct_links import closed, opened
 from quorate.simulation.model.host import Host
 from quorate.simulation.model.member_tasks import MemberTasks, Supervision
 from quorate.simulation.model.network import VirtualNetwork
-from quorate.simulation.model.peer_ports import CONNECT_US, PeerPorts
+from quorate.simulation.model.peer_ports import CONNECT_US, Machine, PeerPorts
 from quorate.simulation.world import World
 
 PROBES_US = (5_000_000, 7_000_000, 9_000_000, 11_000_000)
@@ -66,7 +66,6 @@ class DialledLinks:
         hints: whether a closed connection is noticed at once.
 
     Attributes:
-        rng: this module's random stream.
         noticed_us: time by which every dead connection has been detected.
         supervision: what is outside the processes, for their membership tasks.
     """
@@ -162,34 +161,22 @@ class DialledLinks:
         for process in list(self._processes.values()):
             self.world.after(self.rng.draw(BACKOFF_MS_MIN * 1_000), process.table.start)
 
-    def process_of(self, number: int) -> Process | None:
-        """The process that runs on a machine."""
-        return self._processes.get(number)
-
     # ---- for processes -------------------------------------------------------------------------
-
-    def at(self, address: str) -> Host | None:
-        """The machine that has this address."""
-        return next((host for host in self.machines.values() if host.address == address), None)
 
     def answer_us(self, caller: Host, address: str) -> int:
         """Time until a connection attempt is answered or times out."""
-        host = self.at(address)
-        if (
-            host is None
-            or not host.has_power
-            or host.paused
-            or not self.ports.is_reachable(caller, host)
-        ):
-            return CONNECT_US
-        return 200 + self.rng.draw(800)
+        machine = self._running_at(caller, address)
+        return 200 + self.rng.draw(800) if machine and machine.has_power else CONNECT_US
+
+    def _running_at(self, caller: Host, address: str) -> Machine | None:
+        machine = self.ports.at(address)
+        is_running = machine and not machine.paused and self.ports.is_reachable(caller, machine)
+        return machine if is_running else None
 
     def listener_at(self, caller: Host, address: str) -> Listener | None:
         """The listener that the caller reaches at this address, or None."""
-        host = self.at(address)
-        if host is None or host.paused or not self.ports.is_reachable(caller, host):
-            return None
-        return self.listeners.get(host.number)
+        machine = self._running_at(caller, address)
+        return self.listeners.get(machine.number) if machine else None
 
     # ---- details -------------------------------------------------------------------------------
 
@@ -289,10 +276,10 @@ class Process:
             if link.far is gone:
                 link.lost()
 
-    def call(self, tell: Callable[..., None], peer: int) -> None:
+    def tell(self, event: LinkOpened | LinkClosed) -> None:
         """Tell the core about a link."""
         if not self.is_gone:
-            self.host.call(partial(tell, peer=peer))
+            self.host.control(event)
 
 
 class Link:
@@ -336,7 +323,7 @@ class Link:
         far, self.far, self.is_established = self.far, None, False
         assert far is not None
         far.forget(self._process)
-        self._process.call(closed, self.node_id)
+        self._process.tell(LinkClosed(self.node_id))
 
     def _dial(self) -> None:
         address = self.book.next
@@ -402,7 +389,7 @@ class Link:
             self.far, self.hello, self.is_established = listener, hello, True
             self.established_seconds = self._exchange.world.now_us / 1e6
             self.book.worked(str(self.address))
-            process.call(opened, self.node_id)
+            process.tell(LinkOpened(self.node_id))
             return answered
         if refusal is None and isinstance(listener, Process):
             listener.forget(process)  # it had accepted us

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any
 
 from quorate.cluster.steps import Message
 from quorate.errors import WrongDirectory
@@ -65,8 +64,8 @@ class DirectLinks:
             if not host.alive:
                 return
             if known:
-                other.call(partial(opened, peer=node))
-                host.call(partial(opened, peer=other.node_id))
+                other.control(LinkOpened(node))
+                host.control(LinkOpened(other.node_id))
 
     def stopped(self, host: Host) -> None:
         """A node is down: the others may notice that their connections are closed."""
@@ -76,29 +75,26 @@ class DirectLinks:
         for other in self._hosts.values():
             if other.alive and not self._network.is_cut(host.node_id, other.node_id):
                 delay = self._world.between(0, 5_000)
-                self._world.after(delay, partial(self._hint_closed, other, host.node_id))
+                self._world.after(delay, partial(other.control, LinkClosed(host.node_id)))
 
     def broken(self, sender: int, receiver: int) -> None:
         """A receiver closed a link for damage: the sender notices, and dials again."""
-        self._hint_closed(self._hosts[sender], receiver)
+        self._hosts[sender].control(LinkClosed(receiver))
         self._world.after(REDIAL_US, partial(self._redial, sender, receiver))
 
     def reset(self, node: int, other: int) -> None:
         """Reset the connections between two nodes; both redial."""
         self._network.break_link(node, other)
         if self._hints:
-            self._hint_closed(self._hosts[other], node)
+            self._hosts[other].control(LinkClosed(node))
         self._world.after(REDIAL_US, partial(self._redial, other, node))
 
     def healed(self) -> None:
         """Do nothing: direct links stay open during a partition."""
 
-    def _hint_closed(self, other: Host, peer: int) -> None:
-        other.call(partial(closed, peer=peer))
-
     def _redial(self, sender: int, receiver: int) -> None:
         if self._hosts[receiver].alive and not self._network.is_cut(sender, receiver):
-            self._hosts[sender].call(partial(opened, peer=receiver))
+            self._hosts[sender].control(LinkOpened(receiver))
 
 
 class _BackfillListener:
@@ -121,13 +117,3 @@ def _accepts(host: Host, peer: Host) -> bool:
     except WrongDirectory as error:
         peer.retire(str(error))
         return False
-
-
-def opened(core: Any, peer: int) -> None:
-    """Tell a core that a link is up."""
-    core.control(LinkOpened(peer))
-
-
-def closed(core: Any, peer: int) -> None:
-    """Tell a core that a link is closed."""
-    core.control(LinkClosed(peer))

@@ -21,6 +21,7 @@ are dead after it.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
 from typing import NamedTuple, TypeAlias
 
@@ -43,9 +44,7 @@ class DiskCounts(NamedTuple):
 
     operations: int  # everything that changes something or makes it durable
     writes: int
-    bytes_written: int
     syncs: int
-    directory_syncs: int
 
 
 class VirtualFile:
@@ -149,8 +148,7 @@ class VirtualDisk:
         self._dead = ""
         self._writes = 0
         self._faults = DiskFaults()
-        self._operations = 0
-        self._counts = dict.fromkeys(("write", "bytes", "sync", "sync_directory"), 0)
+        self._counts: Counter[str] = Counter()
 
     # ---- the Disk interface --------------------------------------------------------------------
 
@@ -242,14 +240,7 @@ class VirtualDisk:
 
     def counts(self) -> DiskCounts:
         """Numbers of operations so far."""
-        counts = self._counts
-        return DiskCounts(
-            operations=self._operations,
-            writes=counts["write"],
-            bytes_written=counts["bytes"],
-            syncs=counts["sync"],
-            directory_syncs=counts["sync_directory"],
-        )
+        return DiskCounts(self._counts.total(), self._counts["write"], self._counts["sync"])
 
     @property
     def is_dead(self) -> bool:
@@ -363,9 +354,7 @@ class VirtualDisk:
                 self._dead = f"cannot {operation} {name}: the simulated disk died (EIO)"
                 raise DiskFailed(self._dead)
             self._budget -= 1
-        self._operations += 1
-        if operation in self._counts:
-            self._counts[operation] += 1
+        self._counts[operation] += 1
 
     def write(self, name: str, inode: Inode, offset: int, data: bytes) -> None:
         """Perform a write, subject to capacity and armed faults."""
@@ -407,7 +396,6 @@ class VirtualDisk:
             raise DiskFailed(f"cannot {operation} {name}: No such file (ENOENT)")
 
     def _put(self, name: str, inode: Inode, offset: int, data: bytes) -> None:
-        self._counts["bytes"] += len(data)
         self._writes += 1
         write = self._faults.divert(name, inode, Write(offset, data, self._writes), self._names)
         inode.write(write)

@@ -15,11 +15,11 @@ Invariants:
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Protocol, TypeAlias
+from typing import Any, TypeAlias
 
 from quorate.cluster.backfill_protocol import LogGapServer
 from quorate.cluster.members import Members
@@ -52,7 +52,9 @@ from quorate.errors import (
     WrongDirectory,
 )
 from quorate.replication.controls import ReplicaControl, SnapshotFailed
+from quorate.replication.replica import Replica
 from quorate.replication.turn import Channel, SnapshotJob, Turn
+from quorate.service.server import CoordinationServer
 from quorate.simulation.checks.checkers import Checkers
 from quorate.simulation.faults.ambush import FORWARDS
 from quorate.simulation.model.clocks import DiskTiming, VirtualClock
@@ -89,30 +91,7 @@ SMALL_STORAGE = StorageSettings(
 """Small enough that segments rotate and are recycled many times in a short run."""
 
 
-class Core(Protocol):
-    """What a host drives: a Replica, or a CoordinationServer around one."""
-
-    def tick(self, now_ms: int, wall_ms: int) -> None: ...
-
-    def observe_clock(self, now_ms: int) -> None: ...
-
-    def peer_received(self, peer: int, channel: int, payload: bytes) -> None: ...
-
-    def control(self, event: ReplicaControl) -> None: ...
-
-    def persisted(self, sequence: int) -> None: ...
-
-    def install(self, meta: SnapshotMeta, chunks: Iterable[bytes]) -> None: ...
-
-    def announce(self) -> None: ...
-
-    def end_commit_delay(self, wait: int) -> None: ...
-
-    def is_quiet(self) -> bool: ...
-
-    def take(self) -> Turn: ...
-
-
+Core: TypeAlias = Replica | CoordinationServer
 MakeEngine: TypeAlias = Callable[..., Engine]
 WrapEngine: TypeAlias = Callable[[Engine], Engine]
 """Wraps an engine, with invariant checks or a mutation."""
@@ -620,6 +599,10 @@ class Host:
         """Apply an action to the core, then take the resulting turns."""
         if self.alive:
             self._post(partial(self._call, action))
+
+    def control(self, event: ReplicaControl) -> None:
+        """Pass one of the rare inputs to the core."""
+        self.call(lambda core: core.control(event))
 
     def _call(self, action: Callable[[Any], None]) -> None:
         if self.alive:

@@ -21,8 +21,6 @@ from typing import Any, NamedTuple
 from quorate.simulation.model.links import FATE_BITS, FATES, Link, LinkQuality, receive_damaged
 from quorate.simulation.world import World
 
-__all__ = ["PERIOD_US_MIN", "LinkQuality", "NetworkCounts", "VirtualNetwork"]
-
 HELD_MESSAGES_MAX = 2_000
 """A clogged link holds this many messages; more are lost, as by a sender's full buffer."""
 

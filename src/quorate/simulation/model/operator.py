@@ -16,8 +16,7 @@ voters have injected disk damage. No protocol survives the loss of a majority.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from functools import partial
-from typing import Any, Protocol
+from typing import Protocol
 
 from quorate.cluster.change_json import change_as_json
 from quorate.cluster.steps import Message
@@ -45,7 +44,6 @@ class Operator:
     """Changes the members of one virtual cluster.
 
     Args:
-        machines: the cluster.
         checkers: knows who leads, and every node's configuration.
         spares: machines that are not members at first.
         is_present: whether membership may change; if not, ``may_harm`` allows everything.
@@ -111,7 +109,7 @@ class Operator:
         if self.has_addresses:
             self._request([host], {"ask": "transfer"})
         else:
-            host.call(lambda core: core.control(TransferLeadership()))
+            host.control(TransferLeadership())
 
     @property
     def is_waiting(self) -> bool:
@@ -151,7 +149,7 @@ class Operator:
         leader = self._machines.hosts.get(self._engines.latest_leader)
         if leader and leader.alive and not leader.paused and self.allows(leader, change):
             self.asked += 1
-            leader.call(partial(_change, token=self.asked, change=change))
+            leader.control(ChangeMembership(self.asked, change))
 
     def _request(self, hosts: list[Host], request: Message) -> None:
         """Ask these nodes in turn, until one reaches a leader."""
@@ -198,7 +196,3 @@ class Operator:
         quorum = len(voters) // 2 + 1
         keepers = quorum - sum(self._witnesses.get(node, False) for node in voters)
         return len(lost) <= (len(voters) - 1) // 2 and len(lost) < keepers
-
-
-def _change(core: Any, token: int, change: Change) -> None:
-    core.control(ChangeMembership(token, change))

@@ -53,7 +53,6 @@ class Outsiders:
     Args:
         hosts: the machines of the cluster, by number.
         links: what connects all machines.
-        settings: of nodes.
         checkers: of the cluster.
 
     Attributes:

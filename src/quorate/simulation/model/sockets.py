@@ -29,7 +29,6 @@ class Route:
     """The network between one client machine and all nodes.
 
     Attributes:
-        address: of the machine.
         rng: draws latencies.
         has_proxy: nodes see a proxy's address instead of the machine's.
         sees_power_loss: unlike on a real network, a node without power closes its connections, so

@@ -29,7 +29,7 @@ from quorate.simulation.checks.locks import Attempt, LockChecker
 from quorate.simulation.faults.draft import MS, SECOND
 from quorate.simulation.model.client_process import ClientProcess
 from quorate.simulation.model.host import Host
-from quorate.simulation.model.network import LinkQuality
+from quorate.simulation.model.links import LinkQuality
 from quorate.simulation.model.sockets import Route
 from quorate.simulation.properties import liveness
 from quorate.simulation.scenario import Step

@@ -44,7 +44,6 @@ class Call:
     """One request of one client, until its outcome is known or given up.
 
     Attributes:
-        client: whose.
         words: what was asked.
         node: where.
         life: of the node.

@@ -105,7 +105,6 @@ class Watch:
 
     Attributes:
         kind: "data", "exists" (on a path where nothing was) or "children".
-        path: of the znode.
         changes: all events for such watches on this path; set by the observer.
         place: index in ``changes`` of the event that must fire it; set by the observer.
     """
@@ -165,7 +164,6 @@ class SimulatedSession:
 
     Attributes:
         session_id: 0 while it has none.
-        password: of the session.
         last_zxid: the newest that an answer showed to this session.
         watches: those it waits for, by (of children, path).
         node: where it is, or goes next.

@@ -59,12 +59,10 @@ class Ask(NamedTuple):
     Attributes:
         verb: "create", "set", "delete", "check", "get", "exists", "children", "sync", "multi",
             "close"; "watches" is the ``setWatches`` of a reconnecting client.
-        path: of the znode.
         value: new data.
         version: expected version; ANY_VERSION, or SEEN.
         flags: EPHEMERAL and SEQUENTIAL, of a create.
         watch: whether a read leaves a watch.
-        parts: of a multi.
         is_once: whether it is asked for exactly once.
     """
 
