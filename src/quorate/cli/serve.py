@@ -80,18 +80,14 @@ def _make_command() -> click.Command:
             text += f"  [default: {setting.default}]"
         option: dict[str, Any] = {"metavar": setting.metavar, "help": text}
         options.append(click.Option([setting.flag, setting.key], **option))
-    options.append(
-        click.Option(["--config"], metavar="FILE.toml", help="Settings file (QUORATE_CONFIG).")
-    )
-    options.append(
-        click.Option(["--check"], is_flag=True, help="Check settings and files; start nothing.")
-    )
-    options.append(
+    options += [
+        click.Option(["--config"], metavar="FILE.toml", help="Settings file (QUORATE_CONFIG)."),
+        click.Option(["--check"], is_flag=True, help="Check settings and files; start nothing."),
         click.Option(
             ["--json", "as_json"], is_flag=True, help="With --check: print one JSON object."
-        )
-    )
-    options.append(click.Option(["--stop-with-stdin"], is_flag=True, hidden=True))
+        ),
+        click.Option(["--stop-with-stdin"], is_flag=True, hidden=True),
+    ]
     return click.Command("serve", params=options, callback=_run, help=_HELP)
 
 

@@ -1,4 +1,4 @@
-"""Framing of a client connection: splits bytes into *pieces*, each a frame or a run of writes.
+"""Framing of a client connection: splits bytes into *parts*, each a frame or a run of writes.
 
 Sans-IO: no socket, no clock, no session. Finds frame boundaries, checks lengths and classifies
 frames by opcode, without parsing their bodies. A chunk is the unit of work:
@@ -8,7 +8,7 @@ leader, into the log and to apply. Cost: 0.25 µs a frame, a tuple per run of wr
 Invariants:
     * the length of a frame is checked before any of it is kept, so a connection never holds more
       than one frame of ``frame_bytes_max`` plus one chunk
-    * pieces come in the order of the bytes; frames before a bad one are still delivered
+    * parts come in the order of the bytes; frames before a bad one are still delivered
     * after ``BROKEN``, ``WORD`` or ``CLOSE`` nothing more is delivered
 """
 
@@ -34,7 +34,7 @@ _FRAME_BYTES_MIN: Final = 8
 
 
 class FrameKind(IntEnum):
-    """How the service must handle a piece.
+    """How the service must handle a part.
 
     ``WRITES`` holds one frame or more; all frames keep their length prefix.
     """
@@ -58,7 +58,7 @@ class FrameKind(IntEnum):
     UNDECIDED = 16  # writes that may be over that cap, and wait; likewise
 
 
-Pieces: TypeAlias = list[tuple[FrameKind, bytes]]
+Parts: TypeAlias = list[tuple[FrameKind, bytes]]
 
 _WATCH_REQUESTS: Final = (
     OpCode.SET_WATCHES,
@@ -67,7 +67,7 @@ _WATCH_REQUESTS: Final = (
     OpCode.CHECK_WATCHES,
     OpCode.REMOVE_WATCHES,
 )
-_PIECES: Final[dict[int, FrameKind]] = {
+_KINDS: Final[dict[int, FrameKind]] = {
     **dict.fromkeys(map(int, sorted(WRITES)), FrameKind.WRITES),
     **dict.fromkeys(map(int, sorted(READS)), FrameKind.READ),
     **dict.fromkeys(map(int, _WATCH_REQUESTS), FrameKind.WATCH),
@@ -83,7 +83,7 @@ _PIECES: Final[dict[int, FrameKind]] = {
 
 
 class ClientConnection:
-    """Splits one client's bytes into pieces.
+    """Splits one client's bytes into parts.
 
     Args:
         frame_bytes_max: longest frame accepted, without its length prefix.
@@ -124,8 +124,8 @@ class ClientConnection:
         self._held = bytearray()  # an incomplete frame
         self._needed_bytes = 4
 
-    def receive(self, chunk: bytes) -> Pieces:
-        """Consume untrusted bytes; return the pieces that they complete."""
+    def receive(self, chunk: bytes) -> Parts:
+        """Consume untrusted bytes; return the parts that they complete."""
         if self._held:
             self._held += chunk
             self._unfinished.grow(len(chunk))
@@ -135,14 +135,14 @@ class ClientConnection:
             self.drop()
         if self._ended:
             return []
-        pieces: Pieces = []
+        parts: Parts = []
         position = 0
         if not self._connected:
-            position = self._connect(chunk, pieces)
+            position = self._connect(chunk, parts)
             if not self._connected:
-                return pieces
-        self._split(chunk, position, pieces)
-        return pieces
+                return parts
+        self._split(chunk, position, parts)
+        return parts
 
     def drop(self) -> None:
         """Discard the incomplete frame, if any."""
@@ -157,33 +157,33 @@ class ClientConnection:
 
     # ---- before the handshake ------------------------------------------------------------------
 
-    def _connect(self, chunk: bytes, pieces: Pieces) -> int:
+    def _connect(self, chunk: bytes, parts: Parts) -> int:
         """Read a four-letter word or the handshake; return the position after it."""
         if len(chunk) < 4:
             self._hold(chunk, 0, 4)
             return 0
         word = chunk[:4]
         if word in WORDS:
-            self._end(pieces, FrameKind.WORD, word)
+            self._end(parts, FrameKind.WORD, word)
             return 0
         (length,) = _LENGTH.unpack_from(chunk)
         if word in _HTTP:
-            self._break(pieces, "it speaks HTTP, which is for the admin address")
+            self._break(parts, "it speaks HTTP, which is for the admin address")
             return 0
         if not CONNECT_BYTES_MIN <= length <= min(CONNECT_BYTES_MAX, self.frame_bytes_max):
-            self._break(pieces, f"it opened with a frame of {length} bytes; a handshake has 44-45")
+            self._break(parts, f"it opened with a frame of {length} bytes; a handshake has 44-45")
             return 0
         stop: int = 4 + length
         if stop > len(chunk):
             self._hold(chunk, 0, stop)
             return 0
         self._connected = True
-        pieces.append((FrameKind.CONNECT, chunk[4:stop]))
+        parts.append((FrameKind.CONNECT, chunk[4:stop]))
         return stop
 
     # ---- after the handshake -------------------------------------------------------------------
 
-    def _split(self, data: bytes, position: int, pieces: Pieces) -> None:
+    def _split(self, data: bytes, position: int, parts: Parts) -> None:
         """The hot loop: classify the frames of ``data`` from ``position`` on."""
         end = len(data)
         limit = self._short_bytes_max
@@ -194,7 +194,7 @@ class ClientConnection:
             length, _xid, opcode = header_at(data, position)
             stop = position + 4 + length
             if _FRAME_BYTES_MIN <= length <= limit and stop <= end:
-                kind = _PIECES.get(opcode)
+                kind = _KINDS.get(opcode)
             elif stop > end or not self._is_allowed(length):
                 break
             else:
@@ -204,38 +204,36 @@ class ClientConnection:
                     run = position
             else:
                 if run >= 0:
-                    pieces.append((writes, data[run:position]))
+                    parts.append((writes, data[run:position]))
                     run = -1
                 if kind is reads:
-                    pieces.append((reads, data[position:stop]))
-                elif self._split_rare(kind, opcode, data[position:stop], pieces):
+                    parts.append((reads, data[position:stop]))
+                elif self._split_rare(kind, opcode, data[position:stop], parts):
                     return
             position = stop
         if run >= 0:
-            pieces.append((FrameKind.WRITES, data[run:position]))
+            parts.append((FrameKind.WRITES, data[run:position]))
         if position < end:
-            self._hold_rest(data, position, pieces)
+            self._hold_rest(data, position, parts)
 
     def _is_allowed(self, length: int) -> bool:
         return _FRAME_BYTES_MIN <= length <= self.frame_bytes_max
 
     def _kind_of_long(self, opcode: int, frame: bytes) -> FrameKind | None:
-        kind = _PIECES.get(opcode)
+        kind = _KINDS.get(opcode)
         return FrameKind.REFUSED if kind is FrameKind.WRITES and self._is_refused(frame) else kind
 
-    def _split_rare(
-        self, kind: FrameKind | None, opcode: int, frame: bytes, pieces: Pieces
-    ) -> bool:
+    def _split_rare(self, kind: FrameKind | None, opcode: int, frame: bytes, parts: Parts) -> bool:
         """Add a frame that is neither write nor read; return whether it was the last."""
         if kind is FrameKind.BROKEN:
-            self._break(pieces, f"opcode {opcode} outside a multi")
+            self._break(parts, f"opcode {opcode} outside a multi")
             return True
-        pieces.append((FrameKind.UNKNOWN if kind is None else kind, frame))
+        parts.append((FrameKind.UNKNOWN if kind is None else kind, frame))
         if kind is FrameKind.CLOSE:
-            self._end(pieces)
+            self._end(parts)
         return self._ended
 
-    def _hold_rest(self, data: bytes, position: int, pieces: Pieces) -> None:
+    def _hold_rest(self, data: bytes, position: int, parts: Parts) -> None:
         """Buffer an incomplete frame, validating its length first if that has arrived."""
         if len(data) - position < 4:
             self._hold(data, position, 4)
@@ -243,7 +241,7 @@ class ClientConnection:
         (length,) = _LENGTH.unpack_from(data, position)
         if not self._is_allowed(length):
             self._break(
-                pieces, f"a frame of {length} bytes; 8 to {self.frame_bytes_max} are allowed"
+                parts, f"a frame of {length} bytes; 8 to {self.frame_bytes_max} are allowed"
             )
             return
         self._hold(data, position, 4 + length)
@@ -256,11 +254,11 @@ class ClientConnection:
             self._unfinished.begin(self._number, len(self._held))
         self._needed_bytes = needed_bytes
 
-    def _break(self, pieces: Pieces, reason: str) -> None:
-        self._end(pieces, FrameKind.BROKEN, reason.encode())
+    def _break(self, parts: Parts, reason: str) -> None:
+        self._end(parts, FrameKind.BROKEN, reason.encode())
 
-    def _end(self, pieces: Pieces, kind: FrameKind | None = None, piece: bytes = b"") -> None:
+    def _end(self, parts: Parts, kind: FrameKind | None = None, part: bytes = b"") -> None:
         self._ended = True
         assert not self._held
         if kind is not None:
-            pieces.append((kind, piece))
+            parts.append((kind, part))

@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeAlias
 
 from quorate.protocol import four_letter_lists as lists
-from quorate.protocol.listings import EmptyListings, Listings
+from quorate.protocol.listings import Listings
 
 COMPATIBLE_WITH = "3.8.0"
 """The ZooKeeper version reported to clients, which enable features based on it."""
@@ -145,13 +145,13 @@ class View:
         self,
         info: Callable[[], ServerInfo],
         statistics: Callable[[], ServiceStatistics],
-        held: Listings | None = None,
+        held: Listings,
         allowed: frozenset[bytes] = ALLOWED_WORDS,
         list_max: int = 2_000,
     ) -> None:
         self.info = info
         self.statistics = statistics
-        self.held: Listings = held or EmptyListings()
+        self.held = held
         self.allowed = allowed
         self.list_max = list_max
 

@@ -81,31 +81,6 @@ class Listings(Protocol):
         """The last applied zxid and the digest at it; None while the digest is being rebuilt."""
 
 
-class EmptyListings:
-    """``Listings`` of a node without clients and state."""
-
-    def connections(self) -> Iterator[ConnectionRow]:
-        return iter(())
-
-    def sessions(self) -> Iterator[tuple[int, int]]:
-        return iter(())
-
-    def ephemerals(self) -> Iterator[tuple[int, Iterable[bytes]]]:
-        return iter(())
-
-    def watches_by_session(self) -> Iterator[tuple[int, Iterable[bytes]]]:
-        return iter(())
-
-    def watches_by_path(self) -> Iterator[tuple[bytes, Iterable[int]]]:
-        return iter(())
-
-    def watch_summary(self) -> WatchSummary:
-        return WatchSummary(0, 0, 0)
-
-    def digest(self) -> tuple[int, int]:
-        return 0, 0
-
-
 def first(rows: Iterable[_Row], count_max: int) -> tuple[list[_Row], bool]:
     """The first rows, and whether there are more."""
     remaining = iter(rows)

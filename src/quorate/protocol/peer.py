@@ -126,31 +126,20 @@ class Hello(NamedTuple):
         for other in self.more_addresses:  # as many as fit
             longer = b",".join((more, other.encode())) if more else other.encode()
             more = longer if len(longer) <= _ADDRESS_BYTES_MAX else more
-        engine = b"" if self.engine == _IMPLIED_ENGINE else self.engine.encode()
-        head = _HELLO.pack(_MAGIC, self.version, self.node_id, self.incarnation, self.boot_nonce)
-        return b"".join(
-            (
-                head,
-                _NAME_LENGTH.pack(len(cluster)),
-                cluster,
-                _NAME_LENGTH.pack(len(directory)),
-                directory,
-                _FIELD.pack(_LOWEST_VERSION, _VERSION.size),
-                _VERSION.pack(self.version_min),
-                *((_FIELD.pack(_ADDRESS, len(address)), address) if address else ()),
-                *((_FIELD.pack(_CLIENT_ADDRESS, len(clients)), clients) if clients else ()),
-                *((_FIELD.pack(_MORE_ADDRESSES, len(more)), more) if more else ()),
-                *((_FIELD.pack(_LEVEL, 2), _VERSION.pack(self.level)) if self.level else ()),
-                *(
-                    (_FIELD.pack(_BEGAN_WITH, 4), _FINGERPRINT.pack(self.began_with))
-                    if self.began_with
-                    else ()
-                ),
-                *((_FIELD.pack(_MEANT, 4), _NODE.pack(self.meant)) if self.meant else ()),
-                *((_FIELD.pack(_ENGINE, len(engine)), engine) if engine else ()),
-                *((_FIELD.pack(_REPORTS, 0),) if self.reports else ()),
-            )
-        )
+        fields = {
+            _LOWEST_VERSION: _VERSION.pack(self.version_min),
+            _ADDRESS: address,
+            _CLIENT_ADDRESS: clients,
+            _MORE_ADDRESSES: more,
+            _LEVEL: _VERSION.pack(self.level) if self.level else b"",
+            _BEGAN_WITH: _FINGERPRINT.pack(self.began_with) if self.began_with else b"",
+            _MEANT: _NODE.pack(self.meant) if self.meant else b"",
+            _ENGINE: b"" if self.engine == _IMPLIED_ENGINE else self.engine.encode(),
+        }
+        parts = [_HELLO.pack(_MAGIC, self.version, self.node_id, self.incarnation, self.boot_nonce)]
+        parts += [_NAME_LENGTH.pack(len(name)) + name for name in (cluster, directory)]
+        parts += [_FIELD.pack(tag, len(data)) + data for tag, data in fields.items() if data]
+        return b"".join(parts) + (_FIELD.pack(_REPORTS, 0) if self.reports else b"")
 
     @classmethod
     def decode(cls, payload: bytes) -> Hello:

@@ -9,8 +9,6 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from quorate.consensus.engine import NO_LEADER, EngineStatistics
-from quorate.replication.outbox import Outbox
-from quorate.replication.snapshots import SnapshotPolicy
 
 
 class ReplicaStatistics(NamedTuple):
@@ -60,36 +58,3 @@ class ReplicaCounters:
         if leader not in (NO_LEADER, self._last_leader):
             self.leader_changes += 1
             self._last_leader = leader
-
-    def statistics(
-        self,
-        *,
-        engine: EngineStatistics,
-        applied_index: int,
-        time_ms: int,
-        batches_dropped: int,
-        digest_agreed_index: int,
-        outbox: Outbox,
-        snapshots: SnapshotPolicy,
-    ) -> ReplicaStatistics:
-        """All numbers together, with those of the replica's parts."""
-        return ReplicaStatistics(
-            engine=engine,
-            applied_index=applied_index,
-            time_ms=time_ms,
-            batches_pending=len(outbox),
-            bytes_pending=outbox.bytes_pending,
-            batches_dropped=batches_dropped,
-            duplicates_refused=self.duplicates_refused,
-            digest_agreed_index=digest_agreed_index,
-            snapshot_running=snapshots.is_running,
-            batches_submitted=outbox.number_last,
-            batches_applied=self.batches_applied,
-            bytes_applied=self.bytes_applied,
-            leader_changes=self.leader_changes,
-            snapshots_saved=self.snapshots_saved,
-            snapshots_installed=self.snapshots_installed,
-            snapshot_last_bytes=snapshots.last_size_bytes,
-            log_bytes_since_snapshot=snapshots.bytes_since_last,
-            snapshot_threshold_bytes=snapshots.threshold_bytes,
-        )

@@ -348,14 +348,26 @@ class Replica(Replicated):
 
     def statistics(self) -> ReplicaStatistics:
         """Statistics for monitoring; no decision depends on them."""
-        return self._counters.statistics(
+        counters, snapshots = self._counters, self._snapshots
+        return ReplicaStatistics(
             engine=self.engine.statistics(),
             applied_index=self.applied_index,
             time_ms=self.log_state.time_ms,
+            batches_pending=len(self._outbox),
+            bytes_pending=self._outbox.bytes_pending,
             batches_dropped=self._proposer.dropped,
+            duplicates_refused=counters.duplicates_refused,
             digest_agreed_index=self._digests.agreed_index,
-            outbox=self._outbox,
-            snapshots=self._snapshots,
+            snapshot_running=snapshots.is_running,
+            batches_submitted=self._outbox.number_last,
+            batches_applied=counters.batches_applied,
+            bytes_applied=counters.bytes_applied,
+            leader_changes=counters.leader_changes,
+            snapshots_saved=counters.snapshots_saved,
+            snapshots_installed=counters.snapshots_installed,
+            snapshot_last_bytes=snapshots.last_size_bytes,
+            log_bytes_since_snapshot=snapshots.bytes_since_last,
+            snapshot_threshold_bytes=snapshots.threshold_bytes,
         )
 
     # ---- shipping and proposing ----------------------------------------------------------------

@@ -107,18 +107,6 @@ class Counters:
     reset.
     """
 
-    __slots__ = (
-        "before",
-        "broken",
-        "bytes_in",
-        "bytes_out",
-        "closed",
-        "expired",
-        "gone",
-        "refused",
-        "writes_refused",
-    )
-
     def __init__(self) -> None:
         self.refused = 0
         self.writes_refused = 0

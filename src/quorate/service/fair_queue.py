@@ -58,20 +58,6 @@ class FairQueue:
         size_bytes: of their frames; a run that opens a session has none.
     """
 
-    __slots__ = (
-        "_crowd_bytes",
-        "_has_sent_batch",
-        "_number",
-        "_order",
-        "_pipeline_bytes",
-        "_sent",
-        "_time",
-        "_waiting",
-        "count",
-        "is_overloaded",
-        "size_bytes",
-    )
-
     def __init__(self, overload_bytes: int) -> None:
         self.is_overloaded = False
         self.count = 0

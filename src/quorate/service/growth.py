@@ -70,8 +70,6 @@ class Growth:
         reserve_percent: how much of the reserve above the cap it may use.
     """
 
-    __slots__ = ("added_bytes", "freed_bytes", "reserve_percent")
-
     def __init__(self) -> None:
         self.added_bytes = self.freed_bytes = 0
         self.reserve_percent = JOB_RESERVE

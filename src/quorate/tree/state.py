@@ -92,33 +92,6 @@ class State:
         level: the cluster feature level, set for each batch.
     """
 
-    __slots__ = (
-        "acls",
-        "capture",
-        "classes",
-        "containers",
-        "digest_notes",
-        "excesses",
-        "exists_needs_read",
-        "frozen",
-        "guessed_bytes",
-        "guesses",
-        "host",
-        "is_audited",
-        "level",
-        "needs_accounting",
-        "objects",
-        "quotas",
-        "replaced",
-        "replies",
-        "rests",
-        "sessions",
-        "size_bytes",
-        "time_ms",
-        "znodes",
-        "zxid",
-    )
-
     def __init__(self, *, exists_needs_read: bool = True, host: Host | None = None) -> None:
         self.host = host or Host()
         self.exists_needs_read = exists_needs_read

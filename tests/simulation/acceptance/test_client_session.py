@@ -96,7 +96,7 @@ def test_ordinary_writes_are_done_at_most_once_and_say_what_they_know(monkeypatc
 
 def test_a_service_without_numbered_writes_is_recognised(monkeypatch):
     """One that answers "unimplemented" gets the same writes again as ordinary ones, once each."""
-    monkeypatch.delitem(connection._PIECES, int(OpCode.ONCE))
+    monkeypatch.delitem(connection._KINDS, int(OpCode.ONCE))
     ensemble = started(1)
     client = SimulatedClient(ensemble)
     asked = [

@@ -112,7 +112,8 @@ def picture(**changes: object) -> dict[str, object]:
 def test_words_show_what_the_node_is_now() -> None:
     """Mode, tolerance and settings reach ``mntr`` and ``conf``; without a leader there is none."""
     now = picture()
-    view = View(make_server_info(SETTINGS, lambda: now, Clock(), Measures()), ServiceStatistics)
+    info = make_server_info(SETTINGS, lambda: now, Clock(), Measures())
+    view = View(info, ServiceStatistics, held=None)
     monitor = answer_word(b"mntr", view).decode()
     for line in (
         "zk_server_state\tleader",

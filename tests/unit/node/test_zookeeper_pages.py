@@ -11,7 +11,7 @@ from quorate.node.admin.request import AdminRequest
 from quorate.node.admin.zookeeper_commands import Sources, answer_command
 from quorate.node.admin.zookeeper_metrics import render_for_zookeeper
 from quorate.protocol.four_letter import ServerInfo, ServiceStatistics, View
-from quorate.protocol.listings import ConnectionRow, EmptyListings
+from quorate.protocol.listings import ConnectionRow
 
 SHAPES = {
     "configuration": "client_port data_dir data_log_dir tick_time max_client_cnxns "
@@ -57,7 +57,7 @@ PICTURE = {
 }
 
 
-class Clients(EmptyListings):
+class Clients:
     """Three of them, who watch a lot."""
 
     def connections(self) -> Any:
@@ -67,6 +67,10 @@ class Clients(EmptyListings):
     def watches_by_path(self) -> Any:
         yield b"/a\n", iter([1, 2])
         yield b"/b", iter([1, 2, 3])
+
+    ephemerals = watches_by_session = list
+    watch_summary = staticmethod(lambda: (0, 0, 0))
+    digest = staticmethod(lambda: (0, 0))
 
 
 class Words:

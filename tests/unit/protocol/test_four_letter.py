@@ -17,7 +17,6 @@ from quorate.protocol.four_letter import (
 from quorate.protocol.listings import (
     PATH_CHARACTERS_MAX,
     ConnectionRow,
-    EmptyListings,
     WatchSummary,
     path_text,
 )
@@ -44,7 +43,7 @@ STATISTICS = ServiceStatistics(
 )
 
 
-class Some(EmptyListings):
+class Some:
     """Two clients, one of them without a session yet, and what they have."""
 
     def connections(self):

@@ -21,11 +21,6 @@ quorate snapshot restore backup.q --data DIR --id 1 --cluster 1=HOST:PORT
 """
 
 
-@click.group("snapshot", help=_HELP)
+@click.group("snapshot", help=_HELP, commands=[save.command, status.command, restore.command])
 def command() -> None:
     """Find the subcommand and run it."""
-
-
-command.add_command(save.command)
-command.add_command(status.command)
-command.add_command(restore.command)
