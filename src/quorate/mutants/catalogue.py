@@ -27,6 +27,7 @@ from quorate.mutants import (
     sessions,
     snapshots,
     zab,
+    znodes,
 )
 from quorate.mutants.mutant import Group, Mutant
 
@@ -40,6 +41,7 @@ GROUPS: tuple[Group, ...] = (
     replicas.GROUP,
     disks.GROUP,
     sessions.GROUP,
+    znodes.GROUP,
     once.GROUP,
     membership.GROUP,
     load.GROUP,

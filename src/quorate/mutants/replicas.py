@@ -27,7 +27,13 @@ def _settle_if_pending(self: Outbox, number: int) -> None:
 @GROUP.mutant("dissertation §6.3; known bug of Redis-Raft")
 def applies_resent_batches_again(patches: Patches) -> None:
     """A batch that was sent again takes effect once."""
-    patches.put(AppliedBatches, "is_next", lambda *_: True)
+
+    def is_next(self: AppliedBatches, node: int, incarnation: int, number: int) -> bool:
+        known, last = self._last.get(node, (0, 0))
+        is_again = incarnation == known and 1 <= number <= last
+        return is_again or bool(original(self, node, incarnation, number))
+
+    original = patches.put(AppliedBatches, "is_next", is_next)
     patches.put(Outbox, "applied", _settle_if_pending)
 
 
@@ -91,8 +97,7 @@ def proposes_twice(patches: Patches) -> None:
     """A new leader does not propose a batch that its log holds, and no replica applies it twice."""
     real_open = Proposer.open
     patches.put(Proposer, "open", lambda self, _applied: real_open(self, AppliedBatches()))
-    patches.put(AppliedBatches, "is_next", lambda *_: True)
-    patches.put(Outbox, "applied", _settle_if_pending)
+    applies_resent_batches_again(patches)
 
 
 @GROUP.mutant("Schneider 1990")

@@ -10,30 +10,36 @@ only spares the client the wait.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from types import SimpleNamespace
 from typing import Any
 
 from quorate.mutants.mutant import Group, Patches
 from quorate.protocol.connection import FrameKind
+from quorate.protocol.zookeeper import REPLY_HEADER
 from quorate.replication.state_machine import ApplyContext
+from quorate.service import handshake, service, watch_requests
 from quorate.service.batch import Expire, Run
 from quorate.service.client import Client
 from quorate.service.connections import Connections
+from quorate.service.handshake import Handshakes
 from quorate.service.machine import TreeMachine
 from quorate.service.server import CoordinationServer
 from quorate.service.service import ClientService
+from quorate.service.session_clock import SessionClock
 from quorate.service.session_expiry import SessionExpiry
 from quorate.service.session_tracker import SessionTracker
 from quorate.tree import requests, tree, writes
-from quorate.tree.sessions import Session
+from quorate.tree.sessions import Owner, Session
 from quorate.tree.snapshot import Capture
 from quorate.tree.state import State
 from quorate.tree.tree import Tree
-from quorate.tree.watches import ClientWatches
+from quorate.tree.watches import ClientWatches, Kind
 from quorate.tree.watching import DeferredWatches, EventSink
 from quorate.tree.znode import Znode
 
 GROUP = Group("sessions", workload="tree")
 _EVENT_XID = b"\xff\xff\xff\xff"
+_WALL_MS_MIN = 10**12  # above any monotonic time of a run
 
 
 # ---- how sessions end ----------------------------------------------------------------------------
@@ -104,6 +110,111 @@ def obeys_former_connections(patches: Patches) -> None:
     original = patches.put(Tree, "apply_frames", apply_frames)
 
 
+@GROUP.mutant("ZooKeeper §2.2")
+def keeps_expired_sessions(patches: Patches) -> None:
+    """An expired session is gone, not only its ephemeral znodes."""
+
+    def expire_session(self: Tree, session_id: int) -> bool:
+        session = self.sessions[session_id]
+        original(self, session_id)
+        self.sessions[session_id] = session
+        return True
+
+    original = patches.put(Tree, "expire_session", expire_session)
+
+
+@GROUP.mutant("ZooKeeper §2.2")
+def expires_no_session(patches: Patches) -> None:
+    """A session that is silent for its timeout ends."""
+    patches.put(SessionClock, "silent", lambda *_: [])
+
+
+@GROUP.mutant("ZOOKEEPER-1366", ("clocks",))
+def expires_by_the_wall_clock(patches: Patches) -> None:
+    """Silence is measured on the monotonic clock."""
+
+    def tick(self: CoordinationServer, now_ms: int, wall_ms: int) -> None:
+        original_tick(self, now_ms, wall_ms)
+        self.service.tick(wall_ms)
+
+    def listen(self: SessionTracker, now_ms: int, log_time_ms: int) -> Any:
+        return original(self, now_ms, log_time_ms) if now_ms > _WALL_MS_MIN else 0
+
+    counts_its_own_pause_as_silence(patches)
+    original_tick = patches.put(CoordinationServer, "tick", tick)
+    original = patches.put(SessionTracker, "listen", listen)
+
+
+@GROUP.mutant("Chubby §2.9: the lease timer stops without a master", ("pause",))
+def counts_its_own_pause_as_silence(patches: Patches) -> None:
+    """A session's timeout does not run while the leader's process is paused."""
+
+    def listen(self: SessionTracker, now_ms: int, log_time_ms: int) -> Any:
+        self._stall_ms = now_ms
+        return original(self, now_ms, log_time_ms)
+
+    original = patches.put(SessionTracker, "listen", listen)
+
+
+@GROUP.mutant("docs/design.md")
+def expires_at_the_first_entry(patches: Patches) -> None:
+    """The first entry of an expiry only closes the connection; a second one ends the session."""
+
+    def expire_sessions(self: SessionExpiry, run: Expire, context: ApplyContext) -> None:
+        original(self, run._replace(as_of_ms=context.time_ms), context)
+
+    original = patches.put(SessionExpiry, "expire_sessions", expire_sessions)
+
+
+# ---- how sessions begin and move -----------------------------------------------------------------
+
+
+@GROUP.mutant("ZooKeeper §2.2")
+def shares_session_ids(patches: Patches) -> None:
+    """Opening a session is a transaction of its own, so that no id is given twice."""
+
+    def open_session(self: Tree, *arguments: Any) -> Any:
+        before = self.zxid
+        session = original(self, *arguments)
+        if before % 2:
+            self.state.zxid = before
+        return session
+
+    original = patches.put(Tree, "open_session", open_session)
+
+
+@GROUP.mutant("ZooKeeper §2.2")
+def refuses_sessions_that_move(patches: Patches) -> None:
+    """A session can be resumed on any node."""
+
+    def attach_session(
+        self: Tree, session_id: int, password: bytes, timeout_ms: int, owner: Owner, identities: Any
+    ) -> Any:
+        session = self.sessions.get(session_id)
+        if session is not None and session.owner.node != owner.node:
+            return None
+        return original(self, session_id, password, timeout_ms, owner, identities)
+
+    original = patches.put(Tree, "attach_session", attach_session)
+
+
+@GROUP.mutant("ZooKeeper §2.2")
+def renames_resumed_sessions(patches: Patches) -> None:
+    """A session keeps its id when it is resumed."""
+
+    def finish(self: Handshakes, client: Client, session: Session) -> None:
+        with Patches() as reply:
+            if session.session_id != self._tree.zxid:  # else it was opened just now
+                encode = reply.put(
+                    handshake,
+                    "encode_connected",
+                    lambda ms, number, *rest, **flags: encode(ms, number + 1_000, *rest, **flags),
+                )
+            original(self, client, session)
+
+    original = patches.put(Handshakes, "finish", finish)
+
+
 # ---- order ---------------------------------------------------------------------------------------
 
 
@@ -111,6 +222,28 @@ def obeys_former_connections(patches: Patches) -> None:
 def answers_reads_ahead_of_writes(patches: Patches) -> None:
     """A client's requests are answered in their order; a read sees the writes before it."""
     patches.put(Client, "is_idle", property(lambda _: True))
+
+
+@GROUP.mutant("ZooKeeper §4.4")
+def answers_pings_without_a_zxid(patches: Patches) -> None:
+    """The zxids that a session sees never fall, in replies to pings either."""
+
+    def pack(size: int, xid: int, _zxid: int, error: int) -> bytes:
+        return REPLY_HEADER.pack(size, xid, 0, error)
+
+    patches.put(service, "REPLY_HEADER", SimpleNamespace(pack=pack))
+
+
+@GROUP.mutant("ZooKeeper: FIFO client order")
+def answers_pings_twice(patches: Patches) -> None:
+    """A ping gets one reply."""
+
+    def answer(self: ClientService, client: Client, kind: FrameKind, frame: bytes) -> None:
+        original(self, client, kind, frame)
+        if kind is FrameKind.PING:
+            original(self, client, kind, frame)
+
+    original = patches.put(ClientService, "answer", answer)
 
 
 @GROUP.mutant("ZooKeeper: sync; dissertation §6.4")
@@ -199,6 +332,30 @@ def loses_events(patches: Patches) -> None:
             self._take(table, path, in_data=table is self.data)
 
     original = patches.put(ClientWatches, "fire", fire)
+
+
+@GROUP.mutant("ZooKeeper: watches")
+def fires_watches_again(patches: Patches) -> None:
+    """A one-shot watch ends when it fires."""
+
+    def take(self: ClientWatches, table: Any, path: bytes, *, in_data: bool) -> Any:
+        watchers = original(self, table, path, in_data=in_data)
+        for watcher in watchers if in_data else ():
+            self.arm(Kind.DATA, path, watcher)
+        return watchers
+
+    original = patches.put(ClientWatches, "_take", take)
+
+
+@GROUP.mutant("ZooKeeper: setWatches")
+def restores_no_watches(patches: Patches) -> None:
+    """The watches of a returning client that missed nothing are set again."""
+
+    def tell_or_arm(client: Client, path: bytes, kind: Kind, event: int, *rest: Any) -> None:
+        if event:
+            original(client, path, kind, event, *rest)
+
+    original = patches.put(watch_requests, "_tell_or_arm", tell_or_arm)
 
 
 @GROUP.mutant("ZooKeeper: setWatches")

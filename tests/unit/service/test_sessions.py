@@ -163,11 +163,11 @@ def test_a_new_leader_gives_every_session_a_fresh_timeout(make_cluster):
     assert client.session_id not in cluster.service(1).tree.sessions
 
 
-def propose_expiry(cluster, client, connection=None, as_of_ms=None):
+def propose_expiry(cluster, client, connection=None, as_of_ms=None, epoch=0):
     connection = client.number if connection is None else connection
     as_of_ms = cluster.wall_ms if as_of_ms is None else as_of_ms
     run = Expire(as_of_ms, (SilentSession(client.session_id, client.node, 1, connection),))
-    cluster.log.append((1, encode_run(run)))
+    cluster.log.append((1, encode_run(run._replace(epoch=epoch))))
     cluster.run()
 
 
@@ -186,6 +186,15 @@ def test_an_expiry_that_comes_late_does_nothing(cluster):
     propose_expiry(cluster, client, as_of_ms=cluster.wall_ms - 5_001)
     assert not client.closed
     propose_expiry(cluster, client, as_of_ms=cluster.wall_ms - 5_000)
+    assert client.closed
+
+
+def test_an_expiry_from_another_epoch_does_nothing(cluster):
+    """Only the leader that orders an expiry knows that the session is still silent."""
+    client = cluster.connected()
+    propose_expiry(cluster, client, epoch=7)
+    assert not client.closed
+    propose_expiry(cluster, client)
     assert client.closed
 
 
